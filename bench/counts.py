@@ -46,8 +46,10 @@ RECORD = os.path.join(os.path.dirname(os.path.abspath(__file__)), "counts.json")
 SEEDS = range(1, 6)
 """Means are over these: how operations at once share requests and log entries differs much from one to the next."""
 
-CHUNK, CHUNKS = 4 << 20, 12
-OPERATIONS, PARALLEL = 64, 4
+CHUNK = 4 << 20
+CHUNKS = 12
+OPERATIONS = 64
+PARALLEL = 4
 FOLDER = 128  # files of 4 KiB
 OBJECTS = 4 << 10, 256 << 10
 SETTLE = 3.0  # seconds in which inventories and garbage collection end
@@ -219,7 +221,8 @@ async def measured(cluster: SimulatedCluster, meter: Meter) -> Counts:
     works = {"4 KiB file up": small_up, "4 KiB file down": small_down, "create": create, "stat": stat, "delete": delete}
     for name, work in works.items():
         found[name] = await meter.of(cluster, applied(cluster, at_once(client, work)), OPERATIONS)
-    files, ended = await client.enter(), list[Ended]()
+    files = await client.enter()
+    ended = list[Ended]()
     pairs = [Pair(client.put_local(bytes(4096)), f"folder/{number // 20}/{number}") for number in range(FOLDER)]
     await cluster.sleep(SETTLE)
     upload = files.trees.upload(each_of(pairs), ended.append)
@@ -241,7 +244,8 @@ async def object_down(length: int, client: ClusterClient, number: int) -> None:
 async def objects(cluster: SimulatedCluster, meter: Meter) -> Counts:
     """Bytes in memory at 2+2, as a gateway stores and reads them."""
     await cluster.wait_ready()
-    client, found = cluster.client(), {}
+    client = cluster.client()
+    found = {}
     await (await client.enter()).folders.set_redundancy("", "2+2")
     for length in OBJECTS:
         await object_up(length, client, -1)

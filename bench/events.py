@@ -39,7 +39,8 @@ class Receiving(asyncio.Protocol):
     """Appends the body of each POST to a file, and only then answers."""
 
     def __init__(self, file: BinaryIO) -> None:
-        self._file, self._unread = file, b""
+        self._file = file
+        self._unread = b""
 
     def connection_made(self, transport: Any) -> None:
         self._transport = transport
@@ -86,7 +87,9 @@ class Trial(ServeCluster):
 
     def arrivals(self) -> tuple[dict[str, list[int]], int]:
         """By name the sizes of its events as they first came, with 0 for a delete; and how many came again."""
-        found, seen, repeated = defaultdict(list), set(), 0
+        found = defaultdict(list)
+        seen = set()
+        repeated = 0
         with self.log.open("rb") as file:
             for document in map(json.loads, file):
                 name, item = document["Key"], document["Records"][0]["s3"]["object"]
@@ -119,7 +122,8 @@ def faults(trial: Trial, changes: int) -> bool:
         machines[trial.address(number)] = trial.serve(number, trial.disks(f"m{number}"), "--join", invitation)
     trial.until(lambda: len(trial.seats()) == 3, "all members", 120)
     trial.prepare()
-    sizes, done = [size * bool(size % 5) for size in range(1, changes // NAMES + 1)], [0] * WRITERS
+    sizes = [size * bool(size % 5) for size in range(1, changes // NAMES + 1)]
+    done = [0] * WRITERS
 
     def write(writer: int) -> None:
         for size in sizes:
@@ -162,7 +166,8 @@ def rate(trial: Trial, rounds: int, count: int) -> bool:
     trial.serve_new(4)
     trial.prepare()
     side = SimpleNamespace(name="dfs", hosts=[trial.address(1)], port=9000, keys=trial.admin_keys())
-    s3, body = trial.s3(trial.gateway_url), bytes(4096)
+    s3 = trial.s3(trial.gateway_url)
+    body = bytes(4096)
 
     def plain_sockets(bucket: str, keys: list[str]) -> float:
         side.links = partial(Side.links, cast("Side", side))
@@ -170,7 +175,8 @@ def rate(trial: Trial, rounds: int, count: int) -> bool:
         return load.rate(cast("Side", side), "PUT", objects, CONNECTIONS)
 
     def boto3(bucket: str, keys: list[str]) -> float:
-        began, keys = time.monotonic(), keys[: count // 4]
+        began = time.monotonic()
+        keys = keys[: count // 4]
         with ThreadPoolExecutor(8) as pool:
             list(pool.map(lambda key: s3.put_object(Bucket=bucket, Key=key, Body=body), keys))
         return len(keys) / (time.monotonic() - began)

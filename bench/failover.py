@@ -23,7 +23,8 @@ def longest_put(side: Dfs, fault: signal.Signals) -> float:
     """In seconds, through another machine.  A PUT that fails ends the run.  Afterwards the cluster is whole again."""
     (address,) = (each["address"] for each in side.command("status")["meta"] if each["role"] == "leader")
     leader = side.hosts.index(address.rpartition(":")[0])
-    s3, seconds = boto_client(f"http://{side.hosts[leader - 1]}:{side.port}", side.keys), []
+    s3 = boto_client(f"http://{side.hosts[leader - 1]}:{side.port}", side.keys)
+    seconds = []
     for number in range(2 * PUTS):
         if number == PUTS:
             side.running[leader].signal(fault)

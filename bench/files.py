@@ -25,7 +25,8 @@ from dfs.test.harness import require
 
 MIB = 1 << 20
 LARGE_MIB = 512
-SMALL_COUNT, SMALL_SIZE = 1000, 4096
+SMALL_COUNT = 1000
+SMALL_SIZE = 4096
 AT_ONCE = 16
 
 
@@ -46,7 +47,8 @@ class Mounts:
     """Copies folders into one mount and out of another, so that no cache of the writer answers."""
 
     def __init__(self, side: Side) -> None:
-        self._writer, self._reader = side.mount("writer"), side.mount("reader")
+        self._writer = side.mount("writer")
+        self._reader = side.mount("reader")
 
     def write(self, source: Path, name: str) -> None:
         copy_folder(source, self._writer / name, sync=True)
@@ -90,7 +92,8 @@ def round_trip(client: Command | Mounts, name: str, count: int, size: int) -> tu
 
 
 def measure(client: Command | Mounts, turn: int, scale: float) -> dict[str, float]:
-    mib, count = max(1, round(LARGE_MIB * scale)), max(1, round(SMALL_COUNT * scale))
+    mib = max(1, round(LARGE_MIB * scale))
+    count = max(1, round(SMALL_COUNT * scale))
     large = round_trip(client, f"large-{turn}", 1, mib * MIB)
     small = round_trip(client, f"small-{turn}", count, SMALL_SIZE)
     return {

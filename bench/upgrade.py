@@ -45,8 +45,10 @@ class Traffic:
         self._clients = {url: boto_client(url, keys) for url in urls}
         for client in self._clients.values():
             client.meta.events.register("before-send", self._count)
-        self.gateway, self.bucket = urls[number], f"bucket-{number}"
-        self._s3, self._random = self._clients[self.gateway], Random(number)
+        self.gateway = urls[number]
+        self.bucket = f"bucket-{number}"
+        self._s3 = self._clients[self.gateway]
+        self._random = Random(number)
         self.stored: dict[str, bytes] = {}
         self.requests = self.rounds = 0
         self._s3.create_bucket(Bucket=self.bucket)
@@ -64,7 +66,9 @@ class Traffic:
         self._compare(list(self.stored))
 
     def _change(self, key: str) -> None:
-        s3, draw, where = self._s3, self._random.random(), {"Bucket": self.bucket, "Key": key}
+        s3 = self._s3
+        draw = self._random.random()
+        where = {"Bucket": self.bucket, "Key": key}
         if draw < 0.1:
             s3.delete_object(**where)
             self.stored.pop(key, None)
@@ -73,7 +77,8 @@ class Traffic:
             s3.copy_object(**where, CopySource=f"{self.bucket}/{source}")
             self.stored[key] = self.stored[source]
         elif draw < 0.3:
-            data, upload = self._random.randbytes(PART + 10), s3.create_multipart_upload(**where)["UploadId"]
+            data = self._random.randbytes(PART + 10)
+            upload = s3.create_multipart_upload(**where)["UploadId"]
             parts = [
                 {"PartNumber": n, "ETag": s3.upload_part(**where, UploadId=upload, PartNumber=n, Body=body)["ETag"]}
                 for n, body in enumerate((data[:PART], data[PART:]), 1)
@@ -108,8 +113,10 @@ class Machine(ServeCluster):
 
     def __init__(self, number: int) -> None:
         super().__init__()
-        self._number, self._venv = number, f"{self.folder}/venv"
-        self.name, self.url = f"m{number}", f"http://{self.address(number)}:{PORT}"
+        self._number = number
+        self._venv = f"{self.folder}/venv"
+        self.name = f"m{number}"
+        self.url = f"http://{self.address(number)}:{PORT}"
         self.dfs_program = [f"{self._venv}/bin/dfs"]
         self.environment = {"PATH": os.environ["PATH"], "HOME": self.folder}
         venv.create(self._venv, symlinks=True)
@@ -144,7 +151,8 @@ class Machine(ServeCluster):
 
 def check(upgraded: list[Machine], version: str) -> None:
     """Status names the upgraded machines."""
-    machine, names = upgraded[-1], [each.name for each in upgraded]
+    machine = upgraded[-1]
+    names = [each.name for each in upgraded]
     machine.until(lambda: machine.versions().get(version) == names, f"{version} on {names}")
     print(machine.dfs("status"), flush=True)
 
@@ -154,9 +162,12 @@ def version_of(wheel: str) -> str:
 
 
 def upgrade(machines: list[Machine], wheel: str) -> None:
-    first, urls, stop = machines[0], [each.url for each in machines], threading.Event()
+    first = machines[0]
+    urls = [each.url for each in machines]
+    stop = threading.Event()
     login = first.document("login", "--s3", data=b"")
-    keys, version = (login["access_key_id"], login["secret_access_key"]), version_of(wheel)
+    keys = (login["access_key_id"], login["secret_access_key"])
+    version = version_of(wheel)
     clients = [Traffic(urls, keys, number) for number in range(len(machines))]
     for client, scheme in zip(clients, ("4+2", "3", "4+2"), strict=True):
         first.dfs("redundancy", client.bucket, scheme, "--yes")

@@ -48,7 +48,8 @@ def tally(outcomes: Sequence[Outcome]) -> str:
 
 def rejoined(words: Sequence[str], names: Collection[str]) -> list[str]:
     """The words, with each run of them that spells one of these names as one word.  The longest run counts."""
-    found, start = [], 0
+    found = []
+    start = 0
     while start < len(words):
         end = next((end for end in range(len(words), start, -1) if " ".join(words[start:end]) in names), start + 1)
         found.append(" ".join(words[start:end]))
@@ -84,7 +85,8 @@ def filtered(groups: dict[str, Group], wanted: Callable[[str, str], bool]) -> di
 
 def run_again(failed: Sequence[Done]) -> list[Done]:
     """Run each once more, alone, to tell an unsteady test from a broken one.  The first failure stands."""
-    final, failed_twice = [], 0
+    final = []
+    failed_twice = 0
     for first in failed:
         assert first.job.again is not None
         if failed_twice < MAX_FAILED_TWICE:
@@ -144,7 +146,8 @@ def count(finished: Sequence[Done], proofs: Sequence[str]) -> list[Outcome]:
         tell("FAILED", [line for line in failures(lines["planted"]) if line not in told])
     lines = {name: judge_skips(found) for name, found in lines.items()}
     for name, jobs in groups.items():
-        cpu, seconds = sum(done.cpu for done in jobs), sum(done.seconds for done in jobs)
+        cpu = sum(done.cpu for done in jobs)
+        seconds = sum(done.seconds for done in jobs)
         print(f"{name} ({cpu:.0f} s of CPU time, {seconds:.0f} s of jobs): {tally(lines[name])}")
     return [line for found in lines.values() for line in found]
 

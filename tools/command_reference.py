@@ -54,7 +54,8 @@ def section(above: str, entry: Row | Action) -> Iterator[str]:
         for action in command:
             yield from section(prog, action)
         return
-    parser, shared = parser_of(prog, "", command), {"help", *(each.dest for each in common()._actions)}
+    parser = parser_of(prog, "", command)
+    shared = {"help", *(each.dest for each in common()._actions)}
     own = [each for each in parser._actions if each.dest not in shared and each.help != argparse.SUPPRESS]
     needed = [spelling(each) for each in own if each.required or not each.option_strings]
     usage = parser.usage or " ".join([prog, *["[flags]"] * (len(needed) < len(own)), *needed])

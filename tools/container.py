@@ -221,7 +221,8 @@ def read_command(words: list[str]) -> tuple[list[str], list[Path], str]:
                 ask_for_buckets(options.names)
             if options.names == [disk_in(BITNAMI)] and not options.console:
                 tried = [*tried, "--console=9001"]
-            host, gateway = options.address or "127.0.0.1", options.gateway or "9000"
+            host = options.address or "127.0.0.1"
+            gateway = options.gateway or "9000"
             if ":" not in gateway:
                 gateway = f"[{host}]:{gateway}" if ":" in host else f"{host}:{gateway}"
             return tried, [Path(each) for each in (*options.names, options.metadata) if each], gateway

@@ -42,7 +42,8 @@ class Demo:
     """The story, with a method for each chapter.  All that it writes is in ``folder``."""
 
     def __init__(self, folder: Path) -> None:
-        self._folder, self._began = folder, time.monotonic()
+        self._folder = folder
+        self._began = time.monotonic()
         self._log = folder / "serve.log"
         self._server: subprocess.Popen[bytes] | None = None
         self._problems: set[str] = set()  # those that were shown

@@ -138,7 +138,8 @@ def install_system() -> None:
     if SYSTEM.exists() or os.geteuid() != 0 or not shutil.which("debootstrap"):
         return
     say("installing a small system with debootstrap")
-    new, release = SYSTEM.with_suffix(".new"), platform.freedesktop_os_release().get("VERSION_CODENAME", "stable")
+    new = SYSTEM.with_suffix(".new")
+    release = platform.freedesktop_os_release().get("VERSION_CODENAME", "stable")
     shutil.rmtree(new, ignore_errors=True)  # of an install that was cut short
     # Its mounts end with a namespace of its own, however it ends.  It is made in memory, because dpkg syncs each file.
     debootstrap = 'debootstrap --variant=minbase --include=systemd,python3 "$0" "$1"'

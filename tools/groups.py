@@ -168,7 +168,8 @@ def all_groups(scratch: Path, chosen: Mapping[str, Sequence[str]]) -> dict[str, 
     """
 
     def planted_jobs(names: Sequence[str]) -> list[Job]:
-        plants, healthy = chosen_plants(names), planted.healthy_tree(scratch)
+        plants = chosen_plants(names)
+        healthy = planted.healthy_tree(scratch)
         anyway = [name for members in chosen.values() for name in members]
         unproven = [plant for plant in plants if not any(planted.covers(name, plant.red) for name in anyway)]
         return [*planted.without_bugs(unproven, healthy), *planted.proofs(plants, healthy)]

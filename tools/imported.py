@@ -42,7 +42,8 @@ class Imported:
     def users(self, names: Iterable[str]) -> set[str]:
         """These modules, the modules below them, and all that import one of them, directly or not."""
         found: set[str] = set()
-        left, below = list(names), defaultdict[str, list[str]](list)
+        left = list(names)
+        below = defaultdict[str, list[str]](list)
         for module in sys.modules:
             if package := module.rpartition(".")[0]:
                 below[package].append(module)

@@ -135,7 +135,8 @@ def disks(options: argparse.Namespace) -> Count:
 
 def hunt(options: argparse.Namespace) -> Count:
     """Each planted bug of the core and of `dfs serve`, and those of the system that show outside, blind."""
-    found, failed = 0, 0
+    found = 0
+    failed = 0
     for family in ("core", "system", "serve"):
         status, text = run(f"hunt-{family}", "tools/hunt.py", "--family", family)
         rows = [line.split("|")[1:-1] for line in text.splitlines() if line.startswith("| ")][1:]

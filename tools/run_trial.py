@@ -43,12 +43,16 @@ class LineReporter(Reporter):
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self._running: str | None = None
-        self._outcome, self._detail, self._began = "passed", "", 0.0
+        self._outcome = "passed"
+        self._detail = ""
+        self._began = 0.0
         self._cpu_before = 0.0
 
     def startTest(self, method: Any) -> None:
         super().startTest(method)
-        self._running, self._outcome, self._detail = method.id(), "passed", ""
+        self._running = method.id()
+        self._outcome = "passed"
+        self._detail = ""
         case = getattr(method, "_originalTest", method)  # trial wraps a SynchronousTestCase
         self._began, self._cpu_before = time.perf_counter(), cpu_time()
         if name := never_run(case):
@@ -60,7 +64,8 @@ class LineReporter(Reporter):
             self._reported(method, "failed", LineReporter.overdue)
             LineReporter.overdue = ""
         if self._running is not None:
-            seconds, cpu = time.perf_counter() - self._began, cpu_time() - self._cpu_before
+            seconds = time.perf_counter() - self._began
+            cpu = cpu_time() - self._cpu_before
             self._record(self._running, self._outcome, self._detail, seconds, cpu)
         self._running = None
 
@@ -68,7 +73,8 @@ class LineReporter(Reporter):
         if self._running is None:
             self._record(test.id(), outcome, detail)
         elif WORST.index(outcome) > WORST.index(self._outcome):
-            self._outcome, self._detail = outcome, detail
+            self._outcome = outcome
+            self._detail = detail
 
     def _record(self, test: str, outcome: str, detail: str, seconds: float = 0.0, cpu: float = 0.0) -> None:
         line = {"test": test, "outcome": outcome, "seconds": round(seconds, 4), "detail": detail, "cpu": round(cpu, 2)}

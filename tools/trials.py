@@ -265,7 +265,8 @@ def run_tests(
     folder = BUILD / "trial" / label
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
-    out, log = folder / "tests.jsonl", folder / "output.txt"
+    out = folder / "tests.jsonl"
+    log = folder / "output.txt"
     status = execute_in_fork(work, log, timeout, cwd)
     lines = [json.loads(line) for line in out.read_text(encoding="utf-8").splitlines()] if out.exists() else []
     outcomes = [Outcome(**line) for line in lines if "test" in line]

@@ -59,7 +59,8 @@ def digest(content: bytes) -> str:
 def outcome_of(act: Act, error: Exception) -> Outcome | None:
     """What an error says about the operation.  None if no fault explains it."""
     if isinstance(error, exceptions.ClientError):
-        code, status = error.response["Error"]["Code"], error.response["ResponseMetadata"]["HTTPStatusCode"]
+        code = error.response["Error"]["Code"]
+        status = error.response["ResponseMetadata"]["HTTPStatusCode"]
         if code in REFUSALS.get(act, ()):
             return Outcome.REFUSED
         return Outcome.UNKNOWN if status >= 500 or code == "RequestTimeout" else None
@@ -72,7 +73,9 @@ class Client:
     """The operations, each of which is written to the journal."""
 
     def __init__(self, name: str, fs: blocking.BlockingClient, journal: TextIO, patience: float) -> None:
-        self.name, self.fs, self._journal = name, fs, journal
+        self.name = name
+        self.fs = fs
+        self._journal = journal
         config = Config(
             retries={"max_attempts": 0},
             connect_timeout=patience,
@@ -169,13 +172,16 @@ class Workload:
     """Drawn operations of one client."""
 
     def __init__(self, client: Client, chance: Random, start: float) -> None:
-        self._client, self._chance, self._start = client, chance, start
+        self._client = client
+        self._chance = chance
+        self._start = start
         self._puts: list[Entry] = []
         self._snapshots: list[Entry] = []
 
     def steps(self) -> Iterator[Callable[[], object]]:
         """Without end, in rounds that have each kind of operation."""
-        client, chance = self._client, self._chance
+        client = self._client
+        chance = self._chance
         puts: list[Callable[[], object]] = [self._put, self._put_locked, self._put_parts]
         yield from puts
         steps = [
@@ -195,7 +201,8 @@ class Workload:
         return f"{folder}/{epoch}/{self._chance.randrange(NAMES)}"
 
     def _upload(self) -> None:
-        name, content = self._name(FILES), self._chance.randbytes(self._chance.choice(FILE_SIZES))
+        name = self._name(FILES)
+        content = self._chance.randbytes(self._chance.choice(FILE_SIZES))
         upload = self._client.fs.upload
         self._client.tell(
             Act.UPLOAD, name, digest(content), lambda: upload(io.BytesIO(content), name, chunk_size=CHUNK, resume=False)
@@ -206,7 +213,8 @@ class Workload:
         self._client.tell(Act.DELETE, name, "", lambda: self._client.fs.delete(name))
 
     def _store(self, act: Act, send: Callable[[dict[str, str], bytes], Any]) -> None:
-        name, content = self._name(BUCKET), self._chance.randbytes(self._chance.choice(OBJECT_SIZES))
+        name = self._name(BUCKET)
+        content = self._chance.randbytes(self._chance.choice(OBJECT_SIZES))
         entry = self._client.tell(act, name, digest(content), lambda: send(_key(name), content)["VersionId"])
         if entry.outcome is Outcome.DONE:
             self._puts.append(entry)
@@ -248,7 +256,8 @@ class Workload:
 
     def _snapshot(self) -> None:
         if not self._snapshots or time.monotonic() > self._snapshots[-1].ended + SNAPSHOT_EVERY:
-            label, create = f"s{self._chance.getrandbits(40):x}", self._client.fs.history.create_snapshot
+            label = f"s{self._chance.getrandbits(40):x}"
+            create = self._client.fs.history.create_snapshot
             entry = self._client.tell(Act.SNAPSHOT, BUCKET, label, lambda: create(BUCKET, label))
             if entry.outcome is Outcome.DONE:
                 self._snapshots.append(entry)

@@ -161,7 +161,8 @@ class Cluster(Laboratory):
         self.ends_by_itself(machine)
 
     def ends_by_itself(self, machine: Machine) -> None:
-        served, machine.served = machine.served, None
+        served = machine.served
+        machine.served = None
         assert served is not None
         self.until(lambda: served.process.poll() is not None, f"the end of {machine.name}", STOP_LIMIT + 10)
         require(served.process.returncode == 0, f"{machine.name} ended badly: {served.errors[-2000:]}")

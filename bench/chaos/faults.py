@@ -53,7 +53,9 @@ class Faults:
     def __init__(
         self, cluster: Cluster, seed: int, say: Callable[[str], None], kinds: Sequence[str], longest: float
     ) -> None:
-        self._cluster, self._say, self._longest = cluster, say, longest
+        self._cluster = cluster
+        self._say = say
+        self._longest = longest
         self._chance = Random(seed)
         self._bits = Random(seed)  # its draws depend on the files, and must not change those of the faults
         self._of_one: dict[str, Callable[[Machine], Undo]] = {
@@ -187,7 +189,8 @@ class Faults:
 
     def _replace_disk(self) -> bool:
         """A disk dies under its servers, and an empty one is mounted in its place."""
-        cluster, machine = self._cluster, self._chance.choice(self._cluster.machines)
+        cluster = self._cluster
+        machine = self._chance.choice(self._cluster.machines)
         dead = machine.disks.pop(self._chance.randrange(len(machine.disks)))
         self._say(f"  {dead.path.name} of {machine.name}")
         dead.shut_down()
@@ -221,7 +224,8 @@ class Faults:
     def _store_lasting_file(self, folder: Path) -> list[Path]:
         """The clients may delete all else before its damage is noticed.  Returns the new pieces in the folder."""
         before = set(folder.glob(CHUNK_FILES))
-        name, content = f"rot/{self._bits.getrandbits(64):x}", self._bits.randbytes(LASTING_FILE)
+        name = f"rot/{self._bits.getrandbits(64):x}"
+        content = self._bits.randbytes(LASTING_FILE)
         done = self._cluster.run_dfs("put", "--chunk-size", "256KiB", "-", name, data=content)
         if done.returncode:
             self._say(f"  the file to damage was not stored: {done.stderr!r}")
@@ -262,7 +266,8 @@ class Faults:
 
     def _rot_records(self) -> bool:
         """`dfs serve` must write them anew."""
-        cluster, machine = self._cluster, self._chance.choice(self._cluster.machines)
+        cluster = self._cluster
+        machine = self._chance.choice(self._cluster.machines)
         disk = self._chance.choice(machine.disks)
         cluster.stop(machine)
         paths = [disk.path / name for name in ("cluster.key", "disk.json")]
@@ -275,7 +280,8 @@ class Faults:
 
     def _roll_back(self, is_whole_machine: bool) -> bool:
         """To a snapshot that was taken while it ran.  A whole machine also forgets which state it has served."""
-        cluster, machine = self._cluster, self._chance.choice(self._cluster.machines)
+        cluster = self._cluster
+        machine = self._chance.choice(self._cluster.machines)
         disks = list(machine.disks) if is_whole_machine else [self._chance.choice(machine.disks)]
         home = cluster.home_of(machine.name)
         resume = self._pause(machine)
@@ -300,8 +306,10 @@ class Faults:
     def _clone(self, is_beside: bool) -> bool:
         """An older copy of a disk is named for a while.  Beside its original it must be reported and not served.
         Instead of it, it is served, so the original lacks those changes when it returns."""
-        cluster, machine = self._cluster, self._chance.choice(self._cluster.machines)
-        own, original = machine.disks, self._chance.choice(machine.disks)
+        cluster = self._cluster
+        machine = self._chance.choice(self._cluster.machines)
+        own = machine.disks
+        original = self._chance.choice(machine.disks)
         (clone,) = cluster.copy_disks([original])
         self._go_on()
         self._say(f"  {clone.path.name} is a copy of {original.path.name} of {machine.name}")
@@ -339,7 +347,8 @@ class Faults:
 
     def _replace_machine(self) -> bool:
         """A fourth machine joins, and one of the others is retired."""
-        cluster, leaving = self._cluster, self._chance.choice(self._cluster.machines)
+        cluster = self._cluster
+        leaving = self._chance.choice(self._cluster.machines)
         cluster.join(1)
         self._meanwhile()
         cluster.wait_until_whole()

@@ -48,7 +48,9 @@ class KeyOperation:
 
     def after(self, state: Versions) -> tuple[bool, Versions]:
         """Whether the outcome fits ``state``, and the state that it leaves."""
-        act, subject, is_refused = self.entry.act, self.entry.subject, self.entry.outcome is Outcome.REFUSED
+        act = self.entry.act
+        subject = self.entry.subject
+        is_refused = self.entry.outcome is Outcome.REFUSED
         found = None if is_refused else self.entry.answer
         if act is Act.PUT_DAMAGED:
             return is_refused, state
@@ -93,7 +95,8 @@ def never_seen(entries: Sequence[Entry]) -> list[str]:
 def unavailable(entries: Sequence[Entry]) -> list[str]:
     """Faults excuse an error, but not so many that the clients were hardly served.  They wait and repeat."""
     outcomes = Counter(each.outcome for each in entries if each.client != READ_BACK)
-    unknown, total = outcomes[Outcome.UNKNOWN], outcomes.total()
+    unknown = outcomes[Outcome.UNKNOWN]
+    total = outcomes.total()
     return [f"{unknown} of {total} operations failed"] if unknown > MAX_UNKNOWN * total else []
 
 

@@ -16,8 +16,11 @@ from dfs.cli.cluster.processes import TWISTD
 from dfs.test.harness import Cluster, wait
 
 MIB = 1 << 20
-META, CHUNK, CLIENT = (1, 2, 3), (1, 2, 3, 4), 5
-NEAR, FAR = (1, 2, CLIENT), (3, 4)
+META = (1, 2, 3)
+CHUNK = (1, 2, 3, 4)
+CLIENT = 5
+NEAR = (1, 2, CLIENT)
+FAR = (3, 4)
 TRANSFER = """
 import sys
 from dfs.client import blocking

@@ -29,10 +29,12 @@ class LoopDisk:
     """
 
     def __init__(self, folder: Path, name: str, cleanup: ExitStack, size: int = SIZE, kind: str = "ext4") -> None:
-        self.path, self.image = folder / name, folder / f"{name}.img"
+        self.path = folder / name
+        self.image = folder / f"{name}.img"
         self.path.mkdir()
         kind, *options = kind.split()
-        self._size, self._mkfs = size, (f"mkfs.{kind}", "-q", *options, *(EXT4_OPTIONS if kind == "ext4" else ()))
+        self._size = size
+        self._mkfs = (f"mkfs.{kind}", "-q", *options, *(EXT4_OPTIONS if kind == "ext4" else ()))
         try:
             self._format()
             self._attach()
@@ -134,6 +136,7 @@ class LoopDisk:
 
     def fill(self) -> Path:
         """Take all free space; returns the file that has it."""
-        filler, size = self.path / "filler", self.image.stat().st_size
+        filler = self.path / "filler"
+        size = self.image.stat().st_size
         subprocess.run(["fallocate", "--length", str(size), filler], check=False, capture_output=True)  # what fits
         return filler

@@ -238,7 +238,8 @@ class FullDisksCase(ServeCase):
 
     def is_empty(self, *flags: str) -> bool:
         for disk in self.loops:
-            member, reserve = disk.path / "metadata", watermarks_of(shutil.disk_usage(disk.path).total, 8 * MIB).member
+            member = disk.path / "metadata"
+            reserve = watermarks_of(shutil.disk_usage(disk.path).total, 8 * MIB).member
             is_member_large = member.exists() and taken(member) > reserve + EMPTY_TABLES
             if is_member_large or taken(disk.path / "chunks", *flags) > EMPTY_CHUNKS:
                 return False

@@ -35,9 +35,11 @@ class ChartTests(EngineCase):
         """Store and read files without ever trying again.  Returns their names, the errors and the longest wait."""
         stored: list[str] = []
         errors: list[str] = []
-        s3, longest = self.s3(url, KEYS, 40), 0.0
+        s3 = self.s3(url, KEYS, 40)
+        longest = 0.0
         while not done.wait(0.1):
-            name, began = f"file-{len(stored) + len(errors)}", time.monotonic()
+            name = f"file-{len(stored) + len(errors)}"
+            began = time.monotonic()
             try:
                 s3.put_object(Bucket="media", Key=name, Body=content(name))
                 between = time.monotonic()

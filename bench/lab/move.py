@@ -87,7 +87,8 @@ class MoveCase(ServeCase):
         moved = [self.move(*words) for words in (("--bucket", "vault"), one[4:], everything[4:])]
         assert "because of locks" in self.moving.out, self.moving.out
 
-        left, arrived = self.listing(self.theirs), self.listing(self.ours, reads=True)
+        left = self.listing(self.theirs)
+        arrived = self.listing(self.ours, reads=True)
         assert left == [row for row in before if row[0] == "vault" and _is_locked(row[1])], left[:20]
         assert [row for row in arrived if row[1] != "a/hidden"] == before, sorted({*arrived} ^ {*before})[:20]
         assert self.ours.get_object(Bucket="photos", Key="a/hidden")["Body"].read() == b"a/hidden"
@@ -124,7 +125,8 @@ class MoveCase(ServeCase):
 
     def fill(self, objects: int, large: int) -> None:
         def put(bucket: str, number: int) -> None:
-            at, draw = {"Bucket": bucket, "Key": _key(number)}, Random(f"{bucket}{number}")
+            at = {"Bucket": bucket, "Key": _key(number)}
+            draw = Random(f"{bucket}{number}")
             is_locked = bucket == "vault" and _is_locked(at["Key"])
             until = datetime.now(UTC) + timedelta(days=1)
             lock = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": until} if is_locked else {}
@@ -184,7 +186,8 @@ class MoveCase(ServeCase):
 
     def timed(self, command: Process) -> str:
         """Wait for its end.  Returns its time and its peak of memory."""
-        began, peak = time.monotonic(), 0
+        began = time.monotonic()
+        peak = 0
         while command.process.poll() is None:
             with contextlib.suppress(OSError, IndexError):
                 peak = int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{command.process.pid}/status").read_text())[0])

@@ -56,7 +56,9 @@ class Network:
         return f"dfs-lab-{os.getpid()}-{host}"
 
     def _plug(self, host: int) -> None:
-        inside, switch, port = self._namespace(host), self._namespace(SWITCH), f"port{host}"
+        inside = self._namespace(host)
+        switch = self._namespace(SWITCH)
+        port = f"port{host}"
         mac = f"02:00:00:00:00:{host:02x}"
         ip("-n", inside, "link", "add", "eth0", "address", mac, "type", "veth", "peer", "name", port, "netns", switch)
         ip("-n", inside, "address", "add", f"{address(host)}/24", "dev", "eth0")

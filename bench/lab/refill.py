@@ -46,7 +46,8 @@ def main() -> None:
         layout = config.read(cluster.dir)
         assert layout is not None
         nodes = {node.name: node for node in layout.nodes}
-        old, new = "chunk-1", f"chunk-{width + 1}"
+        old = "chunk-1"
+        new = f"chunk-{width + 1}"
 
         def told(name: str) -> dict[str, int | str]:
             return next(each for each in cluster.document("status")["chunk_servers"] if each["name"] == name)
@@ -68,13 +69,15 @@ def main() -> None:
         cluster.dfs("redundancy", "--wait")
         kill(old)
         data_shards = int(options.scheme.partition("+")[0]) if "+" in options.scheme else 1
-        pieces, length = int(told(old)["chunks"]), options.count * options.object_size // data_shards
+        pieces = int(told(old)["chunks"])
+        length = options.count * options.object_size // data_shards
         disk.drop_cache()
         image = cleanup.enter_context(open(disk.image, "rb"))
         processes.started(nodes[new], processes.start(layout, nodes[new]), 120.0)
         wait_until(lambda: any(data.glob("chunks/*/*/*")) or any(data.glob("segments/*")), 0.05)
         before, began = disk.counts(), time.monotonic()
-        spent, seconds = before - before, 0.0
+        spent = before - before
+        seconds = 0.0
         while time.monotonic() - began < seconds + 8 or int(told(new)["chunks"]) < pieces:
             for _ in range(20):
                 pause(0.1)

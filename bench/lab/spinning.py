@@ -73,7 +73,8 @@ class SpinningDisk(LoopDisk):
             if not shutil.which("cc"):
                 raise NotPermitted("a spinning disk needs a C compiler")
             run("cc", "-O2", "-o", self._program, Path(__file__).with_name("spinning.c"))
-        self._drive, self._panel_file = folder / f"{name}.drive", folder / f"{name}.panel"
+        self._drive = folder / f"{name}.drive"
+        self._panel_file = folder / f"{name}.panel"
         self._drive.touch()
         self._panel_file.write_bytes(bytes(ctypes.sizeof(Panel)))
         with self._panel_file.open("r+b") as file:

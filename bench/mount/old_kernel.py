@@ -17,7 +17,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-KERNEL, MODULES = "linux.uml", Path("/usr/lib/uml/modules")
+KERNEL = "linux.uml"
+MODULES = Path("/usr/lib/uml/modules")
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"  # in the guest
 TIMEOUT = 1800
 TESTS = [sys.executable, "-m", "twisted.trial", "--temp-directory=/run/trial", "--reporter=bwverbose", "dfs.mount"]

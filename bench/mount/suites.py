@@ -47,14 +47,16 @@ def pjdfstest(path: Path, folder: Path, groups: list[str]) -> bool:
         return subprocess.run(["sh", test], cwd=folder, capture_output=True, text=True, check=False).stdout
 
     tests = [test for group in groups for test in sorted((path.parent / "tests" / group).glob("*.t"))]
-    sums, is_right = Counter[str](), bool(tests)
+    sums = Counter[str]()
+    is_right = bool(tests)
     with ThreadPoolExecutor(4) as pool:  # they sleep much
         for test, output in zip(tests, pool.map(run, tests), strict=True):
             name, checks = f"{test.parent.name}/{test.stem}", re.findall(r"^(?:not )?ok.*", output, re.MULTILINE)
             failures = [line for line in checks if line.startswith("not")]
             known, why = EXCEPTIONS.get(name, (0, ""))
             if len(failures) != known or f"1..{len(checks)}\n" not in output:
-                is_right, why = False, "UNEXPECTED"
+                is_right = False
+                why = "UNEXPECTED"
                 print(f"{name}: {len(failures)} checks fail, not {known}", *(f"\n  {line[:300]}" for line in failures))
             sums += Counter({"pass": len(checks) - len(failures), f"fail ({why})": len(failures)})
     print("pjdfstest:", ", ".join(f"{number} {what}" for what, number in sums.items()))

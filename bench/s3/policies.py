@@ -63,7 +63,8 @@ REQUESTS = {
     "list versions": ("GET", "versions=", b""), "versioning": ("GET", "versioning=", b""),
     "policy": ("GET", "policy=", b""),
 }  # fmt: skip
-CHANGES, OF_BUCKETS = ("put", "delete", "put tags"), ("list", "list versions", "versioning", "policy")
+CHANGES = ("put", "delete", "put tags")
+OF_BUCKETS = ("list", "list versions", "versioning", "policy")
 EXPLAINED = ("a listing is cut down", "a denial hides names", "a denial of one listing holds for versions")
 
 
@@ -117,7 +118,9 @@ def draw_statement(random: Random) -> dict[str, Any]:
 
 def ask(side: Side, random: Random) -> tuple[str, frozenset[str] | None]:
     """A random request, and the names in its answer; None if it was refused."""
-    kind, bucket, key = random.choice([*REQUESTS]), random.choice(("box", *BUCKETS)), random.choice([*OBJECTS])
+    kind = random.choice([*REQUESTS])
+    bucket = random.choice(("box", *BUCKETS))
+    key = random.choice([*OBJECTS])
     (method, query, body), path = REQUESTS[kind], f"/{bucket}" if kind in OF_BUCKETS else f"/{bucket}/{key}"
     if kind.startswith("list"):
         more = {"prefix": random.choice(["", "d/", "e/", "ann/", "d/y"])} | random.choice([{}, {"delimiter": "/"}])
@@ -145,7 +148,8 @@ def difference(what: str, text: str, ours: frozenset[str] | None, theirs: frozen
 
 
 def compare(ours: Side, theirs: Side, policies: int, requests: int) -> bool:
-    counts, seed = Counter[str](), 0
+    counts = Counter[str]()
+    seed = 0
     while counts["policies"] < policies:
         random = Random(seed := seed + 1)
         wide = [statement("*", random.choice(["*", "box*"]))] * (random.random() < 0.3)
@@ -171,7 +175,8 @@ def rates(side: Side, rounds: int) -> None:
     statements = [statement("*", f"other{n}/*.jpg", Condition=CONDITIONS[n][1], effect="Deny") for n in range(5)]
     statements += [statement("GetObject", f"{BUCKET}/*/{n}/*.png") for n in range(4)]
     set_policy(side, policy(*statements, statement("GetObject PutObject", f"{BUCKET}/*")))
-    admin, ratios = side.keys, {method: list[float]() for method in ("PUT", "GET")}
+    admin = side.keys
+    ratios = {method: list[float]() for method in ("PUT", "GET")}
     for turn in range(rounds + 1):
         found = {}
         for side.keys in (admin, ANN) if turn % 2 else (ANN, admin):

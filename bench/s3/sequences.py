@@ -48,13 +48,16 @@ OTHER_ANSWERS = (
 
 def compare(side: Side, seeds: int, steps: int, without: Collection[str]) -> set[str]:
     """Print each kind of difference with its first example.  Returns their subjects."""
-    s3, calls, whole = boto_client(side.url, side.keys), 0, 0
+    s3 = boto_client(side.url, side.keys)
+    calls = 0
+    whole = 0
     found: dict[str, list[tuple[int, Difference]]] = defaultdict(list)
     for seed in range(seeds):
         sequence = Sequence(s3, f"seed-{seed}-{len(without)}", seed, without)
         for difference in sequence.play(steps):
             found[difference.subject].append((seed, difference))
-        calls, whole = calls + sequence.calls, whole + (sequence.step == steps)
+        calls = calls + sequence.calls
+        whole = whole + (sequence.step == steps)
     counts = f"{calls} calls, {sum(map(len, found.values()))} differences, {whole} of {seeds} sequences to their end"
     print(f"{side.name}, {'second' if without else 'first'} round: {counts}", flush=True)
     for subject, ((seed, first), *others) in sorted(found.items()):

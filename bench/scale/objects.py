@@ -48,10 +48,15 @@ BATCH = 5000  # objects between two notes of progress
 CALM, CALM_FOR, CALM_TIMEOUT = 0.1, 2, 300  # a share of one core, for so many seconds; and the longest wait for that
 
 FIRST_PUT = "PUT a second, 16 at once, in the first seconds after a start"
-PUT, GET = "PUT a second, 16 at once", "GET a second, 16 at once"
-FULL, DELIMITED = "full listing, names a second", "listing of 1,000 folders, ms"
-START, MEMORY, FILL_MEMORY = "time to start, s", "memory, MiB", "most memory while it was filled, MiB"
-BUSY, METADATA = "time from the start until its own work is done, s", "disk for metadata, MiB"
+PUT = "PUT a second, 16 at once"
+GET = "GET a second, 16 at once"
+FULL = "full listing, names a second"
+DELIMITED = "listing of 1,000 folders, ms"
+START = "time to start, s"
+MEMORY = "memory, MiB"
+FILL_MEMORY = "most memory while it was filled, MiB"
+BUSY = "time from the start until its own work is done, s"
+METADATA = "disk for metadata, MiB"
 
 
 def key_of(number: int) -> str:
@@ -72,13 +77,16 @@ class Store:
     """
 
     def __init__(self, side: Side, size: int) -> None:
-        self.side, self.size = side, size
+        self.side = side
+        self.size = size
         self.title = f"{side.name}, {size:,} objects"
         self.figures: dict[str, list[float]] = defaultdict(list)
         self._progress = Path(side.cluster.folder, "progress.json")
 
     def fill(self, by_copying: bool) -> None:
-        side, stored, memory = self.side, 0, 0.0
+        side = self.side
+        stored = 0
+        memory = 0.0
         if self._progress.exists():
             stored, memory, keys, side.hosts = json.loads(self._progress.read_text())
             side.keys = tuple(keys)
@@ -88,7 +96,8 @@ class Store:
         while stored < through_s3:
             numbers = range(stored, min(self.size, stored + BATCH))
             speed = rate(side, "PUT", {f"{BUCKET}/{key_of(number)}": BODY for number in numbers}, 64)
-            stored, memory = numbers.stop, max(memory, now := side.memory())
+            stored = numbers.stop
+            memory = max(memory, now := side.memory())
             self._progress.write_text(json.dumps([stored, memory, side.keys, side.hosts]))
             print(f"{self.title}: {stored:,} stored, {speed:.0f} a second, {now:.0f} MiB", file=sys.stderr)
         self.figures[FILL_MEMORY].append(memory)
@@ -144,7 +153,9 @@ class Store:
 
     def _list(self, expected: int, tag: bytes, **asked: str) -> float:
         """The seconds for all pages, without those for signing.  Raises RuntimeError if a name is missing."""
-        side, seconds, count = self.side, 0.0, 0
+        side = self.side
+        seconds = 0.0
+        count = 0
         signer = Session().create_client(
             "s3", "us-east-1", endpoint_url=side.url, config=Config(signature_version="s3v4"),
             aws_access_key_id=side.keys[0], aws_secret_access_key=side.keys[1],
@@ -199,7 +210,8 @@ def _options(words: list[str] | None) -> argparse.Namespace:
 
 def main(words: list[str] | None = None) -> None:
     options = _options(words)
-    program, stores = os.path.abspath(shutil.which(options.minio) or ""), []
+    program = os.path.abspath(shutil.which(options.minio) or "")
+    stores = []
     with ExitStack() as stack:
         top = os.path.abspath(options.folder or stack.enter_context(tempfile.TemporaryDirectory(prefix="dfs-scale-")))
         for name in [options.only] if options.only else ["dfs", "minio"]:

@@ -51,15 +51,19 @@ def name_of(number: int) -> str:
 
 def add_files(store: IKeyValueStore, count: int) -> None:
     """Add so many files that are like MODEL, and count them in the head, its hash and the usage of the bucket."""
-    head, row, usage = HEAD.get(store), NAMES.get(store, MODEL), USAGE.get(store, top_folder(MODEL))
+    head = HEAD.get(store)
+    row = NAMES.get(store, MODEL)
+    usage = USAGE.get(store, top_folder(MODEL))
     assert head is not None and row is not None and usage is not None
     model = FILES.get(store, row.number)
     assert model is not None
-    copy, template = copy_of(model), FILES.codec.encode(evolve(model, name=name_of(0)))
+    copy = copy_of(model)
+    template = FILES.codec.encode(evolve(model, name=name_of(0)))
     for first in range(0, count, IN_A_FOLDER):
         rows = {}
         for number in range(first, min(count, first + IN_A_FOLDER)):
-            name, file_id = name_of(number), row.number + (1 << 32) + number
+            name = name_of(number)
+            file_id = row.number + (1 << 32) + number
             rows[NAMES.key(name)] = NAMES.codec.encode(NameRow(file_id, copy))
             rows[FILES.key(file_id)] = template.replace(name_of(0).encode(), name.encode())
         head.hash = updated(head.hash, dict.fromkeys(rows), rows)
@@ -105,7 +109,8 @@ class Jobs:
     """:ivar rows: of the table."""
 
     def __init__(self, side: Dfs, count: int) -> None:
-        self._side, self._count = side, count
+        self._side = side
+        self._count = count
         self.rows: list[str] = []
 
     def members(self) -> list[Path]:
@@ -127,7 +132,8 @@ class Jobs:
         return longest
 
     def measure(self, title: str, job: Callable[[], object], is_serving: bool = True) -> None:
-        done, began = threading.Event(), time.monotonic()
+        done = threading.Event()
+        began = time.monotonic()
         with ThreadPoolExecutor(1) as pool:
             uploads = pool.submit(self._upload_until, done) if is_serving else None
             try:
@@ -154,7 +160,8 @@ class Jobs:
         self._side.wait_for("PUT", f"{BUCKET}/without-a-member")
 
     def wait_for_members(self) -> None:
-        began, newest = time.monotonic(), max(self.applied())
+        began = time.monotonic()
+        newest = max(self.applied())
         while not (self._side.is_whole() and min(self.applied()) >= newest):
             if (waited := time.monotonic() - began) > LONGEST_JOB:
                 raise TimeoutError(f"the member was not replaced:\n{self._side.logs()}")

@@ -38,14 +38,17 @@ AGE_MS = 3_600_000
 def add_deleted(store: IKeyValueStore, count: int) -> None:
     """Add so many files that are like the deleted MODEL, and count them in the head, its hash and the usage."""
     ((until, row),) = FORMER.page(store, 1, MODEL + "\0")
-    head, model, usage = HEAD.get(store), FILES.get(store, row.number), USAGE.get(store, top_folder(MODEL))
+    head = HEAD.get(store)
+    model = FILES.get(store, row.number)
+    usage = USAGE.get(store, top_folder(MODEL))
     assert head is not None and model is not None and usage is not None and usage.past is not None
     model = evolve(model, name=name_of(0), ends_ms=model.ends_ms - AGE_MS)
     template = FILES.codec.encode(model)
     for first in range(0, count, IN_A_FOLDER):
         rows = {}
         for number in range(first, min(count, first + IN_A_FOLDER)):
-            name, file_id = name_of(number), row.number + (1 << 32) + number
+            name = name_of(number)
+            file_id = row.number + (1 << 32) + number
             rows[FILES.key(file_id)] = template.replace(model.name.encode(), name.encode())
             rows[FORMER.key(name, until)] = FORMER.codec.encode(NumberRecord(file_id))
             rows[WAITING.key(model.ends_ms, file_id)] = MARK
@@ -64,7 +67,11 @@ class OneDisk(Dfs):
 
 def undo(side: Dfs, moment: str) -> str:
     """Run `dfs undo`, and look at the memory twice a second.  Returns the figures."""
-    began, cpu, served, own, own_cpu = time.monotonic(), side.cpu_seconds(), 0.0, 0, 0.0
+    began = time.monotonic()
+    cpu = side.cpu_seconds()
+    served = 0.0
+    own = 0
+    own_cpu = 0.0
     process = side.cluster.begin("undo", f"{BUCKET}/", "--to", moment, "--yes", "--json")
     while process.poll() is None:
         served = max(served, side.memory())

@@ -15,7 +15,8 @@ class Minio(Side):
 
     def __init__(self, machines: Sequence[int], program: str, folder: str = "") -> None:
         super().__init__(machines, folder)
-        self._program, self._ports = program, free_ports(len(machines))
+        self._program = program
+        self._ports = free_ports(len(machines))
         self.port = self._ports[0]
         if len(machines) > 1:
             self.hosts = [PRIVATE] * len(machines)

@@ -32,7 +32,8 @@ class SeaweedFS(Side):
         credentials = [{"accessKey": self.keys[0], "secretKey": self.keys[1]}]
         users = [{"name": "bench", "credentials": credentials, "actions": ["Admin"]}]
         Path(first, "s3.json").write_text(json.dumps({"identities": users}))
-        place, master = [f"-ip={host}", f"-ip.bind={host}", "-dataCenter=dc", "-rack=r"], f"-master={host}:{MASTER}"
+        place = [f"-ip={host}", f"-ip.bind={host}", "-dataCenter=dc", "-rack=r"]
+        master = f"-master={host}:{MASTER}"
         self.spawn(
             "server", *self._weed, "server", *place, f"-dir={first}", "-volume.max=30", "-master.telemetry=false",
             "-master.defaultReplication=002", "-filer", f"-filer.localSocket={first}/filer.sock",

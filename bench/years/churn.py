@@ -30,7 +30,8 @@ from bench.years.calendar import OBJECTS, Calendar
 from dfs.test.harness import wait
 from dfs.test.harness.processes import pause
 
-KIB, MIB = 1 << 10, 1 << 20
+KIB = 1 << 10
+MIB = 1 << 20
 VERSIONED = "versioned"
 SIZES = 1 * KIB, 20 * KIB, 300 * KIB
 LARGE = 5 * MIB  # one object of each bucket, which gets files of its own

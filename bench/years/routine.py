@@ -31,11 +31,17 @@ from dfs.protocol.values import FileId, Generation
 from dfs.runtime.rest import rest_after
 
 TARGET_RECORDS = 300_000_000
-PAGE, SEEK = 4096, 0.008
-HOUR, DAY = 3600.0, 86_400.0
+PAGE = 4096
+SEEK = 0.008
+HOUR = 3600.0
+DAY = 86_400.0
 
-FIRST_INVENTORY, INVENTORY = "inventories after a member's start", "inventories that agree"
-BACKUP, SCRUB, SWEEP, WALK = "backup", "scrub of the tables", "sweep of all chunks", "walk over all files"
+FIRST_INVENTORY = "inventories after a member's start"
+INVENTORY = "inventories that agree"
+BACKUP = "backup"
+SCRUB = "scrub of the tables"
+SWEEP = "sweep of all chunks"
+WALK = "walk over all files"
 CENSUS = "census, if the metrics are read while files change"
 PERIODS = {
     BACKUP: DAY,
@@ -178,7 +184,8 @@ def main(words: list[str] | None = None) -> None:
         parser.error("--objects takes two counts, the smaller one first")
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that `timeout` leaves no server behind
 
-    small, large = count(few), count(many)
+    small = count(few)
+    large = count(many)
     print(f"| job | rows, {few:,} objects | rows, {many:,} | hours at the target | every, days | share of the disk |")
     print("|---|---|---|---|---|---|")
     for job in small:

@@ -44,7 +44,9 @@ from dfs.disk.real import RealDisk
 MIB = 1 << 20
 PUTS = 8
 LENGTH = 20_000
-START, CHANGES, SNAPSHOT = "start", "puts, removals and timers", "a new snapshot of the index"
+START = "start"
+CHANGES = "puts, removals and timers"
+SNAPSHOT = "a new snapshot of the index"
 
 
 class PhantomFolder(proxyForInterface(IDisk, "_disk")):  # type: ignore[misc]

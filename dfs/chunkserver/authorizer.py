@@ -24,7 +24,10 @@ class Authorizer:
     """
 
     def __init__(self, node: str, keys: KeyRing, clock: ClusterClock, seconds: Callable[[], float]) -> None:
-        self._node, self._keys, self._clock, self._seconds = node, keys, clock, seconds
+        self._node = node
+        self._keys = keys
+        self._clock = clock
+        self._seconds = seconds
         self._protected: bool | None = None
         self._revoked: frozenset[int] = frozenset()
         self._told_ms = 0
@@ -70,7 +73,8 @@ class Authorizer:
         self._check_heard(self._clock.known)
         if grant.kind is GrantKind.PUT and peer.trusted and peer.role is Role.CHUNK:
             return
-        now_ms, session = self._clock.now_ms(self._seconds()), peer.claim.session if peer.claim else b""
+        now_ms = self._clock.now_ms(self._seconds())
+        session = peer.claim.session if peer.claim else b""
         self._keys.check(grant, grant.kind, ref.file_id, ref.index, ref.generation, now_ms, spread, session)
 
     def sign_receipt(self, receipt: Receipt) -> bytes:

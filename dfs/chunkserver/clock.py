@@ -22,7 +22,9 @@ class ClusterClock:
     def observe(self, told_ms: int, now: float, leads: bool) -> None:
         """Metadata said ``told_ms`` just now, 0 says nothing; ``leads``: it was the leader's word."""
         if told_ms and (not self.known or leads or told_ms > self.now_ms(now)):
-            self.known, self._told_ms, self._at = True, told_ms, now
+            self.known = True
+            self._told_ms = told_ms
+            self._at = now
 
     def now_ms(self, now: float) -> int:
         """The estimate, 0 while nothing is known."""

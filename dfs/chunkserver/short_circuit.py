@@ -64,8 +64,12 @@ class ShortCircuit:
         self, services: PutServices, service: ChunkService, traffic: ClientTraffic, machine: IMachine,
         key: SealedKey | None,
     ) -> None:  # fmt: skip
-        self._services, self._service, self._traffic = services, service, traffic
-        self._store, self._machine, self._key = services.store, machine, key
+        self._services = services
+        self._service = service
+        self._traffic = traffic
+        self._store = services.store
+        self._machine = machine
+        self._key = key
         self._running: list[SharedPut] = []
         self._mapped: memoryview | None = None
         self._unmapping: IDelayedCall | None = None
@@ -112,7 +116,8 @@ class ShortCircuit:
         self._mapped = self._unmapping = None
 
     async def _store_all(self, memory: str, replicas: Sequence[SharedReplica], is_batch: bool) -> list[int]:
-        store, running = self._store, SharedPut(replicas, self._services.runtime.reactor.seconds())
+        store = self._store
+        running = SharedPut(replicas, self._services.runtime.reactor.seconds())
         self._service.check_room()
         if self._running and running.began > self._running[0].began + STALL_TIMEOUT:  # each more would keep a thread
             raise Busy(f"the disk of {self._services.node} does not answer")
@@ -135,7 +140,8 @@ class ShortCircuit:
 
     def _put_of(self, view: memoryview, replica: SharedReplica) -> SmallPut:
         """The writer has hashed these very bytes after their CRCs, so the CRCs prove the hash too."""
-        piece, length = replica.piece, replica.length
+        piece = replica.piece
+        length = replica.length
         if len(content := view[piece.offset : piece.offset + length]) < length:
             raise BadRequest("the writer's memory is too short")
         hashes = self._services.all_hash

@@ -152,7 +152,8 @@ def makeService(options: Options) -> IService:
     install_monotonic(reactor)
     spare_garbage_collector(reactor)
     options.try_start()
-    keys, is_in_background = options.config.disk_keys, options.parent is not None and not options.parent["nodaemon"]
+    keys = options.config.disk_keys
+    is_in_background = options.parent is not None and not options.parent["nodaemon"]
     if options.is_new and keys is not None and is_in_background:  # there nobody sees the same warning in the log
         print(f"dfs-chunk: {WARNING.format(path=keys.path)}", file=sys.__stderr__)
 

@@ -58,7 +58,8 @@ class Parser(argparse.ArgumentParser):
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
         """As argparse does it, but what is left over is a plain name or a mistake."""
-        words, after = list(args), []
+        words = list(args)
+        after = []
         if self._takes_names and "--" in words:
             cut = words.index("--")
             words, after = words[:cut], words[cut + 1 :]

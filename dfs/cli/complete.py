@@ -40,7 +40,9 @@ class Question(NamedTuple):
 def question(before: Sequence[str], typed: str) -> Question:
     """What may follow ``before``, where ``typed`` is the beginning of it.  Pure."""
     commands: Sequence[Row | Action] = ROWS
-    parser, command, value_of = Parser(add_help=True, parents=[common()]), "", None
+    parser = Parser(add_help=True, parents=[common()])
+    command = ""
+    value_of = None
     for word in before:
         if value_of is not None:
             value_of = None
@@ -51,9 +53,11 @@ def question(before: Sequence[str], typed: str) -> Question:
             chosen = next((each for each in commands if word in (each.name, each.short)), None)
             if chosen is None:
                 return Question([])
-            command, found = command or chosen.name, load(chosen)
+            command = command or chosen.name
+            found = load(chosen)
             if isinstance(found, Command):
-                commands, parser = (), parser_of("dfs", chosen.text, found)
+                commands = ()
+                parser = parser_of("dfs", chosen.text, found)
             else:
                 commands = found
     if value_of is not None:
@@ -91,7 +95,8 @@ def remote_names(before: Sequence[str], typed: str) -> list[str]:
         options, _ = argparse.ArgumentParser.parse_known_args(common(None), [*before])
     except UsageError:
         return []
-    options.patience, options.needs_cluster = COMPLETION_TIMEOUT, True
+    options.patience = COMPLETION_TIMEOUT
+    options.needs_cluster = True
     found: list[str] = []
 
     async def ask(reactor: Any) -> int:

@@ -84,7 +84,8 @@ async def run(client: Client, options: argparse.Namespace, settings: Settings, r
     printer = ImportPrinter(options.json, bar)
     ask = partial(confirm, options, runtime)
     compared = await run_import(client, _options(options, settings), runtime, printer, ask)
-    tally, counts = printer.tally, printer.tally.counts
+    tally = printer.tally
+    counts = printer.tally.counts
     result = evolve(
         compared, copied=counts["files"], bytes=tally.bytes, updated=counts["updated"], deleted=counts[DELETED],
         left_out=tuple(printer.omissions),

@@ -116,7 +116,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         code = exit_code_of(error, options.json)
         flush()
         return code
-    bar, hint = make_bar(options), command.if_interrupted
+    bar = make_bar(options)
+    hint = command.if_interrupted
     if getattr(options, "append", False):  # a repeated append appends again
         hint = "the bytes may have been appended already; check the size with `dfs stat` before you try again"
     code = run_command(lambda reactor: run(options, settings, real_runtime(reactor), bar), options.json, bar.end, hint)

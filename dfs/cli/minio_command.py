@@ -40,7 +40,8 @@ def translate(words: Sequence[str], volumes: str = "", base: str = "/") -> Trans
     :param volumes: MINIO_VOLUMES, which counts if no folder is named.
     :param base: the folder in which MinIO would run.
     """
-    found, rest = Translation([], [], []), iter(words)
+    found = Translation([], [], [])
+    rest = iter(words)
     patterns = []
     for word in rest:
         flag, has_value, value = word.partition("=")

@@ -17,8 +17,11 @@ from dfs.client.names import BUCKET_NAMES, is_bucket_name
 from dfs.protocol.messages import NotifyTarget, Right
 from dfs.runtime.settings import pasted, text_of
 
-USER, PASSWORD, BUCKETS = "MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD", "MINIO_DEFAULT_BUCKETS"
-OLDER_USER, OLDER_PASSWORD = "MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"
+USER = "MINIO_ROOT_USER"
+PASSWORD = "MINIO_ROOT_PASSWORD"
+BUCKETS = "MINIO_DEFAULT_BUCKETS"
+OLDER_USER = "MINIO_ACCESS_KEY"
+OLDER_PASSWORD = "MINIO_SECRET_KEY"
 DOORS = {
     "MINIO_ADDRESS": "gateway",
     "MINIO_CONSOLE_ADDRESS": "console",
@@ -93,7 +96,8 @@ def read_key(variables: Mapping[str, str], name: str) -> tuple[str, str]:
     """The value of USER or PASSWORD, and the variable that gave it.  Blocks; raises UsageError.
 
     A file wins, and may be named as a Docker secret.  MinIO's image names files that need not exist."""
-    plain, variable = variables.get(name, ""), f"{name}_FILE"
+    plain = variables.get(name, "")
+    variable = f"{name}_FILE"
     if not (given := variables.get(variable)):
         return plain, name
     try:
@@ -125,14 +129,16 @@ def default_buckets(text: str) -> dict[str, int]:
 
 def webhooks(variables: Mapping[str, str]) -> tuple[list[NotifyTarget], list[str]]:
     """The targets of bucket notifications that are enabled, and the variables that give them.  Raises UsageError."""
-    targets, used = [], []
+    targets = []
+    used = []
     for variable in sorted(variables):
         found = re.fullmatch(f"{WEBHOOK}ENABLE(_.+)?", variable)
         if found and variables[variable].lower() not in (*ON, *OFF):
             raise UsageError(f"{printable(variable)} is neither on nor off", "set it to one of the two")
         if found and variables[variable].lower() in ON:
             ending = found[1] or ""
-            address, token = f"{WEBHOOK}ENDPOINT{ending}", f"{WEBHOOK}AUTH_TOKEN{ending}"
+            address = f"{WEBHOOK}ENDPOINT{ending}"
+            token = f"{WEBHOOK}AUTH_TOKEN{ending}"
             secret = variables.get(token, "").encode(errors="surrogatepass")
             targets.append(NotifyTarget(variables.get(address, ""), name=ending[1:] or "_", token=secret))
             try:

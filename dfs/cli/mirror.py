@@ -70,7 +70,8 @@ class Journal(Printer):
 
     def __init__(self, as_json: bool, bar: Bar, tells_all: bool) -> None:
         super().__init__(as_json, bar)
-        self._tells_all, self._problem = tells_all, ""
+        self._tells_all = tells_all
+        self._problem = ""
         self._told: set[str] = set()
 
     def failed(self, name: str, error: DFSError) -> None:

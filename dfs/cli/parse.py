@@ -37,7 +37,8 @@ def short_help() -> str:
 
 def _menu(prog: str, text: str, commands: str, default: object, add_help: bool = True) -> Parser:
     """A parser for the flags before the name of a command, and that name."""
-    usage, description = f"{prog} [flags] COMMAND ...", f"{text}\n\n{commands}"
+    usage = f"{prog} [flags] COMMAND ..."
+    description = f"{text}\n\n{commands}"
     parser = Parser(prog=prog, usage=usage, description=description, parents=[common(default)], add_help=add_help)
     parser.add_argument("words", nargs=argparse.PARSER, help=argparse.SUPPRESS).required = False
     return parser
@@ -112,14 +113,16 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         if not words:
             raise _needs_action(prog, command, f"`{prog}` needs an action")
         entry = _choose(prog, words[0], command)
-        options.action, prog = entry.name, f"{prog} {entry.name}"
+        options.action = entry.name
+        prog = f"{prog} {entry.name}"
     if entry.name in ("head", "tail") and words[1:] and words[1][:1] == "-" and words[1][1:].isdigit():
         words[1] = f"-n{words[1][1:]}"  # as in `head -5`
     parser = parser_of(prog, entry.text, command)
     if not parser.takes("--off") and "--" not in words:
         _refuse_off(prog, options.command, words)
     parser.parse_args(words[1:], options)
-    options.chosen, options.needs_cluster = command, command.needs_cluster
+    options.chosen = command
+    options.needs_cluster = command.needs_cluster
     if command.check is not None:
         try:
             command.check(options)

@@ -33,7 +33,9 @@ class Printer(SyncObserver):
     """Prints failures and warnings at once, and keeps the sums in ``tally``."""
 
     def __init__(self, as_json: bool, bar: Bar) -> None:
-        self.as_json, self.bar, self.tally = as_json, bar, Tally(as_json, bar)
+        self.as_json = as_json
+        self.bar = bar
+        self.tally = Tally(as_json, bar)
         self.differences = 0
 
     def say(self, text: str, **document: object) -> None:
@@ -99,7 +101,8 @@ def _check(options: argparse.Namespace) -> None:
 
 async def sync(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     """`dfs sync`."""
-    wanted, printer = _sync_options(options, settings), Printer(options.json, bar)
+    wanted = _sync_options(options, settings)
+    printer = Printer(options.json, bar)
     tally = printer.tally
     tally.counts[DELETED] = 0
     client = await as_of(client, options, [wanted.prefix])

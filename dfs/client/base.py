@@ -551,7 +551,8 @@ class BaseClient:
 
     async def explain_file(self, info: FileInfo, index: int | None = None) -> AsyncIterator[Explanation]:
         """Explain each chunk of a file, or one.  They are counted as :meth:`chunks` lists them."""
-        chunks, number = ChunkMap(self._context, info).walk(), 0
+        chunks = ChunkMap(self._context, info).walk()
+        number = 0
         while (index is None or number <= index) and (part := await chunks.take()) is not None:
             if index in (None, number):
                 yield evolve(await self.explain(part[1].file_id, part[1].chunk.index), name=info.name, index=number)

@@ -50,7 +50,8 @@ class CorsRule:
         return cls(origins, methods, headers, exposed, age, "".join(names[:1]))
 
     def elements(self) -> dict[str, list[str]]:
-        names, ages = [self.name] if self.name else [], [] if self.max_age is None else [str(self.max_age)]
+        names = [self.name] if self.name else []
+        ages = [] if self.max_age is None else [str(self.max_age)]
         texts = (names, self.origins, self.methods, self.headers, self.exposed, ages)
         return {tag: list(each) for tag, each in zip(ELEMENTS, texts, strict=True)}
 

@@ -29,7 +29,8 @@ def within(offset: int, length: int, at: int, pieces: Sequence[memoryview]) -> t
     found: list[memoryview] = []
     first = max(at, offset) - offset
     for piece in pieces:
-        low, high = max(offset, at), min(offset + length, at + len(piece))
+        low = max(offset, at)
+        high = min(offset + length, at + len(piece))
         if low < high:
             found.append(piece[low - at : high - at])
         at += len(piece)
@@ -79,7 +80,8 @@ class PieceDestination:
 
     def __init__(self, offset: int, length: int) -> None:
         self.pieces: list[memoryview] = []
-        self._offset, self._length = offset, length
+        self._offset = offset
+        self._length = length
 
     def write(self, offset: int, pieces: Sequence[memoryview]) -> None:
         if offset <= self._offset:  # each replica begins anew, and nothing of one that failed may stay

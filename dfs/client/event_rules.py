@@ -17,8 +17,10 @@ if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
 PUT, COPY, MULTIPART = (f"s3:ObjectCreated:{how}" for how in ("Put", "Copy", "CompleteMultipartUpload"))
-TAGGED, UNTAGGED = "s3:ObjectCreated:PutTagging", "s3:ObjectCreated:DeleteTagging"
-DELETE, MARKER = "s3:ObjectRemoved:Delete", "s3:ObjectRemoved:DeleteMarkerCreated"
+TAGGED = "s3:ObjectCreated:PutTagging"
+UNTAGGED = "s3:ObjectCreated:DeleteTagging"
+DELETE = "s3:ObjectRemoved:Delete"
+MARKER = "s3:ObjectRemoved:DeleteMarkerCreated"
 
 _NAMES = {
     (ChangeKind.PUT, Cause.PLAIN): PUT,

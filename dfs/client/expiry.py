@@ -33,7 +33,8 @@ def with_expiry(
     only: ExpiryFilter | None = None,
 ) -> list[ExpiryRule]:
     """The rules with these ages, in seconds, for a prefix and a filter.  None keeps an age as it is."""
-    edited, blank = with_ids(rules), ExpiryRule(prefix, 0, filter=only)
+    edited = with_ids(rules)
+    blank = ExpiryRule(prefix, 0, filter=only)
     if after is not None:
         edited = _set(edited, blank, lambda rule: rule.after_ms > 0, lambda rule: _with_age(rule, after))
     if versions_after is not None:
@@ -136,5 +137,6 @@ async def older_than(
             and not is_marker(info)
             and (not only or only.matches(info.size, info.properties))
         ):
-            number, size = number + 1, size + info.size
+            number = number + 1
+            size = size + info.size
     return number, size

@@ -107,7 +107,8 @@ class Folders:
     optional."""
 
     def __init__(self, context: Context, upload: Callable[..., Awaitable[object]]) -> None:
-        self._context, self._upload = context, upload
+        self._context = context
+        self._upload = upload
 
     async def page(self, prefix: str, *, delimiter: str = "/", after: str = "", limit: int = PAGE) -> FilePage:
         """At most ``limit`` files and folders whose names are greater than ``after``; markers are among the files.
@@ -205,7 +206,9 @@ class Folders:
         """
         check_name(folder)
         check_name(target)
-        context, old, new = self._context, under(folder), under(target)
+        context = self._context
+        old = under(folder)
+        new = under(target)
         state = await context.mutate(
             lambda operation: m.RenameFolder(operation, old, new, replace, exclusive), FolderRename, repeatable=False
         )

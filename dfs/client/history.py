@@ -101,7 +101,8 @@ class History:
     """``fs.history``: a folder as it was.  Settings and snapshots belong to top folders, and to admins."""
 
     def __init__(self, context: Context, client: Files) -> None:
-        self._context, self._client = context, client
+        self._context = context
+        self._client = client
 
     async def moment(self, name: str, when: Past = "now", *, partial: bool = False) -> Moment:
         """Find a moment in the past of a file or folder, for :meth:`dfs.client.api.Client.at`.
@@ -157,7 +158,8 @@ class History:
         with suppress(FileNotFound):
             info = await self._client.stat(name)
             kept.append(KeptVersion(info.last_change_ms, info, None))
-        markers, ids = [], {}
+        markers = []
+        ids = {}
         if top_folder(name) and (await self._client.folders.info(top_folder(name))).settings.versioning:
             async for version in Versions(self._context).list(name):
                 if version.name != name:
@@ -178,7 +180,8 @@ class History:
         old = self._client.at(await self.moment(prefix, before, partial=partial)).list(prefix)
         later = self._client if after is None else self._client.at(await self.moment(prefix, after, partial=partial))
         new = later.list(prefix)
-        left, right = await anext(old, None), await anext(new, None)
+        left = await anext(old, None)
+        right = await anext(new, None)
         while left or right:
             name = min((info.name for info in (left, right) if info), key=str.encode)
             found = Difference(name, *(info if info and info.name == name else None for info in (left, right)))
@@ -194,7 +197,8 @@ class History:
         """
         if prefix != top_folder(prefix):
             return {}
-        moment, found = await self.moment(prefix, since, partial=True), {}
+        moment = await self.moment(prefix, since, partial=True)
+        found = {}
         then = self._client.at(moment)
         for folder in [prefix] if prefix else [each.name async for each in then.level() if isinstance(each, Folder)]:
             later = [each for each in (await self._client.folders.info(folder)).removals if each.stamp > moment.stamp]
@@ -271,7 +275,8 @@ class History:
         :param versions: also erase the S3 versions that were replaced or deleted by then, unless they are locked.
         """
         moment = await self.drop_moment(folder, before)
-        stamp, locked = moment.stamp, []
+        stamp = moment.stamp
+        locked = []
         await self._change(m.DropHistory, m.Done, folder, stamp)
         for snapshot in await self.snapshots(folder):
             if snapshot.stamp < stamp or (before == "now" and snapshot.stamp == stamp):
@@ -289,7 +294,8 @@ class History:
     async def drop_moment(self, folder: str, before: Past) -> Moment:
         """The moment before which :meth:`drop` ends the past.  An age such as ``7d`` counts only the time in which the
         cluster has run, so a clock that is ahead cannot make new files look old."""
-        moment, age = await self.moment(under(folder), before, partial=True), None
+        moment = await self.moment(under(folder), before, partial=True)
+        age = None
         if isinstance(before, str):
             with suppress(BadTime):  # it is the label of a snapshot
                 age = age_of(before)
@@ -328,10 +334,13 @@ class History:
         """
         if uploads and prefix:
             raise BadRequest("unfinished uploads are given up in all folders at once", hint="name no folder")
-        ended, count, length = m.UploadsEnded(0, 0, uploads), 0, 0
+        ended = m.UploadsEnded(0, 0, uploads)
+        count = 0
+        length = 0
         while ended.more:
             ended = await self._context.ask(m.EndIdleUploads(), m.UploadsEnded)
-            count, length = count + ended.count, length + ended.bytes
+            count = count + ended.count
+            length = length + ended.bytes
         return evolve(await self._purge(prefix, None), uploads=count, upload_bytes=length)
 
     async def _purge(self, prefix: str, stamp: int | None) -> Emptied:
@@ -347,7 +356,8 @@ class History:
             except Forbidden:
                 forbidden += 1
             else:
-                files, size = files + 1, size + trashed.info.size
+                files = files + 1
+                size = size + trashed.info.size
 
         listed = self._client.trash(prefix, m.TrashOrder.NEWEST)  # so it never meets what is deleted meanwhile
         await self._for_each((each async for each in listed if stamp is None or each.until <= stamp), purge)

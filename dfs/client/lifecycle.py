@@ -18,8 +18,11 @@ MAX_DAYS = 1_000_000
 MAX_KEPT = 100  # older versions that a rule spares
 MAX_SIZE = (1 << 63) - 1
 ABORT = "AbortIncompleteMultipartUpload"
-OLDER, KEPT, MARKERS = "NoncurrentVersionExpiration", "NewerNoncurrentVersions", "ExpiredObjectDeleteMarker"
-LARGER, SMALLER = "ObjectSizeGreaterThan", "ObjectSizeLessThan"
+OLDER = "NoncurrentVersionExpiration"
+KEPT = "NewerNoncurrentVersions"
+MARKERS = "ExpiredObjectDeleteMarker"
+LARGER = "ObjectSizeGreaterThan"
+SMALLER = "ObjectSizeLessThan"
 ALL_VERSIONS = "ExpiredObjectAllVersions"
 
 CHILDREN = {
@@ -61,7 +64,8 @@ def rule_from_xml(rule: Element, folder: str) -> ExpiryRule:
     Raises BadRequest, whose message is the reason."""
     _check_children(rule)
     rule = _without_namespaces(rule)
-    name, status = rule.findtext("ID", ""), rule.findtext("Status")
+    name = rule.findtext("ID", "")
+    status = rule.findtext("Status")
     if status not in ("Enabled", "Disabled"):
         raise MalformedRule("a rule has the Status Enabled or Disabled")
     prefix = folder + _prefix(rule)
@@ -75,7 +79,8 @@ def rule_from_xml(rule: Element, folder: str) -> ExpiryRule:
     markers = rule.findtext(f"Expiration/{MARKERS}", "false").strip()
     if markers not in ("true", "false"):
         raise MalformedRule(f"{MARKERS} is true or false")
-    older, is_on = older or (NO_AGE_MS if kept else 0), status == "Enabled"
+    older = older or (NO_AGE_MS if kept else 0)
+    is_on = status == "Enabled"
     parsed = ExpiryRule(prefix, files, uploads, name, is_on, older, kept, markers == "true", _filter(rule))
     if not parsed.has_action:
         raise BadRequest(f"a rule needs at least one action: Expiration, {OLDER} or {ABORT}")

@@ -116,11 +116,16 @@ class UploadMany:
         self, requests: SharedRequests, pairs: AsyncIterator[Pair],
         options_for: Callable[[str], Awaitable[UploadOptions]], skip_same: bool, told: OnFileDone, meter: Meter,
     ) -> None:  # fmt: skip
-        self._requests, self._context = requests, requests.context
-        self._pairs, self._options_for, self._skip_same = pairs, options_for, skip_same
-        self._told, self._meter = told, meter
+        self._requests = requests
+        self._context = requests.context
+        self._pairs = pairs
+        self._options_for = options_for
+        self._skip_same = skip_same
+        self._told = told
+        self._meter = meter
         self._ready: deque[LocalFile] = deque()
-        self._feeding, self._large = Lock(), Lock()
+        self._feeding = Lock()
+        self._large = Lock()
 
     async def run(self, parallel: int) -> None:
         """Upload all files.  Returns when the outcome of each has been reported."""
@@ -156,7 +161,8 @@ class UploadMany:
         options = await self._options_for(found.pair.name)
         if found.content is None or len(found.content) > options.chunk_size_for(None):
             return await locked(self._large, lambda: self._upload_large(found.pair, options))
-        options, size = evolve(options, properties=found.properties), len(found.content)
+        options = evolve(options, properties=found.properties)
+        size = len(found.content)
         if self._skip_same and await self._is_there(found.pair, options, found.content):
             return True, size
         try:
@@ -248,11 +254,17 @@ class DownloadMany:
         self, requests: SharedRequests, infos: AsyncIterator[FileInfo], path_of: PathOf, force: bool, skip_same: bool,
         sync: bool, told: OnFileDone, meter: Meter,
     ) -> None:  # fmt: skip
-        self._requests, self._context = requests, requests.context
-        self._infos, self._path_of = infos, path_of
-        self._force, self._skip_same, self._sync = force, skip_same, sync
-        self._told, self._meter = told, meter
-        self._feeding, self._large = Lock(), Lock()
+        self._requests = requests
+        self._context = requests.context
+        self._infos = infos
+        self._path_of = path_of
+        self._force = force
+        self._skip_same = skip_same
+        self._sync = sync
+        self._told = told
+        self._meter = meter
+        self._feeding = Lock()
+        self._large = Lock()
         self._ready: deque[tuple[FileInfo, str]] = deque()
         self._writes: Coalescer[Write, bool | DFSError] = Coalescer(
             requests.context.runtime.reactor, self._write_all, lambda write: None, lambda write: len(write.content),

@@ -49,7 +49,9 @@ class Multipart:
     """
 
     def __init__(self, requests: SharedRequests, recipes: RecipeQueue) -> None:
-        self._requests, self._context, self._recipes = requests, requests.context, recipes
+        self._requests = requests
+        self._context = requests.context
+        self._recipes = recipes
 
     async def begin(
         self,
@@ -143,7 +145,8 @@ class Multipart:
         """
         chosen = tuple(m.ChosenPart(part.number, part.version) for part in parts)
         choice = hashlib.sha256(b"".join(part.version.to_bytes(8, "big") for part in parts)).digest()
-        first, begins = 0, True
+        first = 0
+        begins = True
 
         def step(operation: m.Operation) -> m.CompleteMultipart:
             return m.CompleteMultipart(
@@ -152,7 +155,8 @@ class Multipart:
             )  # fmt: skip
 
         while (answer := await self._context.mutate(step, m.Completion)).file is None:
-            first, begins = answer.next, False
+            first = answer.next
+            begins = False
         await self._recipes.add(upload.name)
         return answer.file
 

@@ -163,7 +163,8 @@ class OutputFile(io.BufferedIOBase):
                 self._stream = _Stream(client, self.name, self._options)
             await self._stream.put(piece)
 
-        piece, self._piece = bytes(self._piece), bytearray()
+        piece = bytes(self._piece)
+        self._piece = bytearray()
         try:
             wait(self._client.begin(put))
         except BaseException:  # Ctrl-C too: a piece may be missing now

@@ -101,7 +101,8 @@ class ReactorThread:
 def _plain(error: BaseException | None) -> BaseException:
     """An error as the caller is to see it: what the cluster says is a sentence, without our way to it above."""
     if isinstance(error, DFSError | SettingError):
-        error.__cause__, error.__suppress_context__ = None, True
+        error.__cause__ = None
+        error.__suppress_context__ = True
         return error.with_traceback(None)
     return error or RuntimeError("it failed without an error")
 
@@ -189,7 +190,8 @@ class ThreadClient:
 
         async def run() -> T:
             if self._client is None or self._thread is not thread:
-                self._client, self._thread = api.connect(self._meta, thread.reactor, **self._options), thread
+                self._client = api.connect(self._meta, thread.reactor, **self._options)
+                self._thread = thread
             return await work(self._client)
 
         return thread.begin(run)
@@ -222,7 +224,8 @@ class Calls:
     """
 
     def __init__(self, call: Callable[..., Any], part: str) -> None:
-        self._invoke, self._part = call, part
+        self._invoke = call
+        self._part = part
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         if name.startswith("_"):

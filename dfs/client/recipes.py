@@ -57,11 +57,14 @@ class RecipeQueue:
     """The names whose recipes one client has yet to store."""
 
     def __init__(self, requests: SharedRequests) -> None:
-        self._requests, self._reactor = requests, requests.context.runtime.reactor
+        self._requests = requests
+        self._reactor = requests.context.runtime.reactor
         self._names: dict[str, None] = {}
         self._running: Deferred[None] | None = None
-        self._is_idle, self._is_closing = True, False
-        self._room, self._rested = FlowSwitch(), FlowSwitch()
+        self._is_idle = True
+        self._is_closing = False
+        self._room = FlowSwitch()
+        self._rested = FlowSwitch()
 
     async def add(self, name: str) -> None:
         """Queue a file to have its recipes stored.  This waits only if the queue is crowded."""

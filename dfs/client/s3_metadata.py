@@ -19,7 +19,8 @@ from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import ETAG, MAX_OWN, MAX_PROPERTIES, TAG, Properties, length_of
 
 META = "x-amz-meta-"
-RESERVED, S3 = "dfs.", "dfs.s3."
+RESERVED = "dfs."
+S3 = "dfs.s3."
 KEPT = ("Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Expires")
 DEFAULT_TYPE = "binary/octet-stream"
 MAX_TAGS = 10
@@ -94,7 +95,8 @@ def _described(describing: tuple[tuple[str, str], ...]) -> Properties:
 
 
 def to_headers(info: FileInfo) -> dict[str, str]:
-    properties, tags = properties_of(info), 0
+    properties = properties_of(info)
+    tags = 0
     guessed = None if properties.get(ETAG) else mimetypes.types_map.get(splitext(info.name)[1].lower())
     headers = {
         "ETag": header_value(f'"{etag_of(info)}"'),
@@ -141,7 +143,8 @@ def with_tags(properties: Properties, tags: Sequence[tuple[str, str]], most: int
 
 def checked(properties: Properties) -> Properties:
     """Return ``properties`` unchanged.  Raises BadRequest if they exceed the cluster's limits."""
-    keys, length = MAX_OWN - SPARE_KEYS, MAX_PROPERTIES - SPARE_BYTES
+    keys = MAX_OWN - SPARE_KEYS
+    length = MAX_PROPERTIES - SPARE_BYTES
     longest = max(len(text.encode()) for text in (properties.content_type, *(each.key for each in properties.own)))
     if len(properties.own) > keys or length_of(properties) > length or longest > MAX_TEXT:
         sentence = f"metadata and tags have at most {keys} keys and {length} bytes; a key or the type {MAX_TEXT} bytes"

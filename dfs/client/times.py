@@ -56,7 +56,8 @@ def parse_time(text: str, now: datetime) -> datetime:
 
 def age_of(text: str) -> timedelta | None:
     """How long ago, if the text is a duration such as ``7d``.  Raises BadTime."""
-    one, other = datetime(2020, 1, 1, tzinfo=UTC), datetime(2020, 1, 1, 0, 0, 1, tzinfo=UTC)
+    one = datetime(2020, 1, 1, tzinfo=UTC)
+    other = datetime(2020, 1, 1, 0, 0, 1, tzinfo=UTC)
     age = one - parse_time(text, one)
     return age if age == other - parse_time(text, other) else None
 
@@ -65,7 +66,8 @@ def with_zone(time: datetime) -> datetime:
     """A time without a zone is taken as local time.  Raises BadTime where that is not exactly one moment."""
     if time.tzinfo is not None:
         return time
-    first, second = time.replace(fold=0).astimezone(), time.replace(fold=1).astimezone()
+    first = time.replace(fold=0).astimezone()
+    second = time.replace(fold=1).astimezone()
     if first != second:
         raise BadTime(
             f"{time.isoformat()} is ambiguous here, because the clocks were changed then",

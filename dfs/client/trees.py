@@ -166,7 +166,8 @@ class Trees:
         :raises BadName: one of the two lies below the other.
         :raises Unavailable: as :meth:`upload`.
         """
-        old, new = under(prefix), under(target)
+        old = under(prefix)
+        new = under(target)
         if files is None and (old.startswith(new) or new.startswith(old)):
             raise BadName(f"{old!r} cannot move to {new!r}: one lies below the other", "move it via a third name")
         act = self._copy if keep else self._rename
@@ -228,7 +229,10 @@ class LocalFolder:
     """
 
     def __init__(self, disk: IDisk, threads: IThreads, out: str, prefix: str, real_path: Callable[[str], str]) -> None:
-        self._disk, self._threads, self._out, self._prefix = disk, threads, out, prefix
+        self._disk = disk
+        self._threads = threads
+        self._out = out
+        self._prefix = prefix
         self._real_path = real_path
         self._known: dict[str, None] = {}
 

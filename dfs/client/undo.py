@@ -170,7 +170,8 @@ class Undo:
         self, removed: Mapping[str, FolderRemoval]
     ) -> tuple[list[str], list[tuple[Difference, DFSError]]]:
         """Restore the settings of removed top folders.  Returns the folders that succeeded, and the failures."""
-        done, failed = [], list[tuple[Difference, DFSError]]()
+        done = []
+        failed = list[tuple[Difference, DFSError]]()
         for folder, removal in removed.items():
             try:
                 request = partial(m.RestoreSettings, folder=folder, stamp=removal.stamp)
@@ -188,7 +189,9 @@ class Undo:
         self, differences: Iterable[Difference], untold: type[DFSError] | tuple[()] = ()
     ) -> list[tuple[Difference, DFSError]]:
         """Undo the differences, and return the failures.  Errors of the class ``untold`` are left to a second try."""
-        told, todo, failed = self._told, iter(differences), list[tuple[Difference, DFSError]]()
+        told = self._told
+        todo = iter(differences)
+        failed = list[tuple[Difference, DFSError]]()
 
         async def work() -> None:
             for each in todo:
@@ -206,7 +209,8 @@ class Undo:
         return failed
 
     async def _undo_one(self, found: Difference) -> None:
-        client, present = self._client, found.after.file_id if found.after else NOTHING
+        client = self._client
+        present = found.after.file_id if found.after else NOTHING
         if found.before is None:
             await client.delete(found.name, if_version=present)
         elif found.kind is DifferenceKind.PROPERTIES:

@@ -40,7 +40,8 @@ def upload_any(
     requests: SharedRequests, source: Uploadable, options: UploadOptions, progress: Observer | None = None
 ) -> Awaitable[UploadResult]:
     """Store a source by the fastest route that fits it.  Raises TypeError for anything that is not a source."""
-    context, is_file = requests.context, options.part is None
+    context = requests.context
+    is_file = options.part is None
     # From far away a large chunk is worth the search for the nearest server, which only a stream makes.
     most = min(LARGE - 1 if context.caller.is_far else MAX_MEDIUM, options.chunk_size_for(None))
     if isinstance(source, io.BytesIO) and source.getbuffer().nbytes - source.tell() <= most:
@@ -90,7 +91,8 @@ async def _upload_buffered(
 ) -> UploadResult:
     """A program may have hundreds of streams open, and each gathers a chunk in memory.  So only a few get large
     chunks."""
-    places, has_place = context.long_streams, False
+    places = context.long_streams
+    has_place = False
 
     async def afford(large: int) -> int:
         nonlocal has_place

@@ -50,7 +50,8 @@ class FileEvent:
 
 def events_of(page: ChangePage, prefix: str = "") -> list[FileEvent]:
     """The changes of a page whose names begin with ``prefix``."""
-    changes, events = [each for each in page.changes if each.name.startswith(prefix)], []
+    changes = [each for each in page.changes if each.name.startswith(prefix)]
+    events = []
     for each, following in zip(changes, [*changes[1:], None], strict=False):
         stamp = each.stamp + page.offset
         position = stamp - bool(following and following.stamp == each.stamp)
@@ -84,7 +85,8 @@ async def batches(
             page = await history.changes(top, after - offset)
         if after < page.first or page.offset != offset:
             raise HistoryGone(f"the cluster was recovered after the position {after}", "compare the folder anew")
-        events, after = events_of(page, prefix), page.position + offset
+        events = events_of(page, prefix)
+        after = page.position + offset
         if page.changes or not follow or told is None or after - told >= QUIET_STAMPS:
             yield events, (told := after)
         if not page.more:

@@ -349,7 +349,8 @@ class _Reader(_Source):
             case Absent(value):
                 return self.constant("absent", value)
             case Text(limit) | Blob(limit):
-                size, name = self.length(limit), self.fresh()
+                size = self.length(limit)
+                name = self.fresh()
                 text = ".decode()" if isinstance(kind, Text) else ""
                 self.line(f"{name} = data[at:at + {size}]{text}; at += {size}")
                 return name
@@ -384,7 +385,8 @@ class _Reader(_Source):
         return name
 
     def maybe(self, kind: Maybe) -> str:
-        present, name = self.read(Flag()), self.fresh()
+        present = self.read(Flag())
+        name = self.fresh()
         self.flush()
         self.line(f"{name} = None")
         self.line(f"if {present}:")
@@ -396,7 +398,8 @@ class _Reader(_Source):
         return name
 
     def items(self, kind: Items) -> str:
-        count, name = self.length(kind.limit), self.fresh()
+        count = self.length(kind.limit)
+        name = self.fresh()
         if isinstance(kind.kind, Number):
             size = struct.calcsize(">" + kind.kind.code)
             self.line(f'{name} = unpack_from(f">{{{count}}}{kind.kind.code}", data, at); at += {size} * {count}')
@@ -462,7 +465,8 @@ class _Writer(_Source):
 
     def packed(self) -> str:
         pack = self.constant("pack_run", self.layout().pack)
-        values, self._run = ", ".join(value for _, value in self._run), []
+        values = ", ".join(value for _, value in self._run)
+        self._run = []
         return f"{pack}({values})"
 
     def flush(self) -> None:

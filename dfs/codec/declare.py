@@ -58,7 +58,8 @@ class _Whole(Construct):  # type: ignore[misc]  # construct has no types
         self._layout = layout
 
     def _parse(self, stream: BytesIO, context: Any, path: str) -> Any:
-        context.level, context.late = 0, []
+        context.level = 0
+        context.late = []
         value = _Field(self._layout)._parse(stream, context, path)
         at = stream.tell()
         end = at + len(stream.read())
@@ -73,7 +74,8 @@ class _Whole(Construct):  # type: ignore[misc]  # construct has no types
         return value
 
     def _build(self, value: Any, stream: BytesIO, context: Any, path: str) -> Any:
-        context.level, context.late = 0, []
+        context.level = 0
+        context.late = []
         _Field(self._layout)._build(value, stream, context, path)
         end = stream.tell()
         while context.late:

@@ -99,11 +99,13 @@ def _isal(library: ctypes.CDLL) -> Multiply:
         return (ctypes.c_void_p * len(held))(*map(_address, held)), held
 
     def multiply(matrix: Matrix, inputs: Sequence[Bytes], outputs: Sequence[memoryview]) -> None:
-        k, length = len(inputs), len(inputs[0])
+        k = len(inputs)
+        length = len(inputs[0])
         tables = ctypes.create_string_buffer(32 * k * len(matrix))
         library.ec_init_tables(k, len(matrix), bytes(factor for row in matrix for factor in row), tables)
         assert len(outputs) == len(matrix) and all(len(each) == length for each in (*inputs, *outputs))
-        sources, targets = pointers(inputs), pointers(outputs)
+        sources = pointers(inputs)
+        targets = pointers(outputs)
         library.ec_encode_data(length, k, len(matrix), tables, sources[0], targets[0])
 
     return multiply
@@ -180,15 +182,18 @@ def cut(parts: Parts, start: int, length: int, step: int = STEP) -> Iterator[mem
     views = iter(parts)
     rest = memoryview(b"")
     for at in range(0, length, step):
-        taken, missing = [], min(step, length - at)
+        taken = []
+        missing = min(step, length - at)
         while missing:
             if not rest:
                 following = next(views, None)
                 whole = memoryview(bytes(start + missing) if following is None else following)
-                rest, start = whole[start:], max(0, start - len(whole))
+                rest = whole[start:]
+                start = max(0, start - len(whole))
             if part := rest[:missing]:
                 taken.append(part)
-                rest, missing = rest[len(part) :], missing - len(part)
+                rest = rest[len(part) :]
+                missing = missing - len(part)
         yield taken[0] if len(taken) == 1 else memoryview(b"".join(taken))
 
 
@@ -239,7 +244,8 @@ def recover(shards: Mapping[int, Parts], position: int) -> list[memoryview] | No
 
     No hash covers a range.  So the parity that was given is made again from the result.  Only the true slices give it,
     and this direction does not use the inverted matrix."""
-    used, found = [at for at in shards if at >= len(shards)], []
+    used = [at for at in shards if at >= len(shards)]
+    found = []
     for row in _rows(shards.values()):
         given = dict(zip(shards, row, strict=True))
         slices = decode(given)

@@ -49,7 +49,8 @@ def _fillings(buffer: memoryview, pieces: Sequence[Piece]) -> Iterator[memoryvie
         while rest:
             part = rest[: len(buffer) - filled]
             buffer[filled : filled + len(part)] = part
-            rest, filled = rest[len(part) :], filled + len(part)
+            rest = rest[len(part) :]
+            filled = filled + len(part)
             if filled == len(buffer):
                 yield buffer
                 filled = 0
@@ -73,7 +74,8 @@ class PageWriter:
         """As IDiskFile.pwrite.  ``direct`` gets one aligned piece, and may write less of it."""
         if self.is_refused or offset % PAGE or sum(map(len, pieces)) < self._least:
             return ordinary(pieces, offset)
-        buffer, written = self._take_buffer(), 0
+        buffer = self._take_buffer()
+        written = 0
         try:
             for pages in _fillings(buffer, pieces):
                 written += (count := direct([pages], offset + written))
@@ -100,7 +102,8 @@ class DirectFile(RealFile):
 
     def __init__(self, path: str, descriptor: int, pages: PageWriter, files: OpenFiles | None) -> None:
         super().__init__(path, descriptor, files)
-        self._pages, self._bypasses = pages, False
+        self._pages = pages
+        self._bypasses = False
         self._mode = threading.Lock()  # O_DIRECT belongs to the descriptor, so no other call may run while it is set
 
     def bypass_cache(self, bypasses: bool = True) -> None:

@@ -89,11 +89,13 @@ def _units(pieces: Iterable[Piece], offset: int) -> Iterator[tuple[int, Piece]]:
         view = memoryview(piece).cast("B")
         while view:
             part = view[: UNIT - offset % UNIT]
-            view, offset = view[len(part) :], offset + len(part)
+            view = view[len(part) :]
+            offset = offset + len(part)
             parts.append(part)
             if offset % UNIT == 0:
                 yield start, parts[0] if len(parts) == 1 else b"".join(parts)
-                parts, start = [], offset
+                parts = []
+                start = offset
     if parts:
         yield start, b"".join(parts)
 
@@ -106,9 +108,12 @@ def _cipher(key: algorithms.AES, offset: int) -> Cipher[modes.XTS]:
 
 def _encrypted(key: algorithms.AES, pieces: Iterable[Piece], offset: int) -> Iterator[memoryview]:
     """Encrypt whole blocks.  The result comes in batches, and each is overwritten by the next."""
-    buffer, first, used = _scratch.buffer, offset % UNIT, 0
+    buffer = _scratch.buffer
+    first = offset % UNIT
+    used = 0
     for start, content in _units(pieces, offset):
-        context, skip = _cipher(key, start).encryptor(), start % UNIT
+        context = _cipher(key, start).encryptor()
+        skip = start % UNIT
         used += context.update_into(b"".join((ZEROS[:skip], content)) if skip else content, buffer[used:])
         if used >= BATCH:
             yield buffer[first:used]
@@ -140,7 +145,9 @@ class EncryptedFile:
 
     def __init__(self, file: IDiskFile, folder_key: bytes, entropy: Callable[[int], bytes]) -> None:
         self.path = file.path
-        self._file, self._folder_key, self._entropy = file, folder_key, entropy
+        self._file = file
+        self._folder_key = folder_key
+        self._entropy = entropy
         self._key: algorithms.AES | None = None  # once its header is known to be written
         self._writing = threading.Lock()  # ranges that do not overlap may share a block
 
@@ -183,7 +190,8 @@ class EncryptedFile:
         return _length(self._file.size())
 
     def pread(self, length: int, offset: int) -> bytes:
-        key, skip = self.stored_key(), offset % BLOCK
+        key = self.stored_key()
+        skip = offset % BLOCK
         stored = self._file.pread(skip + length + BLOCK, START + offset - skip)
         end = len(stored) - BLOCK
         if end <= skip:
@@ -201,7 +209,8 @@ class EncryptedFile:
 
     def _write(self, pieces: Iterable[Piece], offset: int, end: int) -> None:
         """Write the range with the gap before it and the rest of its first and last block, and a header if needed."""
-        size, key = self.size(), self.stored_key()
+        size = self.size()
+        key = self.stored_key()
         if key is None and size:  # a new header ends the old bytes for good, so ask the disk itself once more
             self._file.distrust_cache()
             key = self.stored_key()
@@ -209,10 +218,12 @@ class EncryptedFile:
         before = self.pread(start % BLOCK, start - start % BLOCK) if start % BLOCK else b""
         after = self.pread(-end % BLOCK, end) if end % BLOCK and end < size else b""
         plain = chain([before], _zeros(offset - start), pieces, [after.ljust(-end % BLOCK, b"\0")])
-        at, first = START + start - len(before), []
+        at = START + start - len(before)
+        first = []
         if key is None:
             salt = self._entropy(SALT)
-            key, header = self._key_of(salt), self._header(salt)
+            key = self._key_of(salt)
+            header = self._header(salt)
             first = [(header.ljust(COPIES[1], b"\0") + header).ljust(START, b"\0")]
             if at > START:
                 self._file.pwrite(first, 0)
@@ -221,7 +232,8 @@ class EncryptedFile:
             is_new_end = at + len(batch) >= START + end > START + size
             filler = [bytes(BLOCK - -end % BLOCK)] if is_new_end else []
             self._file.pwrite([*first, batch, *filler], 0 if first else at)
-            at, first = at + len(batch), []
+            at = at + len(batch)
+            first = []
         self._key = key
 
     def allocate(self, length: int) -> None:
@@ -269,7 +281,10 @@ class EncryptedDisk(proxyForInterface(IDisk, "_disk")):  # type: ignore[misc]
     def __init__(
         self, disk: IDisk, folder_key: bytes, entropy: Callable[[int], bytes], clear: Container[str] = ()
     ) -> None:
-        self._disk, self._folder_key, self._entropy, self._clear = disk, folder_key, entropy, clear
+        self._disk = disk
+        self._folder_key = folder_key
+        self._entropy = entropy
+        self._clear = clear
 
     def open(self, path: str, create: bool = False, exclusive: bool = False, writable: bool = True) -> IDiskFile:
         file = self._disk.open(path, create, exclusive, writable)

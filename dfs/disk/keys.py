@@ -124,7 +124,8 @@ class DiskKeys:
 
         :param what: names the secret's file or folder in the message.
         """
-        head, wanted = sealed[:START], sealed_with(sealed)
+        head = sealed[:START]
+        wanted = sealed_with(sealed)
         key = next((key for key in self.keys if key_id(key) == wanted), None)
         if key is None:
             raise WrongKey(

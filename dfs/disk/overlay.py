@@ -35,14 +35,17 @@ class OverlayFile:
     """Made by :class:`OverlayDisk` only."""
 
     def __init__(self, below: IDisk, path: str, content: _Content) -> None:
-        self.path, self._below, self._content = path, below, content
+        self.path = path
+        self._below = below
+        self._content = content
 
     def size(self) -> int:
         return self._content.length
 
     def pread(self, length: int, offset: int) -> bytes:
         content = self._content
-        start, end = offset - offset % PAGE, min(offset + length, content.length)
+        start = offset - offset % PAGE
+        end = min(offset + length, content.length)
         found = bytearray(max(0, end - start) + PAGE)
         if start < min(end, content.kept):
             with closing(self._below.open(content.source, writable=False)) as file:
@@ -56,7 +59,8 @@ class OverlayFile:
     def pwrite(self, pieces: Sequence[bytes | memoryview | bytearray], offset: int) -> int:
         if not (new := b"".join(pieces)):
             return 0
-        start, end = offset - offset % PAGE, offset + len(new)
+        start = offset - offset % PAGE
+        end = offset + len(new)
         whole = self.pread(offset - start, start).ljust(offset - start, b"\0") + new + self.pread(-end % PAGE, end)
         for at in range(0, len(whole), PAGE):
             self._content.pages[start + at] = whole[at : at + PAGE].ljust(PAGE, b"\0")
@@ -65,7 +69,8 @@ class OverlayFile:
 
     def truncate(self, length: int) -> None:
         content = self._content
-        content.kept, content.length = min(content.kept, length), length
+        content.kept = min(content.kept, length)
+        content.length = length
         cut = ((at, page[: length - at]) for at, page in content.pages.items() if at < length)
         content.pages = {at: page.ljust(PAGE, b"\0") for at, page in cut}
 

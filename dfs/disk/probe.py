@@ -78,9 +78,13 @@ class Probe:
     """
 
     def __init__(self, disk: IDisk, folder: str, lock: str, witnesses: Sequence[str]) -> None:
-        self._disk, self.folder, self._lock, self._witnesses = disk, folder, lock, witnesses
+        self._disk = disk
+        self.folder = folder
+        self._lock = lock
+        self._witnesses = witnesses
         found = disk.stat(folder)
-        self.device, self._inode = found.device, found.inode
+        self.device = found.device
+        self._inode = found.inode
         self._count = 0
 
     def run(self) -> Condition | None:
@@ -172,10 +176,13 @@ class DiskWatch:
     def __init__(
         self, probe: Probe, run: Callable[..., Deferred[Any]], interval: float, found: Callable[[Condition], None]
     ) -> None:
-        self.probe, self.interval = probe, interval
+        self.probe = probe
+        self.interval = interval
         self.condition = SOUND
-        self._run, self._tell = run, found
-        self._interval_ticks, self._rested_ticks = max(1, int(interval // LONG_TICK)), 0
+        self._run = run
+        self._tell = found
+        self._interval_ticks = max(1, int(interval // LONG_TICK))
+        self._rested_ticks = 0
         self.tick_length = length = interval / self._interval_ticks
         self.is_in_doubt: Callable[[], bool] = bool
         self._hangs = Condition(
@@ -194,7 +201,9 @@ class DiskWatch:
             return
         self._ticks += 1
         if self._ticks >= PROBE_TIMEOUT_TICKS:
-            waiting, self._waiting, self._next = self._waiting + self._next, [], []
+            waiting = self._waiting + self._next
+            self._waiting = []
+            self._next = []
             self._found(self._hangs, waiting)
 
     def check(self) -> Deferred[Condition]:
@@ -216,7 +225,9 @@ class DiskWatch:
         except Exception:  # noqa: BLE001 - a defect here must not look like a disk that hangs
             _log.failure("a probe of {folder} failed", folder=self.probe.folder)
             found = None
-        waiting, self._waiting, self._ticks = self._waiting, [], None
+        waiting = self._waiting
+        self._waiting = []
+        self._ticks = None
         self._found(found or self.condition, waiting)
         if self._next and self._ticks is None:
             self._begin()

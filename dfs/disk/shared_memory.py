@@ -22,7 +22,11 @@ from dfs.disk.interfaces import ISharedMemory
 
 _ADDRESS = re.compile(r"(/proc/[0-9]+/fd/[0-9]+) (dfs-[0-9a-f]{32})")
 # Some builds of Python, such as conda-forge's, have neither os.memfd_create nor these constants.
-MFD_CLOEXEC, MFD_ALLOW_SEALING, F_ADD_SEALS, F_GET_SEALS, F_SEAL_SHRINK = 1, 2, 1033, 1034, 2
+MFD_CLOEXEC = 1
+MFD_ALLOW_SEALING = 2
+F_ADD_SEALS = 1033
+F_GET_SEALS = 1034
+F_SEAL_SHRINK = 2
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _mapped: WeakValueDictionary[str, mmap.mmap] = WeakValueDictionary()

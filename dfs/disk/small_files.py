@@ -41,7 +41,8 @@ def read_file(disk: IDisk, path: str) -> bytes:
 
 def read_either(disk: IDisk, path: str, is_sound: IsSound) -> bytes:
     """The first sound copy, or else a damaged one, so that the caller's decoder says what is wrong with it."""
-    damaged, errors = [], []
+    damaged = []
+    errors = []
     for each in both(path):
         try:
             if is_sound(content := read_file(disk, each)):

@@ -18,7 +18,8 @@ def write_sparse(file: IDiskFile, pieces: Sequence[memoryview], offset: int) -> 
     run: list[memoryview] = []
     start = offset
     for piece in pieces:
-        first, length = 0, piece.nbytes
+        first = 0
+        length = piece.nbytes
         for at in range(0, length, BLOCK):
             if piece[at] or not ZEROS.startswith(block := piece[at : at + BLOCK]):
                 continue
@@ -26,7 +27,8 @@ def write_sparse(file: IDiskFile, pieces: Sequence[memoryview], offset: int) -> 
                 if start < offset + at:
                     file.pwrite([*run, piece[first:at]], start)
                 first = at + len(block)
-                run, start = [], offset + first
+                run = []
+                start = offset + first
         run += (piece[first:],)
         offset += length
     if start < offset:

@@ -97,7 +97,8 @@ class _Compressed(io.BufferedIOBase):
 
     def __init__(self, compressor: Any, file: Any) -> None:
         super().__init__()
-        self._compressor, self._file = compressor, file
+        self._compressor = compressor
+        self._file = file
 
     def writable(self) -> bool:
         return True
@@ -177,8 +178,10 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
     ) -> None:
         super().__init__(**storage_options)
         self._meta = tuple(api.find_meta(meta, login))
-        self._patience, self._login = patience, login
-        self._at, self._past = _fixed(at), dict[str, blocking.BlockingClient]()
+        self._patience = patience
+        self._login = login
+        self._at = _fixed(at)
+        self._past = dict[str, blocking.BlockingClient]()
 
     def __reduce__(self) -> tuple[Any, ...]:
         """The same cluster for whoever gets it, wherever it runs."""
@@ -195,7 +198,8 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
         """The client that reads this name.  Each top folder has a past of its own."""
         if self._at is None:
             return self._client
-        client, folder = _client(self._meta, self._patience, self._login), top_folder(under(name))
+        client = _client(self._meta, self._patience, self._login)
+        folder = top_folder(under(name))
         if folder and "/" not in name and folder not in self._past:
             info = client.folders.info(folder)
             folder = folder if info.exists or info.past != PastUsage() else ""  # else it is a file beside the folders
@@ -406,7 +410,8 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
         places = zip(names, starts, ends, strict=True)
         for _, group in groupby(places, lambda place: self._at and top_folder(place[0])):
             wanted = list(group)
-            reader, distinct = self._reader(wanted[0][0]), list(dict.fromkeys(name for name, _, _ in wanted))
+            reader = self._reader(wanted[0][0])
+            distinct = list(dict.fromkeys(name for name, _, _ in wanted))
             files.update(zip(distinct, reader.each(open_file, distinct), strict=True))
             found += reader.each(read, wanted)
         for each in found:
@@ -470,7 +475,8 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
 
         :param move: give it the new name instead.
         """
-        source, target = self._strip_protocol(path1), self._strip_protocol(path2)
+        source = self._strip_protocol(path1)
+        target = self._strip_protocol(path2)
         if source == target:
             return
         try:

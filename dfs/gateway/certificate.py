@@ -56,7 +56,8 @@ class Certificate:
 
     def __init__(self, source: Source, complaint: str = "") -> None:
         """Load the certificate from ``source``.  Blocks; raises SettingError."""
-        self._source, self._complaint = source, complaint
+        self._source = source
+        self._complaint = complaint
         self.pem = source()
         self.context = self._newest = self._load(self.pem)
         self.context.sni_callback = self._choose
@@ -80,7 +81,8 @@ class Certificate:
         """Take the source's certificate if it is new and usable. Blocks."""
         try:
             if (pem := self._source()) != self.pem:
-                self._newest, self.pem = self._load(pem), pem
+                self._newest = self._load(pem)
+                self.pem = pem
                 _log.info("a new certificate is in use")
             self._trouble = ""
         except SettingError as error:
@@ -127,9 +129,12 @@ class Issuer:
         state_folder: str,
         folder: str = "",
     ) -> None:
-        self._state_folder, self._folder = state_folder, folder
+        self._state_folder = state_folder
+        self._folder = folder
         self._published: Ring | None = None
-        self._key_file, self._hosts, self._wall_time = key_file, [*found, *named], wall_time
+        self._key_file = key_file
+        self._hosts = [*found, *named]
+        self._wall_time = wall_time
         self._gateway = " ".join(sorted(set(named)))
         self._issued: tuple[ClusterKey, datetime.datetime, bytes] | None = None
 
@@ -194,7 +199,8 @@ def _read(path: str) -> bytes:
 def self_signed(folder: str, hosts: Iterable[str]) -> tuple[str, str]:
     """The files of a certificate and its key in ``folder``, made for ``hosts`` unless they are there.  Blocks; raises
     SettingError."""
-    certificate_file, key_file = os.path.join(folder, TRUSTED), os.path.join(folder, OWN_KEY)
+    certificate_file = os.path.join(folder, TRUSTED)
+    key_file = os.path.join(folder, OWN_KEY)
     if is_self_signed(folder):
         return certificate_file, key_file
     key = ec.generate_private_key(ec.SECP256R1())

@@ -182,7 +182,9 @@ class HttpServer:
     ) -> None:
         self.proxies = proxies
         self.memory = memory or Memory(runtime.reactor)
-        self.runtime, self.respond, self.finished = runtime, respond, finished
+        self.runtime = runtime
+        self.respond = respond
+        self.finished = finished
         self.connections: set[HttpConnection] = set()
         self._guests: set[Share] = set()
         self.in_flight = 0
@@ -254,9 +256,11 @@ class HttpConnection(protocol.Protocol):
     transport: Any
 
     def __init__(self, server: HttpServer, tls: ssl.SSLContext | None, stays: bool) -> None:
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._tls = tls.wrap_bio(self._incoming, self._outgoing, server_side=True) if tls else None
-        self._server, self._stays = server, stays
+        self._server = server
+        self._stays = stays
         self._reactor = server.runtime.reactor
         self._parser = RequestParser()
         self._received: deque[bytes] = deque()
@@ -365,8 +369,10 @@ class HttpConnection(protocol.Protocol):
             await self._send(_refusal(error.status, error), Exchange(), self.idle_since, head_only)
             return False
         self.idle_since = None
-        began, exchange = self._reactor.seconds(), request.exchange
-        server.in_flight, keeps_alive = server.in_flight + 1, None
+        began = self._reactor.seconds()
+        exchange = request.exchange
+        server.in_flight = server.in_flight + 1
+        keeps_alive = None
         try:
             response = await self._respond(request)
             keeps_alive = await self._send(response, exchange, began, head_only=request.method == "HEAD")
@@ -390,7 +396,8 @@ class HttpConnection(protocol.Protocol):
             _log.failure("{method} {path} failed", method=request.method, path=request.raw_path)
             response = _refusal(500, "the gateway failed; its log tells why")
         self._allow(LOW_WATER)
-        length, waits = request.length, self._parser.waits
+        length = request.length
+        waits = self._parser.waits
         if length == 0 or (length is not None and length <= HIGH_WATER and not waits):
             await self._continue()  # without it, botocore before 1.45 misreads the next answer on this connection
             while self._parser.in_body:  # a short body that nobody read: keep the connection
@@ -463,7 +470,9 @@ class HttpConnection(protocol.Protocol):
 
     async def _send(self, response: Response, exchange: Exchange, began: float, head_only: bool) -> bool:
         """Whether another response may follow."""
-        parser, server, body = self._parser, self._server, response.body
+        parser = self._parser
+        server = self._server
+        body = response.body
         length = len(body) if response.length is None and isinstance(body, bytes) else response.length
         framer = ResponseFramer(response.status, response.headers, length, head_only)
 
@@ -473,7 +482,8 @@ class HttpConnection(protocol.Protocol):
             exchange.status, exchange.first_byte = response.status, self._reactor.seconds() - began
             keeps_alive = parser.keeps_alive and not server.stopping
             if keeps_alive and server.shed:
-                keeps_alive, server.shed = False, server.shed - 1
+                keeps_alive = False
+                server.shed = server.shed - 1
             return framer.head(server.runtime.wall_time(), keeps_alive, parser.takes_chunks)
 
         async def write(*pieces: Any) -> None:
@@ -515,7 +525,8 @@ class HttpConnection(protocol.Protocol):
             try:
                 sent = self.transport.getHandle().sendmsg(rest[:PIECES])
             except OSError:
-                sent, self._writable = 1, False
+                sent = 1
+                self._writable = False
                 self.transport.write(bytes(rest[0][:sent]))
             rest = rest_of(rest, sent)
             if not self._writable:
@@ -525,11 +536,13 @@ class HttpConnection(protocol.Protocol):
         """Linux reports room only when a third of the socket's buffer is free, which takes a slow reader minutes.  So
         every byte that the client acknowledges counts as progress."""
         socket = self.transport.getHandle()
-        end, queued = self._reactor.seconds() + IDLE, _unacknowledged(socket)
+        end = self._reactor.seconds() + IDLE
+        queued = _unacknowledged(socket)
         while not self._writable:
             await self._wait(end)
             if not self._writable and (left := _unacknowledged(socket)) < queued:
-                end, queued = self._reactor.seconds() + IDLE, left
+                end = self._reactor.seconds() + IDLE
+                queued = left
 
     # ---- waiting for the client
 

@@ -49,9 +49,13 @@ class SharedLook:
         self, services: Services, wait: float, judge: Callable[[], Coroutine[Any, Any, str]],
         failure: str = "unavailable",
     ) -> None:  # fmt: skip
-        self._services, self._wait, self._judge, self._failure = services, wait, judge, failure
+        self._services = services
+        self._wait = wait
+        self._judge = judge
+        self._failure = failure
         self._lock = Lock()
-        self._word, self._looked = "", float("-inf")
+        self._word = ""
+        self._looked = float("-inf")
 
     async def word(self) -> str:
         await locked(self._lock, self._look)

@@ -50,7 +50,9 @@ class Refusals:
     """:param client: gives the gateway's own."""
 
     def __init__(self, reactor: IReactorTime, client: Callable[[], Awaitable[Client]]) -> None:
-        self._reactor, self._client, self._is_stopped = reactor, client, False
+        self._reactor = reactor
+        self._client = client
+        self._is_stopped = False
         self._unreported: Counter[GatewayRefusal] = Counter()
         self._left_out = 0
         self._timer: IDelayedCall | None = None
@@ -71,7 +73,8 @@ class Refusals:
         if guesser is None or now > guesser.last + FORGET_AFTER:
             guesser = _Guesser()
         if now > guesser.burst_began + DELAY and (guesser.burst <= FLOOD or now > guesser.last + 2 * DELAY):
-            guesser.burst, guesser.burst_began = 0, now
+            guesser.burst = 0
+            guesser.burst_began = now
         guesser.count, guesser.burst, guesser.last = guesser.count + 1, guesser.burst + 1, now
         self._guessers[name] = guesser
         if len(self._guessers) > MAX_ADDRESSES:
@@ -100,7 +103,10 @@ class Refusals:
 
     async def _report(self) -> None:
         """One report is under way at a time.  What it fails to tell is counted in the next."""
-        found, left_out, self._unreported, self._left_out = self._unreported, self._left_out, Counter(), 0
+        found = self._unreported
+        left_out = self._left_out
+        self._unreported = Counter()
+        self._left_out = 0
         try:
             users = (await self._client()).users
             await users.report_refusals([evolve(each, count=count) for each, count in found.items()], left_out)

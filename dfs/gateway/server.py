@@ -60,12 +60,15 @@ class Gateway(Service):
         self._changes = ledger.changes.elsewhere
         self._first = First(http, certificate, waited) if ledger.is_shared and not ledger.row else None
         self._further = Further(http, waited) if ledger.row else None
-        self._s3, self._metrics = S3(self.services), metrics.Metrics(self.services)
+        self._s3 = S3(self.services)
+        self._metrics = metrics.Metrics(self.services)
         self._directory = directory = Directory(self.services)
         self._sts = Sts(self.services, directory)
-        self._console, self._reporter = Console(self.services, directory), Reporter(self.services, directory.outages)
+        self._console = Console(self.services, directory)
+        self._reporter = Reporter(self.services, directory.outages)
         all_clears = AllClearFile(RealDisk(), self.services.runtime.threads, default_state_folder())
-        self._probes, self._notifier = Probes(self.services), Notifier(self.services, all_clears)
+        self._probes = Probes(self.services)
+        self._notifier = Notifier(self.services, all_clears)
 
     async def respond(self, request: Request) -> Response:
         if self._ledger.is_shared and (changes := self._ledger.changes.elsewhere) != self._changes:
@@ -111,7 +114,8 @@ class Gateway(Service):
 
     def privilegedStartService(self) -> None:
         """Listen before twistd gives up root, so that port 443 can be had."""
-        config, http = self.services.config, self.services.http
+        config = self.services.config
+        http = self.services.http
         if self._further:
             return
         if config.listen:
@@ -148,7 +152,8 @@ class Gateway(Service):
         return Deferred.fromCoroutine(self._stop())
 
     async def _stop(self) -> None:
-        http, reactor = self.services.http, self.services.runtime.reactor
+        http = self.services.http
+        reactor = self.services.runtime.reactor
         http.stopping = True
         for port in self.ports:
             await port.stopListening()

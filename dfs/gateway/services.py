@@ -86,7 +86,8 @@ class Services:
     http: HttpServer
 
     def __init__(self, config: GatewayConfig, runtime: Runtime, ledger: Ledger | None = None) -> None:
-        self.config, self.runtime = config, runtime
+        self.config = config
+        self.runtime = runtime
         self.ledger = ledger or Ledger()
         self._spool = Spool(runtime, config.spool, self.ledger)
         self.memory = Memory(runtime.reactor, config.memory, self.ledger, self._spool)

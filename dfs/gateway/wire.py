@@ -51,7 +51,8 @@ def plain_head(content: bytes) -> Head | None:
     """The head of a plain request, given without its empty line; None for any other."""
     if (found := _PLAIN.fullmatch(content.decode("latin-1"))) is None:
         return None
-    headers, lines = {}, found[3][:-2].split("\r\n")
+    headers = {}
+    lines = found[3][:-2].split("\r\n")
     for line in lines:
         name, _, value = line.partition(":")
         headers[name.lower()] = value.strip(" \t")
@@ -111,7 +112,8 @@ class RequestParser:
                 return None
             end = self._received.find(b"\r\n\r\n", 0, MAX_HEAD)
             if end > 0 and (head := plain_head(self._received[: end + 2])):
-                self._received, self.waits = self._received[end + 4 :], "expect" in head.headers
+                self._received = self._received[end + 4 :]
+                self.waits = "expect" in head.headers
                 self._expect(int(head.headers.get("content-length", 0)))
                 return head
             self._general = h11.Connection(h11.SERVER, MAX_HEAD)
@@ -119,10 +121,12 @@ class RequestParser:
             self._received = b""
         if (event := self._event(self._general)) is h11.NEED_DATA:
             return None
-        self.waits, self.takes_chunks = self._general.they_are_waiting_for_100_continue, event.http_version >= b"1.1"
+        self.waits = self._general.they_are_waiting_for_100_continue
+        self.takes_chunks = event.http_version >= b"1.1"
         headers: dict[str, str] = {}
         for raw_name, raw_value in event.headers:
-            name, value = raw_name.decode("latin-1"), raw_value.decode("latin-1")
+            name = raw_name.decode("latin-1")
+            value = raw_value.decode("latin-1")
             headers[name] = f"{headers[name]},{value}" if name in headers else value
         return _in_origin_form(Head(event.method.decode(), event.target.decode("latin-1"), headers))
 
@@ -133,7 +137,8 @@ class RequestParser:
                 return None
             piece: bytes = event.data if isinstance(event, h11.Data) else b""
         elif self._received:
-            piece, self._received = self._received[: self._missing], self._received[self._missing :]
+            piece = self._received[: self._missing]
+            self._received = self._received[self._missing :]
             self._expect(self._missing - len(piece))
         else:
             return None
@@ -141,7 +146,9 @@ class RequestParser:
         return piece
 
     def _expect(self, missing: int) -> None:
-        self._missing, self.in_body, self.keeps_alive = missing, missing > 0, missing == 0
+        self._missing = missing
+        self.in_body = missing > 0
+        self.keeps_alive = missing == 0
 
     def _event(self, general: h11.Connection) -> Any:
         try:
@@ -149,7 +156,8 @@ class RequestParser:
         except h11.RemoteProtocolError as error:
             raise HttpError(error.error_status_hint, f"this is not HTTP/1.1: {str(error)[:200]}") from None
         finally:
-            self.in_body, self.keeps_alive = general.their_state is h11.SEND_BODY, general.their_state is h11.DONE
+            self.in_body = general.their_state is h11.SEND_BODY
+            self.keeps_alive = general.their_state is h11.DONE
 
 
 @lru_cache(256)
@@ -173,7 +181,9 @@ class ResponseFramer:
     """
 
     def __init__(self, status: int, headers: Mapping[str, str], length: int | None, head_only: bool) -> None:
-        self._status, self._headers, self._length = status, headers, length
+        self._status = status
+        self._headers = headers
+        self._length = length
         self._missing = 0 if head_only or status in (204, 304) else length
         self._is_chunked = self.has_begun = self.keeps_alive = False
 
@@ -184,7 +194,8 @@ class ResponseFramer:
         elif self._length is not None:
             headers["Content-Length"] = str(self._length)
         elif takes_chunks:
-            headers["Transfer-Encoding"], self._is_chunked = "chunked", self._missing is None
+            headers["Transfer-Encoding"] = "chunked"
+            self._is_chunked = self._missing is None
         else:
             keeps_alive = False  # the end of the connection ends the body
         if not keeps_alive:

@@ -128,7 +128,8 @@ class _Window:
         skip = offset - self._start
         if skip < 0 or skip + length > len(self._buffer):
             self._buffer = self.file.pread(max(length, WINDOW), offset)
-            self._start, skip = offset, 0
+            self._start = offset
+            skip = 0
         return self._buffer[skip : skip + length]
 
 
@@ -256,7 +257,8 @@ class BatchFile:
         """
         file = self._begin()
         self._allocated = preallocate(self._disk, file, self._rewritten_length())
-        self.end, self._synced = len(HEADER), 0
+        self.end = len(HEADER)
+        self._synced = 0
         piece: list[Change] = []
         length = 0
         for key, value in pairs:
@@ -264,7 +266,8 @@ class BatchFile:
             length += len(key) + len(value)
             if length >= REWRITE_PIECE:
                 yield from self._append_to(file, piece)
-                piece, length = [], 0
+                piece = []
+                length = 0
         yield from self._append_to(file, piece)
         # true once the file has its name; without it damage to the last record would pass for a torn tail
         self._append_to(file, (), self.end)

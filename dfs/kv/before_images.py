@@ -78,10 +78,12 @@ class BeforeImages:
         self.size += _size(image)
 
     def _pack(self) -> None:
-        images, self._loose = sorted(self._loose), []
+        images = sorted(self._loose)
+        self._loose = []
         self.size -= sum(map(_size, images))
         for at in range(0, len(images), BLOCK):
-            key, block = images[at][0], zlib.compress(marshal.dumps(images[at : at + BLOCK]), 1)
+            key = images[at][0]
+            block = zlib.compress(marshal.dumps(images[at : at + BLOCK]), 1)
             heappush(self._packed, (key, block))
             self.size += OVERHEAD + len(key) + len(block)
         self._run, self._run_size, self._keys_of_run = self._run + 1, 0, set()

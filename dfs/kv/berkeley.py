@@ -126,7 +126,8 @@ class BerkeleyStore:
 
     def __init__(self, disk: IDisk, folder: str, cache: int) -> None:
         self._guard = Guard(f"berkeleydb store {folder}", disk, folder)
-        self._disk, self._folder = disk, folder
+        self._disk = disk
+        self._folder = folder
         self._slot = SnapshotSlot()
         self._logged = 0
         self._log_named = 0
@@ -139,7 +140,8 @@ class BerkeleyStore:
         with self._failing():
             disk.make_folders(folder)
             step = watermarks_of(disk.space(folder).total).step
-            self._most_logged, self._log_length = step // 2, min(LOG_FILE, step)
+            self._most_logged = step // 2
+            self._log_length = min(LOG_FILE, step)
             self._hide_empty_logs()
             self._tables_allocated = self._preallocate(TABLES, 0)
             self._settle()
@@ -213,9 +215,11 @@ class BerkeleyStore:
 
     def _walk(self, start: bytes, end: bytes | None = None) -> Generator[Pair, None, None]:
         """A page that the disk never got leaves an older one with sound checksums, whose links may lead anywhere."""
-        first, end = max(start, _FIRST_KEY), KEYS_END if end is None else min(end, KEYS_END)
+        first = max(start, _FIRST_KEY)
+        end = KEYS_END if end is None else min(end, KEYS_END)
         with self._reading() as cursor:
-            pair, previous = cursor.set_range(first), _META_KEY
+            pair = cursor.set_range(first)
+            previous = _META_KEY
             while pair is not None and pair[0] < end:
                 if pair[0] <= previous or pair[0] < first:
                     raise _astray(pair[0])
@@ -225,7 +229,8 @@ class BerkeleyStore:
                 raise _astray(previous)
 
     def _walk_down(self, start: bytes, end: bytes | None) -> Generator[Pair, None, None]:
-        first, previous = max(start, _FIRST_KEY), KEYS_END if end is None else min(max(end, _FIRST_KEY), KEYS_END)
+        first = max(start, _FIRST_KEY)
+        previous = KEYS_END if end is None else min(max(end, _FIRST_KEY), KEYS_END)
         with self._reading() as cursor:
             pair = cursor.last() if cursor.set_range(previous) is None else cursor.prev()
             while pair is not None and pair[0] >= first:
@@ -271,7 +276,9 @@ class BerkeleyStore:
 
     def _commit(self, batch: Batch) -> int:
         """Write a batch and the record count in one transaction.  Returns the new count."""
-        database, count, pages = self._db, self._count, self._pages()
+        database = self._db
+        count = self._count
+        pages = self._pages()
         transaction = self._environment.txn_begin()
         try:
             for key, value in batch.changes.items():
@@ -364,7 +371,8 @@ class BerkeleyStore:
             number, offset = self._log_end()
         except bdb.DBError as error:
             raise self._guard.fail(self._told(error)) from error
-        self._tables_allocated, in_log = self._preallocate(TABLES, used + length), -offset
+        self._tables_allocated = self._preallocate(TABLES, used + length)
+        in_log = -offset
         for later in count_from(number):
             allocated = self._preallocate(_log_name(later), self._log_length if in_log < length and length else 0)
             if allocated < self._log_length:  # a part of a file is of no use: recovery fills the rest with zeros

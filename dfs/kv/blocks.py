@@ -114,13 +114,15 @@ class Block:
 
     def join(self, upper: Block) -> None:
         """Take over the range and the records of the next block."""
-        self.high, self._is_ascending = upper.high, False
+        self.high = upper.high
+        self._is_ascending = False
         self.keys += upper.keys
         self.values += upper.values
         self._measure()
 
     def encode(self) -> bytes:
-        high, items = self.high or b"", self.keys + self.values
+        high = self.high or b""
+        items = self.keys + self.values
         *offsets, end = accumulate(map(len, items), initial=_START + _OFFSETS * len(self.keys) + len(high))
         parts = _HEAD.pack(end, len(self.keys)), pack(f"!{len(offsets)}H", *offsets), high, *items
         body = b"".join(parts).ljust(BLOCK - len(self.low) - _CRC.size, b"\x00")

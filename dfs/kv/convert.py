@@ -29,7 +29,8 @@ class Conversion:
     """
 
     def __init__(self, folder: IStoreFolder, source: IKeyValueStore, engine: str) -> None:
-        self._folder, self._source = folder, source
+        self._folder = folder
+        self._source = source
         self._failure = ""
         self._copied: bytes | None = b""  # the next key of each pass; None after its end
         self._compared: bytes | None = b""

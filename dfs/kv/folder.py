@@ -222,7 +222,9 @@ class StoreFolder:
             store.close()
             raise
         self._next = None
-        former, self._current, self.marker = self._current, store, marker
+        former = self._current
+        self._current = store
+        self.marker = marker
         if former is not None:
             former.close()
         with suppress(DiskFull):  # btrfs needs space to delete; the next opening removes it

@@ -93,7 +93,8 @@ def prefix_end(prefix: bytes) -> bytes | None:
 
 def scan_all(store: IKeyValueStore, prefix: bytes, page: int = 1000) -> Iterator[tuple[bytes, bytes]]:
     """Every pair under a prefix, a page at a time (for tests, tools and start-up; never in an apply)."""
-    start, end = prefix, prefix_end(prefix)
+    start = prefix
+    end = prefix_end(prefix)
     while pairs := store.scan(start, end, page):
         yield from pairs
         start = pairs[-1][0] + b"\x00"

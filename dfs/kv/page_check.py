@@ -26,7 +26,9 @@ from dfs.disk.errors import MEDIA_ERRORS
 TABLES = "tables.db"
 PAGE = 4096
 
-_NUMBER_AT, _TYPE_AT, _UNKNOWN_TYPE = 8, 25, 0xFF
+_NUMBER_AT = 8
+_TYPE_AT = 25
+_UNKNOWN_TYPE = 0xFF
 _CHECKSUM = _UNKNOWN_TYPE * pow(33, PAGE - 1 - _TYPE_AT, 1 << 32) % (1 << 32)  # the engine's: 33 * sum + byte
 _REFUSED = pack(f"={_TYPE_AT}xB2xI", _UNKNOWN_TYPE, _CHECKSUM).ljust(PAGE, b"\x00")
 _ARGUMENTS = ctypes.c_int, ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int64

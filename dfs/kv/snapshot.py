@@ -92,7 +92,8 @@ class StoreSnapshot:
             for key, value in merged:
                 if value is None:
                     if (skipped := skipped + 1) > MAX_SKIPPED:
-                        self._position, self.has_paused = key, True
+                        self._position = key
+                        self.has_paused = True
                         return pairs
                     continue
                 total += len(key) + len(value)

@@ -42,7 +42,8 @@ from dfs.kv.errors import BadStream
 from dfs.kv.interfaces import MAX_KEY, MAX_VALUE, Batch, IKeyValueStore, IStoreSnapshot
 
 VERSION = 1
-PAIRS, END = 1, 2
+PAIRS = 1
+END = 2
 MAX_HEADER = 1 << 20
 BLOCK = 256 << 10
 MAX_PAYLOAD = 3 << 20  # one largest pair, or a block of the shortest ones with their lengths
@@ -51,7 +52,9 @@ MAX_PAYLOAD = 3 << 20  # one largest pair, or a block of the shortest ones with 
 HEAD = Struct("version" / Int8ub, "magic" / Const(b"dfsS"), "length" / Int32ub, "checksum" / Int32ub).compile()
 BLOCK_HEAD = Struct("kind" / Int8ub, "length" / Int32ub, "checksum" / Int32ub).compile()
 TRAILER = Struct("count" / Int64ub, "digest" / Bytes(32)).compile()
-HEAD_SIZE, BLOCK_HEAD_SIZE, TRAILER_SIZE = 13, 9, 40
+HEAD_SIZE = 13
+BLOCK_HEAD_SIZE = 9
+TRAILER_SIZE = 40
 _PAIR = PlainStruct("!II")  # once a pair: construct would dominate the cost
 
 
@@ -158,14 +161,16 @@ class SnapshotLoader:
             self.abort()
             raise self._bad("the stream is truncated")
         self._store.sync()
-        store, self._store = self._store, None
+        store = self._store
+        self._store = None
         return self.header, store
 
     def abort(self) -> None:
         """Close the store, drop what was received; idempotent."""
         self._buffer.clear()
         if self._store is not None:
-            store, self._store = self._store, None
+            store = self._store
+            self._store = None
             store.close()
 
     def _bad(self, what: str) -> BadStream:

@@ -35,7 +35,8 @@ _log = Logger()
 DAMAGED = "DAMAGED"
 ASIDE = "tables.damaged"
 REPLAYS = "tables.replays"
-MAX_REPLAYS, WEEK = 3, 7 * 86_400
+MAX_REPLAYS = 3
+WEEK = 7 * 86_400
 MAX_REASON = 1000
 SLICE = 1000
 
@@ -94,7 +95,8 @@ def note_replay(disk: IDisk, folder: str, now: float) -> None:
 
 def open_machine(config: MetaConfig, disk: IDisk) -> MetadataMachine:
     """Open the tables, or empty ones in the place of damaged ones.  Raises StoreError, RaftError, DiskError."""
-    folder, reason = config.folder, "a check failed while they were in use"
+    folder = config.folder
+    reason = "a check failed while they were in use"
     was_marked = is_marked(disk, folder)
     try:
         if not was_marked:

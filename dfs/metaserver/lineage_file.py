@@ -72,7 +72,9 @@ def read_file(disk: IDisk, folder: str) -> Lineage | None:
 
 def write_file(disk: IDisk, folder: str, lineage: Lineage) -> None:
     """Tables that are filled anew do not set it back.  After a failure it is old, and :func:`read_member` sees that."""
-    path, payload, former = f"{folder}/{NAME}", LINEAGE_CODEC.encode(lineage.tail()), read_file(disk, folder)
+    path = f"{folder}/{NAME}"
+    payload = LINEAGE_CODEC.encode(lineage.tail())
+    former = read_file(disk, folder)
     if former is not None and former.index >= lineage.index:
         return
     try:
@@ -130,7 +132,8 @@ def _after(lineage: Lineage, entry: Entry) -> Lineage:
     """What MetadataMachine makes of the entry."""
     if entry.kind is EntryKind.CONFIGURATION:
         return lineage
-    time_ms, command = 0, None
+    time_ms = 0
+    command = None
     if entry.payload:
         with suppress(Malformed):
             time_ms, command = decode_command(entry.payload)

@@ -64,7 +64,8 @@ from dfs.raft.storage.storage import Write, open_storage
 from dfs.raft.survivor import entries_after, epoch_of, go_on_alone, open_log
 from dfs.runtime.interfaces import Runtime
 
-PAGE, PIECE = 512, 1 << 20
+PAGE = 512
+PIECE = 1 << 20
 NODE_LEAP = 1 << 16
 """Node numbers that are skipped.  A chunk server that has not restarted yet may still use those of the lost history."""
 
@@ -136,7 +137,10 @@ class RestoredFolder:
     """Whatever lies at ``path`` is replaced.  Raises DiskError, StoreError, RaftError."""
 
     def __init__(self, disk: IDisk, path: str, cluster_id: bytes, open_tables: OpenTables, engine: str) -> None:
-        self._disk, self._path, self._cluster_id, self._open_tables = disk, path, cluster_id, open_tables
+        self._disk = disk
+        self._path = path
+        self._cluster_id = cluster_id
+        self._open_tables = open_tables
         self._is_of_member = False
         disk.remove_tree(path)
         make_folder_for_reserves(disk, path)
@@ -212,7 +216,8 @@ class RestoredFolder:
 
     def finish(self, member: str, held: Held, epoch: int, choice: Choice, runtime: Runtime) -> Restored:
         """Make the folder that of the only voter.  All of it is durable when this returns."""
-        store, entropy = self._machine.store, runtime.entropy
+        store = self._machine.store
+        entropy = runtime.entropy
         tables = self._tables
         known_below = first_unfinished(store) if tables.state.head.index else 0
         unknown = unknown_ids(tables.state.get(schema.REBUILD))
@@ -232,7 +237,8 @@ class RestoredFolder:
         head = tables.state.head
         alone = Configuration((member,), cluster=self._cluster_id, level=FEATURE_LEVEL)
         start = Write(HardState(head.term), SnapshotMark(head.index, head.term))
-        log, identity = f"{self._path}/raft", Identity(member, self._cluster_id, entropy(16), b"")
+        log = f"{self._path}/raft"
+        identity = Identity(member, self._cluster_id, entropy(16), b"")
         with closing(open_storage(self._disk, log, identity)) as storage:
             storage.write(evolve(start, reset_configuration=encode_configuration(alone)))
         epoch = max(epoch, epoch_of(head.term) + 1)
@@ -266,7 +272,8 @@ class _Tables:
             start = pairs[-1][0] + b"\0"
 
     def write(self) -> None:
-        head, batch = self.state.head, self._overlay.batch()
+        head = self.state.head
+        batch = self._overlay.batch()
         head.hash = updated(head.hash, self._overlay.originals, batch.changes)
         encoded = schema.HEAD.codec.encode(head)
         if batch.changes or encoded != self.store.get(schema.HEAD.letter):
@@ -362,7 +369,8 @@ def _stop_ends(tables: _Tables) -> tuple[int, tuple[str, ...]]:
     """A file may have been restored since, an upload completed, a rule removed.  See Restored for the result."""
     for _, file_id in tables.keys(schema.WAITING):
         past.spare_in_trash(tables.state, file_id)
-    multiparts, expiring = 0, []
+    multiparts = 0
+    expiring = []
     for (upload_id,) in tables.keys(schema.MULTIPARTS):
         if (upload := tables.state.get(schema.MULTIPARTS, upload_id)) is not None and upload.is_open:
             tables.state.put_multipart(upload_id, evolve(upload, active_ms=UNENDING_MS))
@@ -400,11 +408,13 @@ def _begin_history(
     issued = head.incarnation << 48 | max(head.file_counter, head.reserved), head.generation
     if is_new and held.file_id:
         issued = 0, 0  # it goes on in the history of the replicas, so that it may delete them
-    file_id, generation = max(issued[0], held.file_id) + LEAP, max(issued[1], held.generation) + LEAP
+    file_id = max(issued[0], held.file_id) + LEAP
+    generation = max(issued[1], held.generation) + LEAP
     stamp = 0 if keeps_names or not known_below else max(1, head.stamp)
     state.put(schema.REBUILD, RebuildRecord(file_id, generation, known_below, stamp, True, *unknown))
     head.incarnation, head.file_counter = divmod(file_id, 1 << 48)
-    head.generation, head.reserved = generation, 0
+    head.generation = generation
+    head.reserved = 0
     head.node += NODE_LEAP
     if held.founding or is_new:
         state.put(schema.MEMBERS, FOUNDING, MemberRecord(held.founding or entropy(16)))

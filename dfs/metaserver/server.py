@@ -127,7 +127,8 @@ class MetaServer(Service):
         self._starting = Deferred.fromCoroutine(self._start()).addErrback(self._not_started)
 
     async def _start(self) -> None:
-        config, threads = self.config, self._runtime.threads
+        config = self.config
+        threads = self._runtime.threads
         self._executor = executor = threads.serial_executor(f"tables {config.node}")
         self._lock = await executor.run(lock_folder, self._disk, config.folder)
         await executor.run(self.rings.load)
@@ -165,7 +166,8 @@ class MetaServer(Service):
         self._own_tables.start(raft, services.database)
         counted = CountedService(service, service.metrics.counters)
         self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
-        self._factory.secret_of, self._factory.refused = service.guard.secret, service.guard.note_refused
+        self._factory.secret_of = service.guard.secret
+        self._factory.refused = service.guard.note_refused
         self._factory.refused_node = service.keys.note_refused
         self._factory.refused_old = partial(service.refusals.refused, ProblemKind.TOO_OLD)
         self.rings.changed = self._factory.close_retired
@@ -190,7 +192,10 @@ class MetaServer(Service):
             self._peers.introduce(identity)
 
     def _services(self, machine: MetadataMachine, raft: RaftNode) -> Services:
-        config, runtime, members, alarms = self.config, self._runtime, self._members, self._alarms
+        config = self.config
+        runtime = self._runtime
+        members = self._members
+        alarms = self._alarms
         return Services(
             config=config,
             runtime=runtime,
@@ -241,7 +246,8 @@ class MetaServer(Service):
     async def _record_time(self) -> None:
         """The whole cluster may be stopping, and its idle time is only in memory.  So a leader records it, and a
         follower stays a moment to get that entry."""
-        service, reactor = self._service, self._runtime.reactor
+        service = self._service
+        reactor = self._runtime.reactor
         if service is None or self.stopped or self._failed or service.services.clock.unrecorded_ms() < MAX_LAG_MS:
             return
         try:
@@ -317,7 +323,8 @@ class MetaServer(Service):
             self._leadership.start()
 
     def _end_leadership(self) -> None:
-        leadership, self._leadership = self._leadership, None
+        leadership = self._leadership
+        self._leadership = None
         if leadership is not None and self._service is not None:
             leadership.stop()
             self._service.leader = None

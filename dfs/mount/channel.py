@@ -28,7 +28,8 @@ from dfs.runtime.locks import Lock
 REQUEST = Struct("=4xIQQIII4x")  # fuse_in_header: operation, its number, inode, uid, gid, pid
 ANSWER = Struct("=IiQ")  # fuse_out_header: length, -errno, the request's number
 FORGET, INTERRUPT, BATCH_FORGET = 2, 36, 42  # these get no answer
-INVALIDATE_INODE, INVALIDATE_ENTRY = 2, 3
+INVALIDATE_INODE = 2
+INVALIDATE_ENTRY = 3
 MAX_INODES = 200_000  # beyond these the kernel is asked to forget files
 STORE_EVERY = 1.0  # seconds between two rounds of what is stored without a request
 STORES = 32  # of such a round, at once
@@ -43,8 +44,12 @@ class Channel:
     """
 
     def __init__(self, descriptor: int, operations: Operations, threads: IThreads, warn: Callable[[str], None]) -> None:
-        self._descriptor, self._operations, self._threads, self._warn = descriptor, operations, threads, warn
-        self._inodes, self._reactor = operations.inodes, operations.inodes.reactor
+        self._descriptor = descriptor
+        self._operations = operations
+        self._threads = threads
+        self._warn = warn
+        self._inodes = operations.inodes
+        self._reactor = operations.inodes.reactor
         self._turns = ByteSemaphore(AT_ONCE)
         self._running: dict[int, Request] = {}
         self._invalidating = Lock()
@@ -73,7 +78,8 @@ class Channel:
 
     async def _store_unasked(self) -> None:
         """Store the times of folders, and after :meth:`stop` the changes of open files."""
-        files, namespace = self._operations.files, self._operations.namespace
+        files = self._operations.files
+        namespace = self._operations.namespace
         jobs: list[tuple[Inode, Callable[[], Awaitable[None]]]] = []
         if self._is_stopping:
             changed = (file for file in files.opened.values() if file.inode.is_dirty and not file.is_emptied)
@@ -136,7 +142,8 @@ class Channel:
         self, operation: int, number: int, request: Request, fields: tuple[int, ...], lent: memoryview | None
     ) -> None:
         self._running[number] = request
-        code, body = 0, None
+        code = 0
+        body = None
         try:
             if operation == WRITE and self._operations.before_write(request, *fields):
                 await self._invalidate()
@@ -216,7 +223,8 @@ class Channel:
 
     async def _invalidate(self) -> None:
         """Return when the kernel has dropped all stale pages.  No request that holds a page may wait for this."""
-        stale, lock = self._inodes.stale, self._invalidating
+        stale = self._inodes.stale
+        lock = self._invalidating
         async with Holding(self._reactor, lock.acquire(), lock.release):
             notices = [pack("=Qq8x", inode.number, offset) for inode, offset in stale.items()]
             stale.clear()
@@ -225,7 +233,8 @@ class Channel:
 
     async def _evict(self) -> None:
         """Have the kernel forget the oldest files."""
-        known, notices = self._inodes.known, []
+        known = self._inodes.known
+        notices = []
         self._evict_at = 1 << 64
         for inode in list(islice(known.values(), 1000)):
             known[inode.number] = known.pop(inode.number)

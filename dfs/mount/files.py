@@ -123,7 +123,9 @@ class Files:
     def __init__(
         self, client: Client, threads: IThreads, inodes: Inodes, options: WriteOptions, warn: Callable[[str], None]
     ) -> None:
-        self._client, self._inodes, self._warn = client, inodes, warn
+        self._client = client
+        self._inodes = inodes
+        self._warn = warn
         self._copies = CopyFolder(threads, options.folder)
         self.options = options
         self.opened: dict[Inode, OpenFile] = {}
@@ -143,7 +145,8 @@ class Files:
 
         :param is_fresh: the inode was made or looked up for this very call.
         """
-        reader, writes = None, flags & os.O_ACCMODE != os.O_RDONLY
+        reader = None
+        writes = flags & os.O_ACCMODE != os.O_RDONLY
         if writes and inode.version:
             await self.check_writable(inode.name)
         if inode in self.opened and self.opened[inode].error:
@@ -168,7 +171,8 @@ class Files:
             file.is_emptied, file.writers, file.thread = True, set(), None
 
     async def _check(self, inode: Inode) -> RemoteFile | None:
-        asked_at, reader = self._inodes.reactor.seconds(), None
+        asked_at = self._inodes.reactor.seconds()
+        reader = None
         with suppress(FileNotFound):
             reader = await self._client.open(inode.name)
         if reader is not None and reader.info.file_id == inode.version:
@@ -218,7 +222,8 @@ class Files:
         async with self._changing(file):
             if file.early and file.early.result.called and isinstance(refused := await file.early.result, NoSpace):
                 raise refused
-            copy, inode = self._copy(file), file.inode
+            copy = self._copy(file)
+            inode = file.inode
             file.is_appended &= offset is None
             offset = copy.size if offset is None else offset
             await self._prepare(file, offset, copy.missing)
@@ -244,7 +249,8 @@ class Files:
                 await self._copy(file).truncate(size)
             else:
                 await self._discard(file)
-                file.stored, file.is_sequential = 0, True
+                file.stored = 0
+                file.is_sequential = True
             self._modified(file, thread)
 
     def _copy(self, file: OpenFile) -> LocalCopy:
@@ -263,7 +269,8 @@ class Files:
             await self._fetch(file, needed)
 
     async def _fetch(self, file: OpenFile, length: int) -> None:
-        copy, offset = self._copy(file), 0
+        copy = self._copy(file)
+        offset = 0
 
         async def write(data: bytearray) -> None:
             nonlocal offset
@@ -274,7 +281,9 @@ class Files:
         copy.missing = 0
 
     def _modified(self, file: OpenFile, thread: int) -> None:
-        file.inode.size, file.inode.is_dirty, file.is_emptied = self._copy(file).size, True, False
+        file.inode.size = self._copy(file).size
+        file.inode.is_dirty = True
+        file.is_emptied = False
         self._inodes.edited(file.inode, modified=True)
         if thread != file.thread and thread not in file.writers:
             file.thread = thread
@@ -313,16 +322,22 @@ class Files:
         number = getattr(error, "errno", 0)
         file.error, reason = number if number in PASSED_ON else errno.EIO, getattr(error, "message", str(error))
         if isinstance(error, PreconditionFailed | FileExists | FileNotFound):
-            file.error, reason = errno.ESTALE, "it was changed elsewhere meanwhile"
-        file.inode.version, file.inode.is_outdated = 0, True
+            file.error = errno.ESTALE
+            reason = "it was changed elsewhere meanwhile"
+        file.inode.version = 0
+        file.inode.is_outdated = True
         await self._leave_copy(file, reason)
 
     async def _leave_copy(self, file: OpenFile, reason: str) -> None:
-        inode, copy, where = file.inode, self._copy(file), ""
-        was_dirty, inode.is_dirty = inode.is_dirty, False
+        inode = file.inode
+        copy = self._copy(file)
+        where = ""
+        was_dirty = inode.is_dirty
+        inode.is_dirty = False
         await self._cancel_early(file)
         if was_dirty and copy.size > copy.missing and not inode.is_removed:
-            file.copy, which = None, f" from offset {copy.missing} on" if copy.missing else ""
+            file.copy = None
+            which = f" from offset {copy.missing} on" if copy.missing else ""
             try:
                 where = f"; its bytes{which} are in {await copy.keep()}"
             except (DiskError, OSError) as failure:
@@ -385,14 +400,16 @@ class Files:
                 inode.version = (await self._replace(file)).file_id
                 inode.properties = self._properties(inode)
             inode.is_dirty, inode.edited_at = False, self._inodes.reactor.seconds()
-            file.stored, file.checked_at = inode.size, inode.edited_at
+            file.stored = inode.size
+            file.checked_at = inode.edited_at
             file.is_emptied, file.writers, file.thread = False, set(), None
             if copy.missing or file.is_appended:
                 await self._discard(file)
             file.is_appended = file.is_extended = True
 
     async def _replace(self, file: OpenFile) -> UploadResult:
-        early, copy = file.early, self._copy(file)
+        early = file.early
+        copy = self._copy(file)
         if early is not None and early.name == file.inode.name and not early.result.called:
             early.source.end()
             file.early = None
@@ -406,7 +423,8 @@ class Files:
 
     async def _append(self, file: OpenFile) -> None:
         """The bytes go to whatever regular file has the name now, and the inode becomes that file."""
-        inode, client = file.inode, self._client
+        inode = file.inode
+        client = self._client
         if self._inodes.reactor.seconds() - file.checked_at > FRESH:
             with suppress(FileNotFound):
                 if type_of((await client.stat(inode.name)).properties or Properties()) != modes.S_IFREG:
@@ -416,12 +434,14 @@ class Files:
         try:
             self._inodes.update(inode, await client.stat(inode.name))
         except DFSError:  # the bytes are stored all the same
-            inode.size, inode.is_outdated = file.stored, True
+            inode.size = file.stored
+            inode.is_outdated = True
         if inode.cached or inode.size != size:  # others may have written too
             self._inodes.invalidate(inode, 0)
 
     async def _extend(self, file: OpenFile) -> None:
-        inode, multipart = file.inode, self._client.multipart
+        inode = file.inode
+        multipart = self._client.multipart
         source = await self._source(self._copy(file), file.stored, self.options.chunk_size)
         upload = await multipart.begin(inode.name, self._properties(inode), self._replication(inode))
         try:
@@ -468,13 +488,15 @@ class Files:
         file.early = EarlyUpload(file.inode.name, source, Deferred.fromCoroutine(upload()))
 
     async def _cancel_early(self, file: OpenFile) -> None:
-        early, file.early = file.early, None
+        early = file.early
+        file.early = None
         if early is not None:
             early.result.cancel()
             await early.result
 
     async def _discard(self, file: OpenFile) -> None:
         await self._cancel_early(file)
-        copy, file.copy = file.copy, None
+        copy = file.copy
+        file.copy = None
         if copy is not None:
             await copy.discard()

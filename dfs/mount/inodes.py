@@ -39,7 +39,8 @@ LONGEST_PART = 255  # bytes
 PAGE = os.sysconf("SC_PAGE_SIZE")
 
 # Ranges of st_ino above those of file ids.  All stay below 2**53, which JavaScript can still tell apart.
-HASHED, SPARE = 1 << 51, 1 << 52
+HASHED = 1 << 51
+SPARE = 1 << 52
 MAX_PASSED_ON = 1024
 
 
@@ -163,9 +164,11 @@ class Inode:
     @property
     def name(self) -> str:
         """The inode's name in the cluster.  A folder's name ends in ``/``."""
-        name, inode = "", self
+        name = ""
+        inode = self
         while inode.dentry.parent is not None:
-            name, inode = inode.dentry.part + "/" * inode.is_folder + name, inode.dentry.parent
+            name = inode.dentry.part + "/" * inode.is_folder + name
+            inode = inode.dentry.parent
         return inode.dentry.part + name
 
     @property
@@ -224,7 +227,8 @@ class Inodes:
             dentry.inodes[-1].is_outdated = True
         if dentry is None or not kind == dentry.inodes[-1].type == modes.S_IFREG:
             dentry = parent.children[part] = Dentry(parent, part)
-        number, serial = next(self._numbers), serial or next(self._spare_serials)
+        number = next(self._numbers)
+        serial = serial or next(self._spare_serials)
         inode = Inode(number, serial, kind, dentry, properties, properties.modified_ns or changed_ns, changed_ns)
         dentry.inodes.append(inode)
         self.known[number] = inode
@@ -257,7 +261,8 @@ class Inodes:
         A version that is being read keeps its serial to itself where it can: ``tail -F`` takes a new one as its sign to
         open the file again.  The kernel forgets a replaced inode and then looks the name up once more, so the serial is
         remembered for a moment."""
-        key, dentry = (parent.number, part), parent.children.get(part)
+        key = (parent.number, part)
+        dentry = parent.children.get(part)
         serial, noted_at = self._passed_on.pop(key, (0, 0.0))
         if dentry is not None:
             former = dentry.inodes[-1]
@@ -284,7 +289,8 @@ class Inodes:
             inode.told_change_ms = info.last_change_ms
         if properties.modified_ns not in (0, inode.properties.modified_ns):
             inode.modified_ns = properties.modified_ns
-        inode.info, inode.properties = info, properties
+        inode.info = info
+        inode.properties = properties
         inode.version, inode.size = (info.file_id, info.size) if info else (0, 0)
 
     def is_ahead(self, inode: Inode, asked_at: float) -> bool:

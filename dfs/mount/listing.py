@@ -31,7 +31,8 @@ class Listing:
     Names that no folder can hold are left out, and so is a file that has the name of a folder."""
 
     def __init__(self, client: Client, inodes: Inodes, folder: Inode) -> None:
-        self._client, self._inodes = client, inodes
+        self._client = client
+        self._inodes = inodes
         self.folder = folder
         self._page: list[Name] = []
         self._local: set[str] = set()
@@ -44,14 +45,18 @@ class Listing:
         if position < self._start or not position or not self._local:
             self._page = [Name(".", modes.S_IFDIR), Name("..", modes.S_IFDIR)]
             self._page += [Name(each.dentry.part, each.type) for each in self.folder.unstored()]
-            self._local, self._start, self._after = {each.part for each in self._page}, 0, ""
+            self._local = {each.part for each in self._page}
+            self._start = 0
+            self._after = ""
         while position >= self._start + len(self._page) and self._after is not None:
             await self._turn(self._after)
-        page, first = self._page, position - self._start
+        page = self._page
+        first = position - self._start
         end = min(len(page), first + most)
         folders = [at for at in range(first, end) if page[at].lacks_marker and not self.folder.child(page[at].part)]
         if len(folders) > MARKERS:
-            end, folders = folders[MARKERS], folders[:MARKERS]
+            end = folders[MARKERS]
+            folders = folders[:MARKERS]
         if folders:
             names = await gather(self._inodes.reactor, (self._with_marker(page[at]) for at in folders))
             for at, name in zip(folders, names, strict=True):
@@ -75,7 +80,8 @@ class Listing:
         return self._inodes.learn(self.folder, name.part, name.info, self._asked_at) if name.info and is_fresh else None
 
     async def _turn(self, after: str) -> None:
-        prefix, asked_at = self.folder.name, self._inodes.reactor.seconds()
+        prefix = self.folder.name
+        asked_at = self._inodes.reactor.seconds()
         page = await self._client.folders.page(prefix, after=after and prefix + after)
         found = {}
         for info in page.files:
@@ -86,7 +92,8 @@ class Listing:
             found[part] = Name(part, modes.S_IFDIR, lacks_marker=True)
         last = max([*page.folders[-1:], *(info.name for info in page.files[-1:])], default="")
         self._after = (last[len(prefix) :] or None) if page.token else None
-        self._start, self._asked_at = self._start + len(self._page), asked_at
+        self._start = self._start + len(self._page)
+        self._asked_at = asked_at
         self._page = [
             name for part, name in found.items() if part not in self._local and 0 < len(part.encode()) <= LONGEST_PART
         ]

@@ -37,7 +37,8 @@ class CopyFolder:
     of up to SMALL bytes run on the reactor, as long as the job before took less than QUICK seconds."""
 
     def __init__(self, threads: IThreads, path: str) -> None:
-        self.threads, self.path = threads, path
+        self.threads = threads
+        self.path = path
         self._is_quick = True
 
     async def run(self, size: int, job: Callable[[], T]) -> T:
@@ -71,7 +72,8 @@ class LocalCopy:
     """
 
     def __init__(self, folder: CopyFolder, name: str, missing: int) -> None:
-        self._folder, self._name = folder, name
+        self._folder = folder
+        self._name = name
         self._descriptor = -1
         self.file: RealFile | None = None
         self.missing = self.size = missing
@@ -122,7 +124,8 @@ class LocalCopy:
                 os.unlink(file.path)
             file.close()
 
-        file, self.file = self.file, None
+        file = self.file
+        self.file = None
         if file is not None:
             await self._folder.run(self.size, partial(discard, file))
 
@@ -145,7 +148,9 @@ class CopySource:
     """
 
     def __init__(self, copy: LocalCopy, start: int, chunk_size: int | None) -> None:
-        self._copy, self._start, self._chunk_size = copy, start, chunk_size or CHUNK_SIZE
+        self._copy = copy
+        self._start = start
+        self._chunk_size = chunk_size or CHUNK_SIZE
         self.grown = FlowSwitch()
         self.taken = start
         self.size: int | None = None
@@ -162,7 +167,8 @@ class CopySource:
         self.grown.open()
 
     async def next_body(self) -> FileBody | None:
-        copy, start = self._copy, self.taken
+        copy = self._copy
+        start = self.taken
         while self.size is None and copy.size <= start + self._chunk_size + TAIL:
             self.grown.shut()
             await self.grown.passed()

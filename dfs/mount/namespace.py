@@ -35,7 +35,9 @@ class Namespace:
     """
 
     def __init__(self, client: Client, inodes: Inodes, files: Files) -> None:
-        self._client, self._inodes, self._files = client, inodes, files
+        self._client = client
+        self._inodes = inodes
+        self._files = files
         self.touched: dict[Inode, int] = {}
 
     async def load_root(self) -> None:
@@ -47,10 +49,12 @@ class Namespace:
 
     async def look_up(self, folder: Inode, part: str, opening: bool) -> Inode:
         """A folder hides a file of its name.  ``opening`` is that of :meth:`Inodes.learn`."""
-        name, asked_at = folder.name_of(part), self._inodes.reactor.seconds()
+        name = folder.name_of(part)
+        asked_at = self._inodes.reactor.seconds()
         if (known := folder.child(part)) is not None and known.is_dirty:
             return known
-        found, marker = await self._first(name, NEIGHBOURS), f"{name}/"
+        found = await self._first(name, NEIGHBOURS)
+        marker = f"{name}/"
         if len(found) == NEIGHBOURS and found[-1].name < marker:
             found += await self._first(marker, 1)
         for info in found:
@@ -82,7 +86,8 @@ class Namespace:
         name = folder.name_of(part) + "/" * modes.S_ISDIR(mode)
         await self._files.check_writable(name)
         if folder.mode & modes.S_ISGID:
-            gid, mode = self._inodes.owner(folder)[1], mode | modes.S_ISGID * modes.S_ISDIR(mode)
+            gid = self._inodes.owner(folder)[1]
+            mode = mode | modes.S_ISGID * modes.S_ISDIR(mode)
         properties = self._inodes.with_owner(Properties(now), uid, gid).changed(own or {})
         properties = properties if modes.S_ISLNK(mode) else with_mode(properties, mode)
         version = 0 if own is None else await self._store(name, properties)
@@ -92,11 +97,13 @@ class Namespace:
         return inode
 
     async def _store(self, name: str, properties: Properties) -> int:
-        content, replication = properties.get(LINK).encode(), self._files.options.replication
+        content = properties.get(LINK).encode()
+        replication = self._files.options.replication
         return (await self._client.upload(content, name, replication=replication, properties=properties)).file_id
 
     async def unlink(self, folder: Inode, part: str) -> None:
-        dentry, inode = folder.children.get(part), folder.child(part)
+        dentry = folder.children.get(part)
+        inode = folder.child(part)
         await self._keep(folder)
         async with self._inodes.locked(dentry):
             if inode is None or inode.version:
@@ -118,7 +125,9 @@ class Namespace:
 
     async def rename(self, folder: Inode, part: str, target: Inode, new_part: str, replace: bool) -> None:
         """A file is stored first.  While a folder is renamed nothing else may run: the names below it change."""
-        inode, former, name = folder.child(part), target.children.get(new_part), target.name_of(new_part)
+        inode = folder.child(part)
+        former = target.children.get(new_part)
+        name = target.name_of(new_part)
         if inode is None:
             raise refusal(errno.ESTALE)
         if folder is not target:
@@ -181,7 +190,8 @@ class Namespace:
                 raise
             folder.properties = evolve(folder.properties, modified_ns=modified_ns)
             folder.modified_ns = self.touched.get(folder, modified_ns)
-            folder.edited_at, folder.told_change_ms = self._inodes.reactor.seconds(), None
+            folder.edited_at = self._inodes.reactor.seconds()
+            folder.told_change_ms = None
 
     async def sync_folder(self, folder: Inode) -> None:
         """Make a folder's names durable, by storing its new files that are still open."""

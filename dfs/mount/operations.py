@@ -36,12 +36,15 @@ NAME = Struct("=QQII")  # fuse_dirent: inode, the next position, length of the n
 LOCK = Struct("=QQQQIII4x")  # fuse_lk_in: handle, owner, first and last byte, type, process, flags
 NO_ENTRY = bytes(ENTRY.size + ATTRIBUTES.size)
 
-RENAME, WRITE, RENAME2 = 12, 16, 45
+RENAME = 12
+WRITE = 16
+RENAME2 = 45
 POSIX_LOCKS, ATOMIC_O_TRUNC, BIG_WRITES, FLOCK_LOCKS = (1 << bit for bit in (1, 3, 5, 10))
 READDIRPLUS, PARALLEL_DIROPS, MAX_PAGES = (1 << bit for bit in (13, 18, 22))
 FEATURES = POSIX_LOCKS | ATOMIC_O_TRUNC | BIG_WRITES | FLOCK_LOCKS | READDIRPLUS | PARALLEL_DIROPS | MAX_PAGES
 SET_MODE, SET_UID, SET_GID, SET_SIZE, SET_ATIME, SET_MTIME, SET_BY_HANDLE = (1 << bit for bit in range(7))
-DIRECT_IO, KEEP_CACHE = 1, 2
+DIRECT_IO = 1
+KEEP_CACHE = 2
 FROM_CACHE = 1  # a write of mapped pages
 NO_REPLACE = 1
 FLOCK = 1
@@ -80,7 +83,9 @@ class Operations:
     """A method for each kind of request: from its fields to the body of its answer."""
 
     def __init__(self, inodes: Inodes, namespace: Namespace, files: Files) -> None:
-        self.inodes, self.namespace, self.files = inodes, namespace, files
+        self.inodes = inodes
+        self.namespace = namespace
+        self.files = files
         self._locks = Locks()
         self._numbers = count(1)
         self._handles: dict[int, Handle] = {}
@@ -88,12 +93,15 @@ class Operations:
         self._reopening: dict[int, str] = {}  # by thread, the name whose open the kernel repeats
 
     def _attributes(self, inode: Inode) -> bytes:
-        size, device, accessed = inode.size, 0, inode.modified_ns if inode.accessed_ns is None else inode.accessed_ns
+        size = inode.size
+        device = 0
+        accessed = inode.modified_ns if inode.accessed_ns is None else inode.accessed_ns
         if inode.type == modes.S_IFLNK:
             size = len(inode.properties.get(LINK).encode())
         elif inode.type != modes.S_IFREG and (special := pair(inode.properties.get(SPECIAL))):
             device = special[1]
-        modified, changed = inode.modified_ns, inode.changed_ns
+        modified = inode.modified_ns
+        changed = inode.changed_ns
         return ATTRIBUTES.pack(
             inode.serial, size, -(-size // 512), accessed // SECOND, modified // SECOND, changed // SECOND,
             accessed % SECOND, modified % SECOND, changed % SECOND,
@@ -113,7 +121,8 @@ class Operations:
         return pack("=QI4x", number, KEEP_CACHE | DIRECT_IO * handle.is_direct)
 
     async def init(self, request: Request, read_ahead: int, offered: int) -> bytes:
-        flags, pages = offered & FEATURES, LARGEST_WRITE // PAGE
+        flags = offered & FEATURES
+        pages = LARGEST_WRITE // PAGE
         return pack("=4I2H2IH34x", 7, 31, read_ahead, flags, AT_ONCE // 2, AT_ONCE // 4, LARGEST_WRITE, 1, pages)
 
     async def statfs(self, request: Request) -> bytes:
@@ -221,7 +230,8 @@ class Operations:
 
     async def write(self, request: Request, number: int, offset: int, kind: int, flags: int) -> bytes:
         """The kernel follows a cached write with ``fsync`` for O_SYNC and O_DSYNC.  For a direct one it does not."""
-        handle, is_mapped = self._handles[number], bool(kind & FROM_CACHE)
+        handle = self._handles[number]
+        is_mapped = bool(kind & FROM_CACHE)
         at = None if flags & os.O_APPEND and not is_mapped else offset
         request.needs_fresh_pages = is_direct = handle.is_direct and not is_mapped
         await self.files.write(handle.file, at, request.rest, UNKNOWN if is_mapped else request.thread, is_direct)
@@ -265,7 +275,8 @@ class Operations:
         return pack("=Q8x", number)
 
     async def readdirplus(self, request: Request, handle: int, position: int, room: int) -> bytes:
-        listing, answer = self._listings[handle], bytearray()
+        listing = self._listings[handle]
+        answer = bytearray()
         for following, name in enumerate(await listing.names(position, min(256, room // len(NO_ENTRY))), position + 1):
             text = name.part.encode()
             padded = text + bytes(-len(text) % 8)

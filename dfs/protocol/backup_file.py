@@ -33,7 +33,8 @@ from dfs.codec.compile import Malformed
 from dfs.protocol.lineage import LINEAGE_CODEC, Lineage
 
 BLOCK = 1 << 20
-_PLAIN, _WITH_POSITION = b"\x01DFB", b"\x02DFB"
+_PLAIN = b"\x01DFB"
+_WITH_POSITION = b"\x02DFB"
 _HEAD = struct.Struct(">4sIQ16s")
 
 

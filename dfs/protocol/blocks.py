@@ -50,7 +50,10 @@ def first_unsound(block: Block) -> int | None:
 
 
 def _first_unsound_of_many(block: Block) -> int | None:
-    position, crc, room, seen = 0, 0, PIECE, 0
+    position = 0
+    crc = 0
+    room = PIECE
+    seen = 0
     for view in block.pieces:
         while view:
             run = view[:room]
@@ -61,7 +64,9 @@ def _first_unsound_of_many(block: Block) -> int | None:
             if room == 0 or seen == block.length:
                 if position >= len(block.crcs) or crc != block.crcs[position]:
                     return position
-                position, crc, room = position + 1, 0, PIECE
+                position = position + 1
+                crc = 0
+                room = PIECE
     return None if seen == block.length and position == len(block.crcs) else position
 
 

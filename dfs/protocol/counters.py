@@ -112,7 +112,8 @@ class CountedService(proxyForInterface(IService)):  # type: ignore[misc]
     """Counts the requests of a service.  A put lasts until it is durable, a get until its first byte."""
 
     def __init__(self, original: IService, counters: RequestCounters) -> None:
-        self.original, self._counters = original, counters
+        self.original = original
+        self._counters = counters
 
     def handle(self, connection: IConnection, request: object) -> Deferred[object]:
         wrapped = isinstance(request, AsUser) and TABLE.get(code_within(request))

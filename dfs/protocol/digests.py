@@ -82,7 +82,8 @@ class Comparison:
     """
 
     def __init__(self, committed: bytes, fast_hash: bytes | None = None) -> None:
-        self._committed, self._fast_hash = committed, fast_hash
+        self._committed = committed
+        self._fast_hash = fast_hash
         self._digest = new_digest(fast_hash is not None or is_fast(committed))
         self._kept: list[Bytes] = []
 

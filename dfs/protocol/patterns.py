@@ -65,8 +65,10 @@ class Pattern:
             return False
         if self.is_prefix:
             return True
-        first, last = self._parts[0], self._parts[-1]
-        at, end = len(first.text), len(name) - len(last.text)
+        first = self._parts[0]
+        last = self._parts[-1]
+        at = len(first.text)
+        end = len(name) - len(last.text)
         if first is last:
             return end == 0 and first.find(name, 0, at) == 0
         if at > end or first.find(name, 0, at) < 0 or last.find(name, end, len(name)) < 0:

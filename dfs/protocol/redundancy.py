@@ -42,7 +42,8 @@ from dfs.runtime.units import format_size
 
 FIRST_SHARD = 1 << 31  # the lowest index of a shard
 MAX_CODED_CHUNKS = 1 << 23  # the chunks of a file from this index on keep copies
-MAX_DATA, MAX_PARITY = 12, 4
+MAX_DATA = 12
+MAX_PARITY = 4
 DEFAULT_COPIES = 3
 LABEL_ROOM = 1024  # bytes that the label of a shard may need besides the file's name
 PACKING = 0.95  # placement is a draw, and reaches from 86 to 100 % of what perfect packing would
@@ -234,7 +235,8 @@ def losses_survived(scheme: Scheme, pieces: Collection[int]) -> int:
 
 def machines_survived(scheme: Scheme, machines: Sequence[int]) -> int:
     """How many machines may be lost, whichever they are, if the pieces are spread evenly."""
-    most, lost = crowding(scheme, machines) or scheme.pieces, 0
+    most = crowding(scheme, machines) or scheme.pieces
+    lost = 0
     for count, disks in enumerate(sorted(machines, reverse=True)):
         lost += min(most, disks)
         if lost > scheme.parity:
@@ -246,7 +248,8 @@ def drives_survived(scheme: Scheme, machines: Sequence[int], drives: Sequence[in
     """How many physical disks may be lost, whichever they are.  ``drives`` is the number of chunk servers on each.
 
     Placement does not know that servers share a disk, so each of them may hold a piece of the same chunk."""
-    most, lost = crowding(scheme, machines) or scheme.pieces, 0
+    most = crowding(scheme, machines) or scheme.pieces
+    lost = 0
     for count, servers in enumerate(sorted(drives, reverse=True)):
         lost += min(most, servers)
         if lost > scheme.parity:
@@ -265,7 +268,8 @@ def best_scheme(machines: Sequence[int]) -> Scheme:
 
 def safe_scheme(machines: Sequence[int]) -> Scheme:
     """The best scheme if it survives as many lost disks and machines as copies would, and else copies."""
-    best, copies = best_scheme(machines), Scheme.copies(max(1, min(DEFAULT_COPIES, sum(machines))))
+    best = best_scheme(machines)
+    copies = Scheme.copies(max(1, min(DEFAULT_COPIES, sum(machines))))
     return copies if is_weaker(best, copies, machines) else best
 
 
@@ -279,7 +283,8 @@ def policy_for(scheme: Scheme, machines: Sequence[int], automatic: bool = False)
     The policy for a scheme on these machines.  Raises BadRequest if the cluster is too small, and names schemes that
     fit.
     """
-    most, disks = crowding(scheme, machines), sum(machines)
+    most = crowding(scheme, machines)
+    disks = sum(machines)
     if most is None:
         coded = [f"{min(disks - m, MAX_DATA)}+{m}" for m in (2, 1) if disks - m >= 2]
         fitting = ", ".join([*coded, f"up to {Scheme.copies(min(disks, MAX_REPLICATION))}"])

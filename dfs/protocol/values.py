@@ -182,7 +182,8 @@ S3_TIME = "mtime"  # where rclone notes the time by which it finds changes
 
 def with_checksums(properties: Properties | None, of: Properties | None) -> Properties | None:
     """The properties with the ETAG and CHECKSUM of others.  These two describe bytes, so they follow the bytes."""
-    given, source = properties or Properties(), of or Properties()
+    given = properties or Properties()
+    source = of or Properties()
     changes = {key: source.get(key) or None for key in (ETAG, CHECKSUM) if source.get(key) != given.get(key)}
     return given.changed(changes) if changes else properties
 
@@ -391,7 +392,8 @@ def label_note(name: str, properties: Properties | None) -> str:
     It is "" where there is nothing to keep, or where it does not fit beside the name."""
     if properties is None:
         return ""
-    kind, link = properties.content_type, properties.get(LINK)
+    kind = properties.content_type
+    link = properties.get(LINK)
     note = f"a1.{properties.modified_ns}.{properties.mode}.{len(kind)}.{kind}{link}"
     fits = "\0" not in note and len(f"{note}{name}".encode()) < MAX_NAME - LABEL_SPARE
     return f"{note}\0" if fits and (properties.modified_ns or properties.mode or kind or link) else ""
@@ -402,7 +404,8 @@ def split_label(text: str) -> tuple[Properties | None, str]:
     found = re.match(r"a1\.([0-9]{1,20})\.([0-9]{1,5})\.([0-9]{1,3})\.([^\0]*)\0", text)
     if found is None:
         return None, text
-    kind, link = found[4][: int(found[3])], found[4][int(found[3]) :]
+    kind = found[4][: int(found[3])]
+    link = found[4][int(found[3]) :]
     return Properties(int(found[1]), int(found[2]), kind).changed({LINK: link or None}), text[found.end() :]
 
 

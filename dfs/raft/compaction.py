@@ -108,7 +108,8 @@ class Compactor:
         """Sync, compact or mark if it is time."""
         now = self._seconds()
         if self._core.commit_index != self._seen_commit:
-            self._seen_commit, self._seen_at = self._core.commit_index, now
+            self._seen_commit = self._core.commit_index
+            self._seen_at = now
         elif self._seen_commit > self._marked and now - self._seen_at >= IDLE_TIME and self._executor.idle:
             self._marked = self._seen_commit
             self._watch(self._executor.run(self._storage.mark_commit, self._marked))
@@ -148,7 +149,8 @@ class Compactor:
 
     async def _last_unneeded(self) -> int:
         """Apart from transfers in progress."""
-        config, backup = self._config, self.backup
+        config = self._config
+        backup = self.backup
         backed_up: int = await self._applier.run(backup.index) if backup and not self._executor.stopped else 0
         if self._executor.stopped:
             return 0
@@ -161,7 +163,8 @@ class Compactor:
             (most, due), (oldest, self._stale_index) = lengths, ends[2:]
             covered = max(0, backed_up - 1)  # the backup's last entry stays, to prove that it fits the log
             if (oldest <= covered or due <= most) and max(oldest, covered) < index:
-                index, self._allowed = max(oldest, covered), most
+                index = max(oldest, covered)
+                self._allowed = most
         if config.trailing_entries is not None:
             index = max(index, self._durable_index - config.trailing_entries)
         parked = self._sender.parked_index

@@ -46,7 +46,8 @@ class Leadership:
     def ended(self) -> None:
         """Tell the observers that this member has lost the leadership or is stopping."""
         if self._announced is not None:
-            term, self._announced = self._announced, None
+            term = self._announced
+            self._announced = None
             self._tell(False, term)
 
     def _tell(self, leads: bool, term: int) -> None:

@@ -205,7 +205,9 @@ def _decode_changed(reader: _Reader, cluster: bytes, level: int) -> Configuratio
     roles: tuple[list[str], list[str]] = ([], [])
     contacts = []
     for _ in range(reader.count(2 * MAX_MEMBERS)):
-        role, name, contact = reader.count(1), reader.text(), reader.text(empty=True)
+        role = reader.count(1)
+        name = reader.text()
+        contact = reader.text(empty=True)
         roles[role].append(name)
         if contact:
             contacts.append((name, contact))

@@ -167,7 +167,8 @@ class SnapshotReceiver:
             self._answer(reception.sender, reception.mark, reception.written, SnapshotProgress.WANTED)
 
     def _install(self, reception: _Reception) -> None:
-        mark, sink = reception.mark, reception.sink
+        mark = reception.mark
+        sink = reception.sink
         if self.stopped or not self._core.install_snapshot(mark, reception.configuration):
             self._abandon(reception)
             self._unwanted(reception.sender, mark)

@@ -238,7 +238,8 @@ class SnapshotSender:
         return True
 
     def _drop_parked(self) -> None:
-        transfer, self._parked = self._parked, None
+        transfer = self._parked
+        self._parked = None
         if transfer is not None:
             transfer.window.clear()
             self._close(transfer)

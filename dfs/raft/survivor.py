@@ -72,7 +72,8 @@ def end_of(storage: LogStorage) -> LogEnd:
     payload = view.configurations[-1].payload if view.configurations else storage.configuration
     if not (payload := payload or storage.identity.configuration):
         raise StorageCorrupt("this member has not received anything yet")
-    term, epoch = view.runs[-1][1] if view.runs else view.boundary.term, epoch_of(storage.hard_state.term)
+    term = view.runs[-1][1] if view.runs else view.boundary.term
+    epoch = epoch_of(storage.hard_state.term)
     return LogEnd(term, view.last_index, decode_configuration(payload), epoch, storage.base.index)
 
 
@@ -106,7 +107,8 @@ def can_replay(disk: IDisk, folder: str, mark: SnapshotMark) -> bool:
     """
     storage = open_log(disk, folder)
     try:
-        index, last = mark.index, storage.last_index
+        index = mark.index
+        last = storage.last_index
         if not storage.base.index < index <= last or storage.read(index, index, 0)[0].term != mark.term:
             return False
         return sum(1 for _ in entries_after(storage, index)) == last - index
@@ -132,7 +134,8 @@ def go_on_alone(disk: IDisk, folder: str, name: str, command: bytes, epoch: int 
     """
     storage = open_log(disk, folder)
     try:
-        end, identity = end_of(storage), storage.identity
+        end = end_of(storage)
+        identity = storage.identity
         former = end.configuration
         removed = tuple(sorted({*former.removed, *former.members} - {name}))
         alone = evolve(former, voters=(name,), learners=(), contacts=(), removed=removed)

@@ -74,7 +74,9 @@ class Proposals:
         """Give all that are queued to the core at once."""
         if not self._queued:
             return
-        queued, self._queued, self._queued_length = self._queued, [], 0
+        queued = self._queued
+        self._queued = []
+        self._queued_length = 0
         proposed = propose([waiter.payload for waiter in queued])
         for position, waiter in enumerate(queued[: proposed.accepted]):
             waiter.payload = b""
@@ -105,7 +107,9 @@ class Proposals:
 
     def stop(self) -> None:
         """Queued ones are refused, appended ones are unknown."""
-        queued, self._queued, self._queued_length = self._queued, [], 0
+        queued = self._queued
+        self._queued = []
+        self._queued_length = 0
         for waiter in queued:
             _fail(waiter, Stopped("the node is stopping; nothing was appended"))
         if self._appended:
@@ -267,7 +271,8 @@ class Removal:
 
     def _tell(self) -> None:
         if self.known:
-            waiting, self._waiting = self._waiting, []
+            waiting = self._waiting
+            self._waiting = []
             for answer in waiting:
                 answer.callback(None)
 
@@ -327,6 +332,7 @@ class Transfers:
 
     def stop(self) -> None:
         """Fail all waiters, because the node is stopping."""
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for waiter in waiting:
             waiter.answer.errback(Stopped("the node is stopping"))

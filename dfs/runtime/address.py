@@ -87,7 +87,9 @@ class _LookedUp:
     def __init__(self, reactor: Any, hosts: Sequence[str]) -> None:
         directlyProvides(self, IReactorPluggableNameResolver, IHostnameResolver)
         self.nameResolver = self
-        self.seconds, self.callLater, self.connectTCP = reactor.seconds, reactor.callLater, reactor.connectTCP
+        self.seconds = reactor.seconds
+        self.callLater = reactor.callLater
+        self.connectTCP = reactor.connectTCP
         self._hosts = hosts
 
     def resolveHostName(

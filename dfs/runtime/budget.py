@@ -37,7 +37,8 @@ class Budget:
         """Wait until the bytes are free.  They count as free again after ``seconds``, even if they are still held."""
         claim = Claim(min(count, self.size))
         while True:
-            now, before = clock.seconds(), 0
+            now = clock.seconds()
+            before = 0
             claim.until = now + seconds
             self._claims = [each for each in self._claims if each is claim or (each.count and each.until > now)]
             for each in self._claims:

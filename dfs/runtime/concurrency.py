@@ -277,7 +277,8 @@ class FlowSwitch:
 
     def open(self) -> None:
         self.is_open = True
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for each in waiting:
             each.callback(None)
 

@@ -6,7 +6,8 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-CONTAINER, POD = "container", "pod"
+CONTAINER = "container"
+POD = "pod"
 INNER_ADDRESSES = "other machines cannot reach the addresses in this line: give the container `network_mode: host`"
 
 

@@ -46,7 +46,9 @@ class Tally:
     """A column of the ledger, as one process sees it."""
 
     def __init__(self, cells: memoryview, row: int, own: int) -> None:
-        self.cells, self._row, self.own = cells, row, own
+        self.cells = cells
+        self._row = row
+        self.own = own
 
     def set(self, value: int) -> None:
         self.own = self.cells[self._row] = value
@@ -70,7 +72,9 @@ class Ledger:
     """
 
     def __init__(self, rows: int = 1, row: int = 0, descriptors: tuple[int, ...] = ()) -> None:
-        self.rows, self.row, self._descriptors = rows, row, descriptors
+        self.rows = rows
+        self.row = row
+        self._descriptors = descriptors
         self.is_shared = rows > 1
         length = WORD * rows * len(Column)
         words = memoryview(mmap.mmap(descriptors[0], length) if descriptors else bytearray(length)).cast("q")

@@ -20,7 +20,8 @@ MALLOC = {
     -3: 8 << 20,  # M_MMAP_THRESHOLD: only larger blocks are mapped each time
     -8: 1,  # M_ARENA_MAX: all threads share what is free
 }
-M_TRIM_THRESHOLD, M_PERTURB = -1, -6
+M_TRIM_THRESHOLD = -1
+M_PERTURB = -6
 KEPT = 128 << 20  # free bytes at most
 LOOK_EVERY = 5.0  # seconds
 COLLECT_AFTER = 0.25  # seconds in which a failed transfer winds up

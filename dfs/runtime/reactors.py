@@ -74,7 +74,8 @@ class Loop:
 
     def remove(self, reactor: SharedReactor) -> None:
         """Close its connections and ports. Its timers, and calls that threads still make, never run."""
-        former, self.current = self.current, reactor
+        former = self.current
+        self.current = reactor
         reactor.running = False
         reactor.disconnectAll()
         self.current = former
@@ -84,7 +85,8 @@ class Loop:
 
     def run_once(self) -> None:
         """Wait until there is work. Then serve the ready descriptors, the calls of threads, and the due timers."""
-        timers, calls = self.timers, self._calls
+        timers = self.timers
+        calls = self._calls
         self._is_waiting = True  # set before the look at the calls, so that a later call wakes us
         began = monotonic()
         wait = 0.0 if calls else timers[0][0] - began if timers else LONGEST_WAIT
@@ -136,7 +138,8 @@ class SharedReactor(EPollReactor):
     def __init__(self, loop: Loop) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
         self._poller.close()
-        self._loop, self._poller = loop, loop.poller
+        self._loop = loop
+        self._poller = loop.poller
         self.startRunning(installSignalHandlers=False)
 
     @property

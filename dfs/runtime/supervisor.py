@@ -11,7 +11,8 @@ from attrs import define, frozen
 REMOVED = ("it was removed from the cluster", "belongs to a node that was removed")
 """In the last words of a metadata server after `dfs meta remove`, and of a chunk server after `dfs node remove`."""
 
-FIRST_DELAY, LONGEST_DELAY = 1.0, 30.0
+FIRST_DELAY = 1.0
+LONGEST_DELAY = 30.0
 STEADY_AFTER = 10.0
 """Seconds that a server must run until its next end counts as a first one."""
 
@@ -49,18 +50,22 @@ class Supervisor:
     """
 
     def __init__(self, seconds: Callable[[], float], tell: Callable[[str], None]) -> None:
-        self._seconds, self._tell = seconds, tell
+        self._seconds = seconds
+        self._tell = tell
         self._histories: dict[str, _History] = {}
 
     def keep(self, servers: Iterable[Server]) -> None:
         """Look after these servers once, and forget all others."""
-        now, former, self._histories = self._seconds(), self._histories, {}
+        now = self._seconds()
+        former = self._histories
+        self._histories = {}
         for server in servers:
             history = self._histories[server.name] = former.get(server.name) or _History(now)
             ending = server.ending()
             if ending is None:
                 if now - history.started > STEADY_AFTER:
-                    history.delay, history.told = 0.0, ""
+                    history.delay = 0.0
+                    history.told = ""
                 continue
             if ending.words != history.told:
                 history.told = ending.words

@@ -59,7 +59,8 @@ class Completions:
 
     def _drain(self) -> None:
         with self._lock:
-            batch, self._waiting = self._waiting, []
+            batch = self._waiting
+            self._waiting = []
         for deliver, result in batch:
             deliver(result)
 
@@ -133,7 +134,8 @@ class Workers:
 
     def _work(self) -> None:
         """The body of each thread: calls, one after the other, until told to end."""
-        take, add = self._calls.get, self._completions.add
+        take = self._calls.get
+        add = self._completions.add
         while (call := take()) is not None:
             function, arguments, done = call
             try:
@@ -156,7 +158,8 @@ class Workers:
 
     def _tell_ended(self) -> None:
         if self.ended:
-            waiters, self._waiters = self._waiters, []
+            waiters = self._waiters
+            self._waiters = []
             for waiter in waiters:
                 waiter.callback(None)
 

@@ -59,7 +59,9 @@ class Receiver:
 
     def __init__(self, dice: Dice, failures: float) -> None:
         self.first: dict[tuple[str, str], Event] = {}
-        self.failures, self.posts, self._dice = failures, 0, dice
+        self.failures = failures
+        self.posts = 0
+        self._dice = dice
 
     def post(self, documents: Iterable[Document], seconds: float) -> Posted:
         count, most = 0, 1 + self._dice.below(8)  # so many fit into the time
@@ -86,9 +88,12 @@ class Hunt:
     """:param keep: the numbers of the steps that happen; None is all."""
 
     def __init__(self, world: World, keep: Collection[int] | None) -> None:
-        self._world, self._keep, dice = world, keep, Dice(world.random("events"))
+        self._world = world
+        self._keep = keep
+        dice = Dice(world.random("events"))
         self.cluster = SimulatedCluster(world, evolve(SETTINGS, meta_nodes=dice.pick([1, 3, 3])))
-        self.faults, self._laptop = Faults(self.cluster), world.host("laptop")
+        self.faults = Faults(self.cluster)
+        self._laptop = world.host("laptop")
         self._files = client_of(self._laptop, self.cluster, patience=30 * DAY)
         self.gateways = [world.host(f"gateway-{number}") for number in range(dice.pick([1, 2]))]
         self._receivers = {"app": Receiver(dice, 0.0), "dead": Receiver(dice, 1.0)}
@@ -100,7 +105,8 @@ class Hunt:
             host.kill()
 
     async def run(self) -> None:
-        files, app = self._files, self._receivers["app"]
+        files = self._files
+        app = self._receivers["app"]
         await self._prepare()
         for step in range(STEPS):
             if self._keep is None or step in self._keep:
@@ -145,7 +151,8 @@ class Hunt:
 
     async def _serve(self, host: SimulatedHost) -> None:
         """What dfs.gateway.notify.notifier does for events: it sends while the leader names it."""
-        client, runtime = client_of(host, self.cluster, patience=30 * DAY), host.runtime
+        client = client_of(host, self.cluster, patience=30 * DAY)
+        runtime = host.runtime
         await client.__aenter__()
 
         async def own() -> Client:
@@ -182,7 +189,8 @@ class Hunt:
     # ---- changes
 
     async def _step(self, step: int, dice: Dice) -> None:
-        context, own = self.faults.context, [self._kill_gateway, self._freeze_gateway, self._fail_receiver]
+        context = self.faults.context
+        own = [self._kill_gateway, self._freeze_gateway, self._fail_receiver]
         fault = dice.pick(own) if dice.chance(0.6) else dice.weighted(FAULTS)
         context.deciding(step, Dice(self._world.random(f"fault {step}")), lambda: None)
         self._world.clock.callLater(dice.between(0.0, 2.0), context.bound(partial(fault, context)))
@@ -192,7 +200,8 @@ class Hunt:
         await pause(self._laptop.reactor, dice.pick([0.0, 1.0, 10.0]))
 
     async def _change(self, dice: Dice, name: str, other: str) -> None:
-        files, what = self._files, dice.pick(["put", "delete", "tag", "copy", "rename"])
+        files = self._files
+        what = dice.pick(["put", "delete", "tag", "copy", "rename"])
         if name not in self._sizes or name == other:
             what = "put"
         self.operations[what] += 1
@@ -226,7 +235,9 @@ class Hunt:
 
 def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callable[[str], Any] | None = None) -> Result:
     """See World for ``write_trace``."""
-    began, world, violations = time.perf_counter(), World(seed, write_trace), []
+    began = time.perf_counter()
+    world = World(seed, write_trace)
+    violations = []
     with LogCheck(world) as logs:
         hunt = Hunt(world, keep)
         try:

@@ -66,7 +66,9 @@ from dfs.protocol.values import (
     Label,
 )
 
-NAMELESS, NAMED, VERSION = 1, 2, 3
+NAMELESS = 1
+NAMED = 2
+VERSION = 3
 MAGIC = b"DFC"
 END_MAGIC = b"DFCE"
 HEAD_LENGTH = 96
@@ -75,7 +77,8 @@ MIN_FOOTER = HEAD_LENGTH + TRAILER_LENGTH
 DESCRIPTION_LENGTH = 24  # without the name
 MAX_DESCRIPTION = DESCRIPTION_LENGTH + MAX_NAME
 MAX_FOOTER = MIN_FOOTER + 4 * (MAX_CHUNK_SIZE // PIECE) + MAX_DESCRIPTION
-LAST, SIZED = 1, 2
+LAST = 1
+SIZED = 2
 
 _HEAD = struct.Struct(">B3sB3sII16sQQQQ32s")
 _DESCRIPTION = struct.Struct(">BBHIQQ")
@@ -189,7 +192,8 @@ def encode(footer: Footer) -> bytes:
 
 
 def _encode_description(description: Description) -> bytes:
-    label, name = description.label, description.label.name.encode()
+    label = description.label
+    name = description.label.name.encode()
     assert 1 <= len(name) <= MAX_NAME, len(name)
     flags = (LAST if description.last else 0) | (0 if label.size is None else SIZED)
     fields = (flags, label.replication, len(name), label.chunk_size, label.size or 0, description.written_ms)

@@ -34,7 +34,9 @@ class FreeSpace:
     """
 
     def __init__(self, disk: IDisk, folder: str, watermarks_of: WatermarksOf) -> None:
-        self._disk, self._folder, self._watermarks_of = disk, folder, watermarks_of
+        self._disk = disk
+        self._folder = folder
+        self._watermarks_of = watermarks_of
         self.tables = 0
         self.writers: set[Writer] = set()
         self.abandoned = deque[str](maxlen=MAX_ABANDONED)
@@ -71,7 +73,8 @@ class FreeSpace:
 
     def left_when_measured(self, is_upload: bool) -> int:
         """As :meth:`left`, by the last measurement.  It does not block."""
-        space, marks = self.space, self.marks
+        space = self.space
+        marks = self.marks
         left = (0 if space is None else space.free) - (marks.uploads if is_upload else marks.healing)
         for writer in list(self.writers):  # the set changes on other threads
             left -= writer.missing

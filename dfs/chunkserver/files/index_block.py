@@ -62,20 +62,24 @@ class Block(NamedTuple):
 
     def records(self) -> bytearray:
         """All records of the block at full width, concatenated."""
-        records, width = bytearray(self.template * self.size), self.shape.width
+        records = bytearray(self.template * self.size)
+        width = self.shape.width
         for at, column in enumerate(self.shape.columns):
             records[column::WIDTH] = self.rows[at::width]
         return records
 
     def search(self, key: bytes) -> tuple[int, bool]:
         """The place of the first record at or above a key of 20 bytes, and whether it has that key."""
-        low, high = 0, self.size
+        low = 0
+        high = self.size
         if not high or not self._fits(key):
             while low < high:
                 middle = (low + high) // 2
                 low, high = (middle + 1, high) if self.record(middle) < key else (low, middle)
             return low, False
-        rows, width, short = self.rows, self.shape.width, bytes(compress(key, self.shape.flags))
+        rows = self.rows
+        width = self.shape.width
+        short = bytes(compress(key, self.shape.flags))
         while low < high:
             middle = (low + high) // 2
             if rows[middle * width : middle * width + width] < short:
@@ -90,18 +94,21 @@ class Block(NamedTuple):
             records = self.records()
             records[at * WIDTH : (at + removed) * WIDTH] = record
             return block_of(records, total)
-        rows, width = self.rows, self.shape.width
+        rows = self.rows
+        width = self.shape.width
         rows = b"".join((rows[: at * width], bytes(compress(record, self.shape.flags)), rows[(at + removed) * width :]))
         return Block(self.size - removed + bool(record), self.template, self.shape, rows, total)
 
     def halves(self) -> tuple[Block, Block]:
-        records, middle = self.records(), self.size // 2 * WIDTH
+        records = self.records()
+        middle = self.size // 2 * WIDTH
         upper = sum_of(records[middle:])
         return block_of(records[:middle], self.total - upper), block_of(records[middle:], upper)
 
     def segments(self) -> set[int]:
         """The numbers of the segments that hold the block's replicas.  0 stands for replicas in files of their own."""
-        numbers, width = bytearray(self.template[SEGMENT] * self.size), self.shape.width
+        numbers = bytearray(self.template[SEGMENT] * self.size)
+        width = self.shape.width
         for at, column in enumerate(self.shape.columns):
             if SEGMENT.start <= column < SEGMENT.stop:
                 numbers[column - SEGMENT.start :: 4] = self.rows[at::width]
@@ -135,7 +142,8 @@ def decode_blocks(content: bytes) -> Iterator[Block]:
     at = 0
     while at < len(content):
         size, template, flags, total = _SAVED.unpack_from(content, at)
-        shape, start = shape_of(flags), at + _SAVED.size
+        shape = shape_of(flags)
+        start = at + _SAVED.size
         at = start + size * shape.width
         yield Block(size, template, shape, content[start:at], int.from_bytes(total, "big"))
 

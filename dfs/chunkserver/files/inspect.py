@@ -78,7 +78,8 @@ def _files(disk: IDisk, layout: Layout, prefix: str) -> Iterator[FoundReplica]:
 
 
 def _file(disk: IDisk, layout: Layout, folder: str, name: str) -> FoundReplica:
-    path, chunk = f"{folder}/{name}", name.partition(".")[0]
+    path = f"{folder}/{name}"
+    chunk = name.partition(".")[0]
     if is_temporary(name):
         return FoundReplica(None, chunk, path, 0, 0, False, "unfinished")
     try:

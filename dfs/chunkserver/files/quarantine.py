@@ -44,7 +44,8 @@ def parse(name: str, length: int) -> Entry:
     new = _NAME.fullmatch(name)
     if new is None:
         return Entry(name, name, "", 0, None, length)
-    ref, generation = None, generation_of(new[1])
+    ref = None
+    generation = generation_of(new[1])
     if new[4] != UNKNOWN and generation is not None:
         file_id, index = new[4].split("-")
         ref = ChunkRef(FileId(int(file_id)), int(index), Generation(generation))
@@ -142,7 +143,8 @@ class Quarantine:
 
     def take_new(self) -> list[Entry]:
         """The entries added since the last call."""
-        new, self._new = self._new, []
+        new = self._new
+        self._new = []
         return new
 
     def discard(self, entry: Entry) -> None:

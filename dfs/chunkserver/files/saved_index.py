@@ -49,9 +49,12 @@ from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk, IDiskFile
 
 MAGIC = b"\x02DFL"
-START, SECTOR = 4096, 512
+START = 4096
+SECTOR = 512
 STEP = 128  # blocks in one frame, about 1 MiB
-BLOCKS, TOTALS, BATCH = 1, 2, 3
+BLOCKS = 1
+TOTALS = 2
+BATCH = 3
 _HEAD = struct.Struct(">4s16sQQQ")
 _FRAME = struct.Struct(">BI")
 _TOTALS = struct.Struct(">QQ")
@@ -93,7 +96,8 @@ class Batch:
     def each_change(self) -> Iterator[bytes]:
         at = 0
         while at < len(self.changes):
-            start, at = at + 1, at + 1 + self.changes[at]
+            start = at + 1
+            at = at + 1 + self.changes[at]
             yield self.changes[start:at]
 
 
@@ -124,7 +128,8 @@ def encode_segments(segments: Iterable[tuple[int, Usage | None]]) -> bytes:
 
 def write(disk: IDisk, layout: Layout, snapshot: Snapshot, batch: Batch) -> int:
     """Write a new index beside the present one, for :func:`replace`.  Returns its end.  Raises DiskError."""
-    blocks, at = snapshot.blocks, START
+    blocks = snapshot.blocks
+    at = START
     frames = chain(
         ((BLOCKS, b"".join(map(Block.encode, blocks[first : first + STEP]))) for first in range(0, len(blocks), STEP)),
         [(TOTALS, _TOTALS.pack(snapshot.length, snapshot.files)), (BATCH, _encode(batch))],
@@ -193,13 +198,17 @@ def _read_frames(file: IDiskFile, end: int) -> Loaded | None:
     blocks: list[Block] = []
     changes: list[bytes] = []
     segments: list[bytes] = []
-    at, base, totals, must_list = START, 0, (0, 0), False
+    at = START
+    base = 0
+    totals = (0, 0)
+    must_list = False
     while at < end:
         kind, length = _FRAME.unpack(file.pread(_FRAME.size, at).ljust(_FRAME.size, b"\0"))
         frame = _checked(file.pread(_FRAME.size + length + 4, at)) if at + length < end else b""
         if not frame:
             return None
-        at, content = at + _padded(len(frame) + 4), frame[_FRAME.size :]
+        at = at + _padded(len(frame) + 4)
+        content = frame[_FRAME.size :]
         if kind == BLOCKS:
             blocks += decode_blocks(content)
         elif kind == TOTALS:
@@ -215,10 +224,12 @@ def _read_frames(file: IDiskFile, end: int) -> Loaded | None:
 
 def _read_version_1(file: IDiskFile, reserved: int | None) -> Loaded | None:
     whole = b"".join(file.pread(1 << 20, at) for at in range(0, file.size(), 1 << 20))
-    content, at = _checked(whole[:-8]), 20
+    content = _checked(whole[:-8])
+    at = 20
     if not content or int.from_bytes(whole[-8:], "big") != reserved:
         return None
-    blocks, length = [], 0
+    blocks = []
+    length = 0
     while at < len(content):
         size, total = _BLOCK_1.unpack_from(content, at)
         at += _BLOCK_1.size + size

@@ -27,7 +27,8 @@ class RecordFile:
 
     def __init__(self, file: IDiskFile, head: RecordHead) -> None:
         self.path = file.path
-        self._file, self._head = file, head
+        self._file = file
+        self._head = head
 
     def size(self) -> int:
         return self._head.body

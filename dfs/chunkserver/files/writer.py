@@ -100,14 +100,16 @@ class ChunkWriter:
         self._limit = limit
         self._expected = expected
         self._rules = rules
-        self._room, self._is_upload = room, is_upload
+        self._room = room
+        self._is_upload = is_upload
         self._description = description
         self._temporary = layout.temporary(ref, nonce)
         if is_marking:
             self._temporary = f"{layout.changed}/{self._temporary.rpartition('/')[2]}"
         self._file: IDiskFile | None = None
         self._hash = new_digest(has_fast_hash)
-        self._hashes, self._is_spare = hashes, is_spare
+        self._hashes = hashes
+        self._is_spare = is_spare
         self._crcs: list[int] = []
         self._length = 0
         self._promised = 0  # bytes of the chunk when it is whole
@@ -214,7 +216,8 @@ class ChunkWriter:
 
     def seal(self, sha256: bytes, number: int, marker: str) -> None:
         """Write the footer and create the marker, if there is one.  Neither is durable yet."""
-        file, ref = self._file, self._ref
+        file = self._file
+        ref = self._ref
         assert file is not None
         footer = footers.Footer(
             self._layout.cluster,

@@ -69,7 +69,10 @@ class JobQueue:
         at_once: int,
         ended: Callable[[], None],
     ) -> None:
-        self._clock, self._perform, self._at_once, self._ended = clock, perform, at_once, ended
+        self._clock = clock
+        self._perform = perform
+        self._at_once = at_once
+        self._ended = ended
         self._timers: dict[Key, IDelayedCall] = {}
         self._hanging: dict[Key, Deferred[None] | None] = {}
         self._queue: deque[tuple[Job, Lineage]] = deque()

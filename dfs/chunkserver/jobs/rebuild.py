@@ -55,8 +55,12 @@ class RebuildRequests:
         heard: Callable[[], float | None],
         end: Callable[[float, str], None],
     ) -> None:
-        self._node, self._store, self._founding = node, store, founding
-        self._seconds, self._heard, self._end = seconds, heard, end
+        self._node = node
+        self._store = store
+        self._founding = founding
+        self._seconds = seconds
+        self._heard = heard
+        self._end = end
         self._pages = 0
 
     async def answer(

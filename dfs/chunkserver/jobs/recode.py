@@ -62,7 +62,8 @@ def memory_to_recode(length: int, order: Recode) -> int:
     if not order.outputs:
         shards = sum(piece_length(each.index, length) for each in order.sources if is_shard(each.index))
         return shards or length
-    shard, k = piece_length(order.outputs[0].index, length), data_of(order.sources[0].index)
+    shard = piece_length(order.outputs[0].index, length)
+    k = data_of(order.sources[0].index)
     absent = set(range(k)) - {position_of(each.index) for each in order.sources}
     parity = [each for each in order.outputs if position_of(each.index) >= data_of(each.index)]
     is_copied = shard % READ or piece_length(order.sources[0].index, length) % READ  # see erasure.cut
@@ -82,7 +83,11 @@ class Recoding:
         sent: Callable[[], None] = lambda: None,
     ) -> None:  # fmt: skip
         self._sent = sent
-        self._runtime, self._store, self._pool, self._node, self._job = runtime, store, pool, node, job
+        self._runtime = runtime
+        self._store = store
+        self._pool = pool
+        self._node = node
+        self._job = job
         self._written: list[ChunkCommit] = []
         self._failed: list[FailedPiece] = []
         self._fast_hashes: tuple[bytes, ...] = ()
@@ -90,7 +95,9 @@ class Recoding:
 
     async def run(self) -> JobResult:
         """The result names what was written and which pieces failed, whether the job succeeded or not."""
-        job, code, message = self._job, 0, ""
+        job = self._job
+        code = 0
+        message = ""
         if job.recode is None or not job.recode.sources:
             raise BadRequest("an order to recode needs sources")
         claim = await self._runtime.budget.claim(self._runtime.reactor, memory_to_recode(job.length, job.recode), HOLD)
@@ -98,7 +105,8 @@ class Recoding:
             await (self._write(job.recode, claim) if job.recode.outputs else self._prove(job.recode.sources))
         except DFSError as error:
             _log.warn("job {job} failed: {error}", job=job.job, error=error)
-            code, message = error.code, error.message
+            code = error.code
+            message = error.message
         finally:
             claim.keep(0)
         told = Recoded(tuple(self._written), tuple(self._failed), self._fast_hashes)
@@ -221,7 +229,8 @@ class Recoding:
 
     async def _fetch(self, source: PieceOrder) -> Parts:
         """Fetch a piece, and check its length and the hash in its footer.  Its bytes are not hashed."""
-        ref, length = self._ref(source), piece_length(source.index, self._job.length)
+        ref = self._ref(source)
+        length = piece_length(source.index, self._job.length)
         if source.target.node == self._node:
             blocks, sha256 = await self._read_here(ref, length)
         else:
@@ -288,7 +297,8 @@ class _Blocks:
         Return the blocks, and drop them from the sink.  An ended stream refers to it until the next garbage collection,
         and would keep hundreds of MiB of receive buffers from being used again.
         """
-        blocks, self._blocks = self._blocks, []
+        blocks = self._blocks
+        self._blocks = []
         return blocks
 
 
@@ -296,7 +306,8 @@ async def _get(connection: IConnection, ref: ChunkRef, length: int) -> tuple[lis
     """A whole piece, and the hash in its footer."""
     sink = _Blocks(length)
     await connection.open_get(GetChunk(ref.file_id, ref.index, ref.generation, 0, length), sink, READ_TIMEOUT)
-    outcome, blocks = await sink.done, sink.take()
+    outcome = await sink.done
+    blocks = sink.take()
     if isinstance(outcome, DFSError):
         raise outcome
     return blocks, outcome

@@ -61,8 +61,13 @@ class Remover:
         wait_for_puts: Callable[[FileId, int], Coroutine[Any, Any, None]],
     ) -> None:
         self._wait_for_puts = wait_for_puts
-        self._reactor, self._store, self._quarantine = reactor, store, quarantine
-        self._keys, self._clock, self._number, self._term = keys, clock, number, term
+        self._reactor = reactor
+        self._store = store
+        self._quarantine = quarantine
+        self._keys = keys
+        self._clock = clock
+        self._number = number
+        self._term = term
 
     async def delete(self, job: Job, issuer: Lineage) -> int:
         """Delete garbage: the job has a grant, signed by metadata, that names what ended the file
@@ -81,7 +86,8 @@ class Remover:
         order = Order(Cause.FILE_ENDED, issuer)
         sets_aside = job.is_in_doubt and not store.disk.is_short
         store.ended.note(job.file_id, grant.generation, order)
-        number, index = store.numbers.as_of, store.index
+        number = store.numbers.as_of
+        index = store.index
         for held in (*index.generations(job.file_id, job.index), *index.shards(job.file_id, job.index)):
             if not may_delete(grant.generation, held.generation):
                 continue

@@ -48,8 +48,12 @@ class Worker:
         remover: Remover,
         number: Callable[[], NodeNumber],
     ) -> None:
-        self._runtime, self._node, self._store, self._pool = runtime, node, store, pool
-        self._remover, self._number = remover, number
+        self._runtime = runtime
+        self._node = node
+        self._store = store
+        self._pool = pool
+        self._remover = remover
+        self._number = number
         self.on_sent: Callable[[Job], None] = lambda job: None
 
     async def perform(self, job: Job, issuer: Lineage) -> Sequence[JobResult]:

@@ -63,8 +63,13 @@ class InventoryReport:
         incarnation: bytes,
         going_on: Callable[[], bool],
     ) -> None:
-        self._connection, self._index, self._numbers, self._held = connection, index, numbers, held
-        self._node, self._incarnation, self._going_on = node, incarnation, going_on
+        self._connection = connection
+        self._index = index
+        self._numbers = numbers
+        self._held = held
+        self._node = node
+        self._incarnation = incarnation
+        self._going_on = going_on
 
     async def send(self) -> None:
         """Send the whole inventory.  Raises DFSError."""

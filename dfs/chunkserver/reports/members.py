@@ -59,7 +59,10 @@ class Reporters:
         leader: LeaderCaller,
         refused: Callable[[str], None],
     ) -> None:
-        self._status, self._identity, self._leader, self._on_refusal = status, identity, leader, refused
+        self._status = status
+        self._identity = identity
+        self._leader = leader
+        self._on_refusal = refused
         self._given = addresses
         self._contacts: dict[str, _Contact] = {}
         self._names: dict[str, str] = {}  # who was found at an address
@@ -143,7 +146,8 @@ class Reporters:
                 self._drop(address)
 
     def _add(self, address: str) -> None:
-        runtime, clock = self._status.runtime, self._status.clock
+        runtime = self._status.runtime
+        clock = self._status.clock
         link = Link(
             runtime,
             address,

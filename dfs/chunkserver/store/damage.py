@@ -83,7 +83,10 @@ class UnreadableFiles:
         self, disk: StoreDisk, index: ReplicaIndex, locks: RefLocks, quarantine: Quarantine, saved: SavedIndex
     ) -> None:
         self.paths: dict[str, None] = {}
-        self._disk, self._index, self._locks, self._quarantine = disk, index, locks, quarantine
+        self._disk = disk
+        self._index = index
+        self._locks = locks
+        self._quarantine = quarantine
         self._saved = saved
         self._has_forgotten = False
         saved.must_list = lambda: self._has_forgotten or bool(self.paths)
@@ -138,8 +141,10 @@ class UnreadableFiles:
     async def set_aside(self, ref: ChunkRef, reason: str) -> Entry | None:
         """Move the file of a replica into the quarantine: kept, not served, not listed.  Whoever asks holds the lock.
         None if it is gone already.  Raises DFSError."""
-        disk, at_ms = self._disk, self._quarantine.time_ms()
-        path, nonce = disk.layout.path(ref), disk.entropy(8)
+        disk = self._disk
+        at_ms = self._quarantine.time_ms()
+        path = disk.layout.path(ref)
+        nonce = disk.entropy(8)
         with self._saved.changing(ref) as marker:
             await self._saved.before_removal(marker)
             entry: Entry | None = await disk.with_files(quarantine_files.set_aside, path, reason, at_ms, ref, nonce)
@@ -168,8 +173,13 @@ class DamageCheck:
         self.unreadable = 0
         self.corrupt = self._replacements = 0
         self.on_damage: Callable[[Damage], None] = lambda damage: None
-        self._disk, self._index, self._numbers, self._locks = disk, index, numbers, locks
-        self._packed, self._files, self._saved = packed, files, saved
+        self._disk = disk
+        self._index = index
+        self._numbers = numbers
+        self._locks = locks
+        self._packed = packed
+        self._files = files
+        self._saved = saved
 
     @property
     def trouble(self) -> str:
@@ -199,7 +209,8 @@ class DamageCheck:
     async def look_again(self, ref: ChunkRef, why: str) -> Footer | None:
         """Read the whole replica, alone with it: its footer where it is whole after all, None where it is off the list.
         Raises DiskFailed where the disk fails in another way: that tells nothing of the replica."""
-        disk, index = self._disk, self._index
+        disk = self._disk
+        index = self._index
         async with self._locks.hold(ref):
             held = index.get(ref)
             if held is None:
@@ -235,7 +246,8 @@ class DamageCheck:
         """Off the list, then into the quarantine.  What cannot be moved now stays where it is, and is tried again."""
         self.corrupt += damage.kind is DamageKind.CORRUPT
         self.unreadable += damage.kind is DamageKind.UNREADABLE
-        length, place = damage.replica.length, self._index.place(ref)
+        length = damage.replica.length
+        place = self._index.place(ref)
         number = await self._numbers.take()
         try:
             self._index.remove(ref)

@@ -50,7 +50,9 @@ class StoreDisk:
     """
 
     def __init__(self, runtime: Runtime, files: IDisk, layout: Layout, node: str, marks: WatermarksOf) -> None:
-        self.files, self.layout, self.node = files, layout, node
+        self.files = files
+        self.layout = layout
+        self.node = node
         self.watch: DiskWatch | None = None
         self._failed_sync = self._read_only = ""
         self.on_failure: Callable[[str], None] = lambda reason: None
@@ -203,7 +205,8 @@ class StoreDisk:
     def _counted_as_free(self) -> int:
         """The reclaimable bytes, as long as compaction keeps ahead of the uploads.  If it does not, or has no room to
         work in, the leader has to know that this disk is about to refuse them."""
-        space, marks = self.room.space, self.room.marks
+        space = self.room.space
+        marks = self.room.marks
         return self.reclaimable() if space is not None and space.free >= marks.uploads + marks.step else 0
 
     @property

@@ -106,7 +106,9 @@ class ForkEvidence:
     """
 
     def __init__(self, clock: IReactorTime, disk: StoreDisk, numbers: Numbers) -> None:
-        self._clock, self._disk, self._numbers = clock, disk, numbers
+        self._clock = clock
+        self._disk = disk
+        self._numbers = numbers
         self.positions: Positions = ()
         self.served = Lineage()
         self.is_forked = False
@@ -119,7 +121,8 @@ class ForkEvidence:
 
     async def open(self) -> None:
         self.positions = self._saved = await self._disk.with_files(read_positions)
-        self._number, self._is_open = self._numbers.last, True
+        self._number = self._numbers.last
+        self._is_open = True
 
     @property
     def oldest(self) -> Lineage | None:

@@ -80,7 +80,10 @@ class Founding:
         self, disk: IDisk, threads: IThreads, root: str, known: bytes, pinned: Callable[[bytes], None]
     ) -> None:
         self.known = known
-        self._disk, self._threads, self._root, self._pinned = disk, threads, root, pinned
+        self._disk = disk
+        self._threads = threads
+        self._root = root
+        self._pinned = pinned
 
     def check(self, connection: IConnection) -> None:
         """Raises WrongCluster, and closes, where the other side is of another founding: its Hello came before ours

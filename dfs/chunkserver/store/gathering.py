@@ -31,7 +31,8 @@ class Gathering:
     """
 
     def __init__(self, clock: IReactorTime, groups: Sequence[GroupSync[Any]]) -> None:
-        self._clock, self._groups = clock, groups
+        self._clock = clock
+        self._groups = groups
         self._waiting: list[Deferred[None]] = []
         self._inside = 0
         self._first = self._until = float("-inf")
@@ -69,7 +70,9 @@ class Gathering:
         return turn
 
     def _go(self) -> None:
-        waiting, self._waiting, self._timer = self._waiting, [], None
+        waiting = self._waiting
+        self._waiting = []
+        self._timer = None
         with ExitStack() as stack:
             for groups in self._groups:
                 stack.enter_context(groups.together())

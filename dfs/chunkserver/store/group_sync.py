@@ -59,7 +59,8 @@ class GroupSync(Generic[_Work]):
 
     def __init__(self, run: Callable[[Sequence[_Work]], Deferred[Any]], told: Callable[[DiskError], DFSError]) -> None:
         self.syncs = 0
-        self._run, self._told = run, told
+        self._run = run
+        self._told = told
         self._waiting: deque[_Batch[_Work]] = deque()
         self._bytes = 0
         self._working = False

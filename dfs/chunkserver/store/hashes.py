@@ -31,7 +31,9 @@ class Hashes:
     """A replica whose footer cannot be read takes the way of every other that was read wrongly."""
 
     def __init__(self, disk: StoreDisk, index: ReplicaIndex, damage: DamageCheck) -> None:
-        self._disk, self._index, self._damage = disk, index, damage
+        self._disk = disk
+        self._index = index
+        self._damage = damage
         self._looks: dict[ChunkRef, Deferred[None]] = {}
 
     async def of_all(self, listed: Sequence[ListedReplica]) -> list[HeldReplica]:

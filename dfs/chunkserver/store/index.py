@@ -117,7 +117,8 @@ class ReplicaIndex:
 
     def apply(self, change: Change) -> bool:
         """Add a record, or remove the one of a key.  Returns whether that key was there."""
-        key, record = change[: KEY.size], change if len(change) == WIDTH else b""
+        key = change[: KEY.size]
+        record = change if len(change) == WIDTH else b""
         position = self._block_of(key)
         block = self._blocks[position]
         at, is_there = block.search(key)
@@ -168,7 +169,8 @@ class ReplicaIndex:
         """Digests of at most ``limit`` ranges that follow one another above position ``after`` (b"" is the start), of
         ``size`` replicas or a block more each; all generations of a chunk are in one.  The last of all ends at
         12 x ff."""
-        blocks, position = self._blocks, self._block_of(low := _above(after))
+        blocks = self._blocks
+        position = self._block_of(low := _above(after))
         at = blocks[position].search(low)[0]
         found: list[RangeDigest] = []
         count = total = 0
@@ -176,7 +178,8 @@ class ReplicaIndex:
             block = blocks[position]
             count += block.size - at
             total += block.total if at == 0 else sum_of(block.records()[at * WIDTH :])
-            position, at = position + 1, 0
+            position = position + 1
+            at = 0
             if count >= size and position < len(blocks):
                 last = block.record(block.size - 1)[: POSITION.size]
                 if not blocks[position].record(0).startswith(last):
@@ -198,7 +201,8 @@ class ReplicaIndex:
             self._blocks = list(snapshot.blocks)
             self._firsts = [b"", *(block.record(0)[: KEY.size] for block in self._blocks[1:])]
             self._count = sum(block.size for block in self._blocks)
-            self.bytes, self.files = snapshot.length, snapshot.files
+            self.bytes = snapshot.length
+            self.files = snapshot.files
 
     def _counted(self, record: Change, sign: int) -> int:
         """Count a record in or out.  Returns what that adds to the sum of its block."""

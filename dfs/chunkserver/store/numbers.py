@@ -21,7 +21,9 @@ class Numbers:
     """
 
     def __init__(self, disk: StoreDisk, reserving: Callable[[int], Awaitable[None]]) -> None:
-        self._disk, self._path, self._reserving = disk, disk.layout.numbers, reserving
+        self._disk = disk
+        self._path = disk.layout.numbers
+        self._reserving = reserving
         self._range = NumberRange(0, 0)
         self._extending = Lock()
         self._floor = 0
@@ -65,7 +67,8 @@ class Numbers:
             base = number_files.first_range(highest, 0).reserved
             for wanted in (base, base + RANGE):  # both slots, because either may be all that a start can read
                 await self._reserve(wanted)
-        self._range.last, self._floor = max(self.last, highest), highest
+        self._range.last = max(self.last, highest)
+        self._floor = highest
 
     async def take(self) -> int:
         """The next number, open until :meth:`settle`.  What it counts must not be durable before this returns."""

@@ -65,7 +65,9 @@ class SavedIndex:
         self.unknown_segments: Callable[[], Set[int]] = set
         self.must_list: Callable[[], bool] = bool
         self.is_marking = False
-        self._disk, self._index, self._locks = disk, index, RefLocks()
+        self._disk = disk
+        self._index = index
+        self._locks = RefLocks()
         self._changes: bytearray | None = None  # since the last batch; None if a snapshot is due
         self._segments = segments
         self._changed_segments: set[int] = set()  # since the last batch
@@ -86,10 +88,12 @@ class SavedIndex:
         found: tuple[int, Marked | None, Loaded | None] = await self._disk.with_files(_resume, index)
         cleaned, marked, loaded = found
         if marked is not None:
-            self._markers, self._epoch = dict.fromkeys(marked.names, True), marked.epoch
+            self._markers = dict.fromkeys(marked.names, True)
+            self._epoch = marked.epoch
         if loaded is None or marked is None or not loaded.end:  # the first reservation outdates a file that is there
             return Resumed(cleaned=cleaned)
-        self._base, self._end = loaded.base, loaded.end
+        self._base = loaded.base
+        self._end = loaded.end
         if loaded.batch.segments:
             await self._disk.run(_fill, self._segments, loaded.batch)
         self._changes = bytearray()
@@ -198,7 +202,8 @@ class SavedIndex:
             rows = ((number, None if number in unknown else self._segments.get(number)) for number in numbers)
             batch = evolve(batch, segments=saved_index.encode_segments(rows))
             write = partial(saved_index.append, end=self._end, batch=batch)
-        busy, done = list(self._busy), [name for name in self._markers if name not in self._busy]
+        busy = list(self._busy)
+        done = [name for name in self._markers if name not in self._busy]
         self._changes, self._epoch, self._is_due = bytearray(), self._epoch + 1, False
         self._changed_segments = set()
 
@@ -216,9 +221,11 @@ class SavedIndex:
                 step = saved_index.replace if changes is None else saved_index.confirm
                 await disk.with_files(step, end, self._announced)
             except BaseException:
-                self._changes, self._end = None, 0
+                self._changes = None
+                self._end = 0
                 raise
-            self._base, self._end = end if changes is None else self._base, end
+            self._base = end if changes is None else self._base
+            self._end = end
         self._saved_unknown = unknown
         self._saved_must_list = batch.must_list
         await self._remove(done)
@@ -226,7 +233,8 @@ class SavedIndex:
     async def _give_up(self) -> None:
         _log.warn("{node} cannot save its index, so its next start will read every file", node=self._disk.node)
         async with self._locks.hold(_HEAD):
-            self._changes, self._end = None, 0
+            self._changes = None
+            self._end = 0
             await self._disk.with_files(saved_index.delete)
         self.is_marking = False
         self._epoch += 1

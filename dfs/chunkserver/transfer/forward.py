@@ -60,7 +60,9 @@ class Forwarder:
         self.paused = False
         self.since = clock.seconds()
         self.ended = False
-        self._clock, self._pool, self._changed = clock, pool, changed
+        self._clock = clock
+        self._pool = pool
+        self._changed = changed
         self._request = request
         self._put: IPut | None = None
         self._pending: list[Block] = []
@@ -91,7 +93,8 @@ class Forwarder:
 
     def _let_go(self, connection: IConnection) -> None:
         """The put is over."""
-        put, self._put = self._put, None
+        put = self._put
+        self._put = None
         if put is not None:
             put.unregister_producer()
         if self._cut:
@@ -124,7 +127,8 @@ class Forwarder:
 
     def note_drip(self) -> None:
         """Count it as progress if the child has taken any byte since the last call."""
-        before, self._buffered = self._buffered, 0 if self._put is None else self._put.buffered
+        before = self._buffered
+        self._buffered = 0 if self._put is None else self._put.buffered
         if self._buffered < before:
             self.since = self._clock.seconds()
 
@@ -140,7 +144,9 @@ class Forwarder:
             self._put.abort(error)
 
     def _flush(self, put: IPut) -> None:
-        pending, self._pending, self._pending_bytes = self._pending, [], 0
+        pending = self._pending
+        self._pending = []
+        self._pending_bytes = 0
         self.resumeProducing()
         for block in pending:
             put.write(block)

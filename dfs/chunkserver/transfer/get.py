@@ -56,7 +56,8 @@ class Gets:
     """The reads in progress, and those that ended with bytes that their reader did not take yet."""
 
     def __init__(self, clock: IReactorTime, store: ChunkStore) -> None:
-        self._clock, self._store = clock, store
+        self._clock = clock
+        self._store = store
         self.traffic = ClientTraffic()
         self._hosts: Counter[str] = Counter()  # places of each address
         self._running: dict[ReadHandle, Deferred[None] | None] = {}

@@ -121,9 +121,11 @@ class BlockQueue:
         self.waiting = 0
         self.end: tuple[int, bytes] | None = None
         self.busy_since: float | None = None
-        self._clock, self._taken = clock, taken
+        self._clock = clock
+        self._taken = taken
         self._blocks: deque[Block] = deque()
-        self._length, self.has_all = length, False
+        self._length = length
+        self.has_all = False
         self._writing = 0
         self._failure: DFSError | None = None
         self._wake: Deferred[None] | None = None
@@ -135,7 +137,8 @@ class BlockQueue:
 
     def kick(self) -> None:
         """Wake the consumer, because a block was added or the stream has ended."""
-        wake, self._wake = self._wake, None
+        wake = self._wake
+        self._wake = None
         if wake is not None:
             wake.callback(None)
 
@@ -225,7 +228,8 @@ class ChunkPayload:
 
         :param is_hashed: the sender's word for the SHA-256 is enough, as that of a chunk server of this cluster is.
         """
-        self.request, self.length = request, request.length
+        self.request = request
+        self.length = request.length
         self.ref = ChunkRef(request.file_id, request.index, request.generation)
         self.is_clients = request.grant.kind != GrantKind.COPY
         self._services = services
@@ -280,7 +284,8 @@ class ChunkPayload:
         return ChunkCommit(ref.file_id, ref.index, ref.generation, *self._end, tuple(replicas))
 
     async def commit(self, own: Sequence[HeldReplica | DFSError], quorum: Quorum) -> ChunkWritten:
-        replicas, dropped = quorum.replicas(0), tuple(quorum.lost)
+        replicas = quorum.replicas(0)
+        dropped = tuple(quorum.lost)
         if self.request.commit:
             await self._services.commit(self.commit_of(0, replicas))
         return ChunkWritten(*self._end, replicas, dropped)
@@ -302,7 +307,9 @@ class Put:
     """
 
     def __init__(self, services: PutServices, payload: Payload, stream: IIncomingStream) -> None:
-        self._services, self._payload, self._stream = services, payload, stream
+        self._services = services
+        self._payload = payload
+        self._stream = stream
         self._clock = services.runtime.reactor
         self.answer: Deferred[object] = Deferred(lambda _: self.fail(Cancelled("the sender cancelled the put")))
         self.finished: Deferred[None] = Deferred()
@@ -421,7 +428,8 @@ class Put:
     async def _forward(self, group: int) -> None:
         """Forward to one child, and collect the replicas that its subtree has stored."""
         child = self._children[group]
-        name, nodes = child.targets[0].name, {target.node for target in child.targets}
+        name = child.targets[0].name
+        nodes = {target.node for target in child.targets}
         try:
             answer = await child.run(lambda answer: self._payload.stored_by(name, answer, self._blocks.end))
             replicas = [[one for one in each if one.node in nodes] for each in answer]
@@ -515,7 +523,8 @@ class Put:
     def _has_bad_link(self, group: int) -> bool:
         if not self._quorum.pending(group):
             return False
-        paths, address = self._services.pool.paths, self._children[group].targets[0].address
+        paths = self._services.pool.paths
+        address = self._children[group].targets[0].address
         behind = [child.targets[0] for child in self._children.values() if child.paused]
         others = (target.address for target in self._payload.request.targets if target not in behind)
         return paths.is_silent(address) or paths.is_slow(address, others)

@@ -44,14 +44,17 @@ def refusal_of(error: DFSError) -> Refusal:
 
 def split(chunks: Sequence[SmallChunk], received: Sequence[memoryview]) -> list[list[memoryview]]:
     """The bytes of each chunk, as views of what was received."""
-    views, rest = iter(received), memoryview(b"")
+    views = iter(received)
+    rest = memoryview(b"")
     contents = []
     for chunk in chunks:
-        content, missing = [], chunk.length
+        content = []
+        missing = chunk.length
         while missing:
             rest = rest or next(views)
             content.append(rest[:missing])
-            rest, missing = rest[missing:], missing - len(content[-1])
+            rest = rest[missing:]
+            missing = missing - len(content[-1])
         contents.append(content)
     return contents
 
@@ -88,7 +91,8 @@ class BatchPayload:
 
         :param is_hashed: the sender's word for the SHA-256 is enough, as that of a chunk server of this cluster is.
         """
-        self.request, self.count = request, len(request.chunks)
+        self.request = request
+        self.count = len(request.chunks)
         self.length: int | None = sum([chunk.length for chunk in request.chunks])
         self._services = services
         self._hashes = services.all_hash or not is_hashed
@@ -112,7 +116,9 @@ class BatchPayload:
         return await self._services.store.put_small(puts)
 
     async def _receive(self, blocks: BlockQueue) -> list[memoryview]:
-        length, received, last = self.length or 0, 0, False
+        length = self.length or 0
+        received = 0
+        last = False
         pieces: list[memoryview] = []
         while not last:
             batch, last = await blocks.read()
@@ -131,7 +137,8 @@ class BatchPayload:
         return [outcome.replicas for outcome in answer.outcomes]
 
     def commit_of(self, at: int, replicas: Sequence[DurableReplica]) -> ChunkCommit:
-        chunk, primary = self.request.chunks[at], self.request.targets[0].node
+        chunk = self.request.chunks[at]
+        primary = self.request.targets[0].node
         in_order = sorted(replicas, key=lambda replica: replica.node != primary)
         return ChunkCommit(chunk.file_id, 0, chunk.generation, chunk.length, chunk.sha256, tuple(in_order))
 
@@ -139,7 +146,8 @@ class BatchPayload:
         outcomes: list[DFSError | bool] = [
             held if isinstance(held, DFSError) else quorum.failure(at) or False for at, held in enumerate(own)
         ]
-        replicas, dropped = [quorum.replicas(at) for at in range(self.count)], tuple(quorum.lost)
+        replicas = [quorum.replicas(at) for at in range(self.count)]
+        dropped = tuple(quorum.lost)
         taken = [at for at, outcome in enumerate(outcomes) if outcome is False]
         if self.request.position == 0 and taken:
             done = await self._services.finish_all([self.commit_of(at, replicas[at]) for at in taken])
@@ -157,7 +165,8 @@ class BatchPayload:
 
 
 def _small_put(replica: NewReplica, chunk: SmallChunk, content: Sequence[memoryview]) -> SmallPut:
-    whole, crcs = content[0] if len(content) == 1 else b"".join(content), (chunk.crc, *chunk.more_crcs)
+    whole = content[0] if len(content) == 1 else b"".join(content)
+    crcs = (chunk.crc, *chunk.more_crcs)
     return SmallPut(
         replica.ref, whole, crcs, chunk.sha256, replica.description, chunk.length <= SMALL, replica.is_spare
     )

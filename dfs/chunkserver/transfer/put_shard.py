@@ -45,12 +45,15 @@ class ShardPayload(ChunkPayload):
     def __init__(
         self, services: PutServices, request: PutShard, sign: Callable[[Receipt], bytes], is_local: bool
     ) -> None:
-        self._label, self._sign = _checked_label(request), sign
+        self._label = _checked_label(request)
+        self._sign = sign
         alone = evolve(request, targets=(request.targets[request.position],), position=0, quorum=1, commit=False)
         super().__init__(services, alone, is_hashed=is_local)
 
     async def commit(self, own: Sequence[HeldReplica | DFSError], quorum: Quorum) -> ChunkWritten:
-        written, ref, label = await super().commit(own, quorum), self.ref, self._label
+        written = await super().commit(own, quorum)
+        ref = self.ref
+        label = self._label
         shard = WrittenShard(written.sha256, written.replicas[0].node, written.replicas[0].number)
         receipt = Receipt(ref.file_id, ref.index, ref.generation, label.length, label.sha256, shard)
         return evolve(written, receipt=self._sign(receipt))
@@ -63,13 +66,17 @@ class ShardBatchPayload(BatchPayload):
     def __init__(
         self, services: PutServices, request: PutShards, sign: Callable[[Receipt], bytes], is_local: bool
     ) -> None:
-        self._shards, self._sign = request, sign
+        self._shards = request
+        self._sign = sign
         alone = evolve(request, targets=(request.targets[request.position],), position=0, quorum=1)
         super().__init__(services, alone, is_hashed=is_local)
 
     def _describe(self, request: PutChunks) -> list[NewReplica]:
-        scheme, position = self._shards.scheme, self._shards.position
-        index, is_parity, replicas = scheme.indexes(0)[position], position >= scheme.data, []
+        scheme = self._shards.scheme
+        position = self._shards.position
+        index = scheme.indexes(0)[position]
+        is_parity = position >= scheme.data
+        replicas = []
         for shard, whole in zip(request.chunks, self._shards.wholes, strict=True):
             label = ShardLabel(scheme.parity, whole.length, whole.sha256, description_of(request, shard, whole.length))
             ref = ChunkRef(shard.file_id, index, shard.generation)

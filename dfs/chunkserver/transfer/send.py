@@ -48,8 +48,11 @@ class Sender:
         digest: Digest | None = None,
     ) -> None:
         self._clock = clock
-        self._reading, self._stream = reading, stream
-        self._next, self._end, self._digest = start, end, digest
+        self._reading = reading
+        self._stream = stream
+        self._next = start
+        self._end = end
+        self._digest = digest
         self._paused = False
         self._stopped = self._late = False
         self._wake: Deferred[None] | None = None
@@ -76,7 +79,8 @@ class Sender:
         """The next blocks, and begin to read those after them."""
         if self._ahead is None:
             self._read_ahead()
-        ahead, self._ahead = self._ahead, None
+        ahead = self._ahead
+        self._ahead = None
         assert ahead is not None
         blocks = await ahead
         if self._next < self._end:
@@ -119,7 +123,8 @@ class Sender:
         self._kick()
 
     def _kick(self) -> None:
-        wake, self._wake = self._wake, None
+        wake = self._wake
+        self._wake = None
         if wake is not None:
             wake.callback(None)
 
@@ -146,7 +151,9 @@ async def send_copy(
     :param check: is given the hash of what was sent, and raises DFSError unless the replica may become durable.
     :param sent: is called when only the target's answer is missing.
     """
-    put, length, digest = connection.open_put(request, PUT_TIMEOUT), request.length or 0, new_digest(is_fast(sha256))
+    put = connection.open_put(request, PUT_TIMEOUT)
+    length = request.length or 0
+    digest = new_digest(is_fast(sha256))
     try:
         await Sender(clock, source, put, 0, length, digest if check else None).run()
         if check is not None:
@@ -160,7 +167,8 @@ async def send_copy(
         raise
     put.end(length, sha256)
     sent()
-    written, name = await put.answer, request.targets[0].name
+    written = await put.answer
+    name = request.targets[0].name
     if not isinstance(written, ChunkWritten) or written.sha256 != sha256:
         raise ReplicaCorrupt(f"{name} wrote something else", nodes=(name,))
     return written

@@ -40,7 +40,8 @@ def subtrees(targets: Sequence[Target], position: int) -> list[tuple[int, ...]]:
         if at == 0:
             continue
         if target.parent == position:
-            groups[at], home[at] = [at], at
+            groups[at] = [at]
+            home[at] = at
         elif target.parent in home:
             home[at] = home[target.parent]
             groups[home[at]].append(at)
@@ -63,7 +64,8 @@ class Quorum:
 
     def __init__(self, needed: int, groups: Sequence[Sequence[Target]], count: int = 1) -> None:
         self.lost: list[str] = []
-        self._needed, self._groups = needed, groups
+        self._needed = needed
+        self._groups = groups
         self._durable: list[dict[NodeNumber, DurableReplica]] = [{} for _ in range(count)]
         self._open = self._durable  # without the chunks that are refused
         self._pending = set(range(len(groups)))
@@ -125,7 +127,8 @@ class Quorum:
 
     def failure(self, chunk: int) -> QuorumFailed | None:
         """Why a chunk cannot be acknowledged; None where the quorum has it."""
-        count, lost = len(self._durable[chunk]), tuple(self.lost)
+        count = len(self._durable[chunk])
+        lost = tuple(self.lost)
         if count >= self._needed:
             return None
         why = f": {', '.join(lost)} failed or did not answer in time" if lost else ""

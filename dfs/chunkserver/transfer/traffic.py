@@ -32,8 +32,10 @@ class ClientTraffic:
     def rate(self, now: float) -> int:
         """Bytes/s over the last window that is full."""
         if self._since is None:
-            self._since, self._bytes = now, 0
+            self._since = now
+            self._bytes = 0
         elif now - self._since >= WINDOW:
             self._rate = int(self._bytes / (now - self._since))
-            self._since, self._bytes = now, 0
+            self._since = now
+            self._bytes = 0
         return self._rate

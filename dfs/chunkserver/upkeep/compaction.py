@@ -66,7 +66,8 @@ def batches(heads: Sequence[RecordHead]) -> Iterator[list[RecordHead]]:
     for head in heads:
         if len(batch) == BATCH or length + head.held.length > BATCH_BYTES:
             yield batch
-            batch, length = [], 0
+            batch = []
+            length = 0
         batch.append(head)
         length += head.held.length
     if batch:
@@ -83,7 +84,8 @@ class Compactor:
 
     def __init__(self, runtime: Runtime, store: ChunkStore, interval: float = INTERVAL) -> None:
         self.moved = self.removed = 0
-        self._store, self._seconds = store, runtime.reactor.seconds
+        self._store = store
+        self._seconds = runtime.reactor.seconds
         self._interval = interval
         self._removals: int | None = None  # of the store, when a round last found nothing to do on a short disk
         self._rests_until = 0.0
@@ -120,7 +122,8 @@ class Compactor:
             self._rounds.extra(self._make_room)
 
     async def _make_room(self) -> None:
-        store, began = self._store, self._seconds()
+        store = self._store
+        began = self._seconds()
         try:
             while self._is_short and not self._rounds.stopped and self._seconds() < began + self._interval / PART:
                 removals = store.packed.removals
@@ -134,7 +137,8 @@ class Compactor:
             self._rests_until = began + PART * (self._seconds() - began)
 
     async def _round(self) -> None:
-        packing, end = self._store.packed, self._seconds() + self._interval / PART
+        packing = self._store.packed
+        end = self._seconds() + self._interval / PART
         for step in (self.round, packing.summarise, packing.punch_next):
             while await step() and self._seconds() < end and not self._rounds.stopped:
                 pass
@@ -158,7 +162,8 @@ class Compactor:
 
     async def _close_if_wasteful(self) -> None:
         """Close the segment that is written, so that it can be compacted."""
-        usage, current = self._store.packed.usage, self._store.packed.current
+        usage = self._store.packed.usage
+        current = self._store.packed.current
         is_wasteful = usage.rank(current) >= (SPARSE if self._is_short else EMPTY)
         if is_wasteful and usage[current].gone >= WORTH_FREEING:
             await self._store.packed.abandon(current)
@@ -175,7 +180,8 @@ class Compactor:
 
     def _is_due(self, number: int) -> bool:
         """Whether a segment should be compacted now, and its replicas fit into the free space."""
-        packing, room = self._store.packed, self._store.disk.room
+        packing = self._store.packed
+        room = self._store.disk.room
         if number == packing.current or packing.usage.rank(number) < self._lowest_rank:
             return False
         scratch = room.marks.scratch(room.space.writable if room.space else 0)
@@ -191,7 +197,8 @@ class Compactor:
         return list(islice(packing.usage.ranked(SHORT), 2)) == [number]
 
     async def _compact(self, number: int) -> None:
-        store, packing = self._store, self._store.packed
+        store = self._store
+        packing = self._store.packed
         store.disk.check_writable()
         found = await packing.scan(number)
         for batch in batches(found.replicas):
@@ -222,7 +229,9 @@ class Compactor:
 
     async def _moved(self, head: RecordHead) -> str:
         """What is wrong with the bytes of a record that had to stay; "" if nothing is."""
-        store, packing, ref = self._store, self._store.packed, head.ref
+        store = self._store
+        packing = self._store.packed
+        ref = head.ref
         async with store.locks.hold(ref):
             store.disk.check_writable()
             if store.index.place(ref) != head.place:
@@ -249,7 +258,8 @@ class Compactor:
         Mark a record as removed that an earlier round moved but could not mark.  It stays unless its new copy is
         indexed and intact.  The caller holds the lock.
         """
-        store, ref = self._store, head.ref
+        store = self._store
+        ref = head.ref
         if store.index.get(ref) is None:
             return
         try:

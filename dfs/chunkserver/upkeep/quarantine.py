@@ -91,13 +91,18 @@ class QuarantineReview:
         ask: Callable[[tuple[SetAside, ...]], Awaitable[Sequence[QuarantineVerdict]]],
         admitted: Callable[[HeldReplica], None],
     ) -> None:
-        self._runtime, self._node, self._store, self._period = runtime, node, store, period
-        self._ask, self._admitted = ask, admitted
+        self._runtime = runtime
+        self._node = node
+        self._store = store
+        self._period = period
+        self._ask = ask
+        self._admitted = admitted
         self._interval = min(LONGEST_INTERVAL, max(SHORTEST_INTERVAL, period / LOOKS))
         self._looks: list[tuple[float, int, int, Entry]] = []  # a heap: when the next is due, and how many there were
         self._order = itertools.count()
         self._staying: set[Entry] = set()  # were offered early, and had to stay
-        self._ask_at, self._ask_again = 0.0, ASK_AGAIN
+        self._ask_at = 0.0
+        self._ask_again = ASK_AGAIN
         self._rounds = Rounds(runtime, self._interval, self.round, "quarantine")
 
     def start(self) -> None:
@@ -154,7 +159,8 @@ class QuarantineReview:
             self._rounds.extra(self._end_early)
 
     async def _end_early(self) -> None:
-        store, now = self._store, self._runtime.reactor.seconds()
+        store = self._store
+        now = self._runtime.reactor.seconds()
         if not (now_ms := store.quarantine.time_ms()):
             return
         waiting = [entry for entry in store.quarantine.all() if now >= self._ask_at or entry not in self._staying]
@@ -214,7 +220,8 @@ class QuarantineReview:
 
     async def _take_up(self) -> list[tuple[Entry, ChunkRef]]:
         """Replicas that the disk did not read and reads now: BATCH of each kind at most, entries from now on."""
-        unread, packing = self._store.unreadable, self._store.packed
+        unread = self._store.unreadable
+        packing = self._store.packed
         files = await self._read_again([partial(unread.retry, path) for path in unread.paths])
         return files + await self._read_again([partial(packing.retry, place) for place in packing.unreadable])
 

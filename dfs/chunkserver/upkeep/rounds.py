@@ -27,7 +27,8 @@ class Rounds:
 
     def __init__(self, runtime: Runtime, interval: float, work: Work, name: str) -> None:
         self.stopped = self._is_extra = self._is_due = False
-        self._work, self._name = work, name
+        self._work = work
+        self._name = name
         self._ticker = Ticker(runtime.reactor, interval, self._tick, name)
         self._round: Deferred[None] | None = None
 

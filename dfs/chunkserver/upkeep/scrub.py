@@ -178,8 +178,11 @@ class Scrubber:
 
     def __init__(self, runtime: Runtime, store: ChunkStore, period: float, busy: Callable[[], bool]) -> None:
         self.state: ScrubPass | None = None
-        self._store, self._period, self._busy = store, period, busy
-        self._clock, self._wall_time = runtime.reactor, runtime.wall_time
+        self._store = store
+        self._period = period
+        self._busy = busy
+        self._clock = runtime.reactor
+        self._wall_time = runtime.wall_time
         self._path = store.disk.layout.scrub
         self._slot = 0
         self._remaining = self._seeks = 0  # bytes that are left of the pass, and the cost of its seeks; estimates
@@ -286,7 +289,8 @@ class Scrubber:
         if self._store.index.get(ref) != held:
             return
         place = self._store.index.place(ref)
-        cost, self._place = seek_cost(place, self._place), place
+        cost = seek_cost(place, self._place)
+        self._place = place
         try:
             reading = await self._store.open_reader(ref, WantedRange(0, held.length, is_hashed=True, from_disk=True))
             try:
@@ -302,7 +306,8 @@ class Scrubber:
             self._seeks = max(0, self._seeks - max(cost, SEEK))
 
     async def _read(self, ref: ChunkRef, reading: ReadHandle, cost: int) -> None:
-        length, digest = reading.footer.length, reading.digest
+        length = reading.footer.length
+        digest = reading.digest
         for offset in range(0, max(1, length), READ):
             if not self._running:
                 return
@@ -337,9 +342,11 @@ class Scrubber:
             await self._sleep
 
     def _wake(self) -> None:
-        timer, self._timer = self._timer, None
+        timer = self._timer
+        self._timer = None
         if timer is not None and timer.active():
             timer.cancel()
-        sleep, self._sleep = self._sleep, None
+        sleep = self._sleep
+        self._sleep = None
         if sleep is not None:
             sleep.callback(None)

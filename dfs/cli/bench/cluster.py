@@ -70,7 +70,9 @@ class Run:
 
     def __init__(self, client: Client, runtime: Runtime, wanted: Wanted) -> None:
         self.figures: dict[str, Figure] = {}
-        self._client, self._runtime, self._wanted = client, runtime, wanted
+        self._client = client
+        self._runtime = runtime
+        self._wanted = wanted
         self._prefix = f"{PREFIX}{runtime.entropy(6).hex()}/"
         self._block = runtime.entropy(MIB)
         self._made: dict[str, None] = {}
@@ -80,7 +82,8 @@ class Run:
         try:
             await self._large(told)
             files = range(self._wanted.files)
-            small, empty = f"{self._prefix}small/", f"{self._prefix}empty/"
+            small = f"{self._prefix}small/"
+            empty = f"{self._prefix}empty/"
             await self._timed("small up", self._small_up, (f"{small}{number}" for number in files), told)
             await self._timed("small down", self._small_down, self._made_below(small), told)
             await self._timed("create", self._create, (f"{empty}{number}" for number in files), told)
@@ -90,7 +93,8 @@ class Run:
             await self._clean()
 
     async def _large(self, told: Callable[[str], None]) -> None:
-        wanted, name = self._wanted, f"{self._prefix}large"
+        wanted = self._wanted
+        name = f"{self._prefix}large"
         told("upload")
         began = self._now()
         self._made[name] = None

@@ -41,7 +41,8 @@ async def bench(client: Client, options: argparse.Namespace, settings: Settings,
             f"there is not enough room for the benchmark: the chunk servers lack {format_size(missing)}",
             f"{smaller} add a chunk server",
         )
-    folder, disk = default_state_folder(), RealDisk()
+    folder = default_state_folder()
+    disk = RealDisk()
     await runtime.threads.run(disk.make_folders, folder)
     tell = _tell if sys.stderr.isatty() and not options.json else _keep_quiet
     tell("this machine")
@@ -108,7 +109,8 @@ def _comparable(earlier: dict[str, Any], now: dict[str, Any]) -> bool:
 
 def show(document: dict[str, Any], earlier: list[dict[str, Any]]) -> str:
     """For people."""
-    machine, figures = document["machine"], document["figures"]
+    machine = document["machine"]
+    figures = document["figures"]
     size = format_size(document["size"])
     rates = {name: f"{figures[name]['mib_per_second']:,.0f} MiB/s" for name in BYTES}
     rows: list[tuple[str, ...]] = [(f"{name} of {size}", rate, "", "") for name, rate in rates.items()]

@@ -48,7 +48,8 @@ def measure(disk: IDisk, folder: str, nonce: str) -> Machine:
 
 def repeated(work: Callable[[], object], length: int) -> float:
     """Bytes a second of ``work``, which handles ``length`` of them each time."""
-    count, began = 0, time.perf_counter()
+    count = 0
+    began = time.perf_counter()
     while (spent := time.perf_counter() - began) < SECONDS:
         work()
         count += 1

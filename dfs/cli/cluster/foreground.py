@@ -24,10 +24,12 @@ INTERVAL = 1.0  # seconds between two looks at the processes
 
 async def run(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     """As `up`; then start again what crashes, and on SIGTERM or Ctrl-C do as `down`."""
-    folder, first = cluster_folder(options), from_environment(os.environ)
+    folder = cluster_folder(options)
+    first = from_environment(os.environ)
     found = layouts.read(folder)
     ran_before = found is not None and any(running_pid(node) for node in found.processes)
-    signals, is_provided = stop_signals(), not first
+    signals = stop_signals()
+    is_provided = not first
 
     async def provide() -> None:
         nonlocal is_provided

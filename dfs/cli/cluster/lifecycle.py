@@ -79,7 +79,8 @@ def lay_out(options: argparse.Namespace, folder: str, runtime: Runtime) -> Layou
         raise no_cluster(folder, 2)
     if layout is None:
         cluster_id = make_folder(folder).hex()
-        meta, chunks = options.meta_nodes or 3, options.chunk_servers or 5
+        meta = options.meta_nodes or 3
+        chunks = options.chunk_servers or 5
         environment = {**os.environ, "DFS_PROTECT": "off"} if options.open else os.environ
         layout = layouts.plan(folder, meta, chunks, cluster_id, environment, runtime.random, options.racks)
         layouts.write(layout)
@@ -254,7 +255,8 @@ async def wait_serving(
     :param failures: if given, the nodes in it are not waited for, and a node that stops meanwhile is added to it.
     """
     end = runtime.reactor.seconds() + SERVE_TIMEOUT
-    missing, addresses = sorted(names), [node.address for node in layout.of_kind("meta")]
+    missing = sorted(names)
+    addresses = [node.address for node in layout.of_kind("meta")]
     while runtime.reactor.seconds() < end:
         try:
             document = await status_document(runtime, addresses, layout.login())

@@ -49,7 +49,8 @@ async def console(client: Client, addresses: list[str], runtime: Runtime, option
     login = client.login or logins.saved_for(addresses)
     if login is None:
         await client.monitor.status()  # finds the login by the cluster's id
-    login, now = login or client.login, runtime.wall_time()
+    login = login or client.login
+    now = runtime.wall_time()
     if login is None:
         raise CommandFailed(
             "the console needs a login", "run `dfs login`, or `dfs login --key-file PATH` to log in as admin", 7

@@ -17,7 +17,8 @@ async def cors(client: Client, options: argparse.Namespace) -> int:
     """Replace the rules if a flag asks for that, and show them."""
     if options.allow or options.off:
         await client.folders.set_cors(options.bucket, allowing(options.allow or ()))
-    rules, bucket = await client.folders.cors(options.bucket), printable(options.bucket)
+    rules = await client.folders.cors(options.bucket)
+    bucket = printable(options.bucket)
     if options.json:
         for rule in rules:
             print_json(asdict(rule))

@@ -62,7 +62,8 @@ async def find_endpoint(client: Client, runtime: Runtime, known_url: str = "") -
     if not any(each["url"].startswith("https:") for each in status["gateways"]):
         return Endpoint(url)
     base = logins.path_of(bytes.fromhex(status["cluster_id"])).removesuffix(".login")
-    authority, bundle = f"{base}.authority.pem", f"{base}.bundle.pem" if url.startswith("https:") else ""
+    authority = f"{base}.authority.pem"
+    bundle = f"{base}.bundle.pem" if url.startswith("https:") else ""
     try:
         await runtime.threads.run(_save, await client.monitor.authority(), authority, bundle)
     except OSError as error:

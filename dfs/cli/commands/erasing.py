@@ -61,7 +61,8 @@ async def erasing_lines(client: Client, names: Mapping[int, str], cluster: Seque
 
 
 async def _holders(client: Client, name: str, file_id: int, is_trashed: bool) -> Holders:
-    found, folder = Holders(name, file_id, has_trash=is_trashed), top_folder(name)
+    found = Holders(name, file_id, has_trash=is_trashed)
+    folder = top_folder(name)
     versions = await client.history.versions(name)
     kept = next((each for each in versions if each.info and each.info.file_id == file_id), None)
     if not folder or kept is None or kept.info is None or kept.until is None or kept.until_ms is None:
@@ -91,7 +92,8 @@ def _holds(lock: Lock | None, now_ms: int) -> bool:
 
 async def _showing(client: Client, name: str, file_id: int, until: int) -> list[Snapshot]:
     """The snapshots that show a file, which lost its name at the stamp ``until``.  They are the last ones before."""
-    folder, found = top_folder(name), list[Snapshot]()
+    folder = top_folder(name)
+    found = list[Snapshot]()
     for each in reversed([each for each in await client.history.snapshots(folder) if each.stamp < until]):
         try:
             info = await client.at(Moment(folder, each.stamp, each.wall_ms, True, 0)).stat(name)

@@ -42,7 +42,8 @@ async def exposure(runtime: Runtime, status: dict[str, Any], login: Login | None
 
 async def _past(runtime: Runtime, address: str, login: Login | None) -> list[dict[str, Any]]:
     """The folders whose versions, window or snapshots hold files, the largest first."""
-    sizes, token = dict[str, int](), b""
+    sizes = dict[str, int]()
+    token = b""
     while True:
         page = await ask(runtime, address, ListUsage("", token), UsagePage, login)
         sizes |= {each.folder: each.past.version_bytes + each.past.held_bytes for each in page.folders if each.past}

@@ -135,7 +135,8 @@ def closing(report: Report, prefix: str, repaired: bool, is_all_past: bool = Fal
     if report.replicas:
         looked += f", {report.replicas} replicas read"
     if report.silent and not report.damages:
-        replicas, names = count(report.silent.total(), "replica"), ", ".join(sorted(report.silent))
+        replicas = count(report.silent.total(), "replica")
+        names = ", ".join(sorted(report.silent))
         return f"{looked}: no damage is known, but {replicas} on {names} cannot be reached now; see `dfs status`"
     if not report.damages:
         return f"{looked}: all whole"

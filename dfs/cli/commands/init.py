@@ -84,7 +84,8 @@ async def init(options: argparse.Namespace, runtime: Runtime, say: Callable[[str
 
 def prepare(options: argparse.Namespace, say: Callable[[str], None]) -> int:
     """`dfs init --hosts`: the key and, for each machine, what it needs.  Blocks."""
-    hosts, settings = check_hosts(options.hosts), given_settings(settings_of(options))
+    hosts = check_hosts(options.hosts)
+    settings = given_settings(settings_of(options))
     meta = tuple(address(host, META_PORT) for host in hosts[: member_count(len(hosts))])
     folder = options.out or "dfs-setup"
     path = os.path.abspath(options.key_file or os.path.join(folder, "cluster.key"))

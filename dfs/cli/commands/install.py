@@ -10,7 +10,9 @@ from collections.abc import Mapping
 
 from dfs.cli.errors import CommandFailed
 
-META_PORT, CHUNK_PORT, HTTPS_PORT = 7001, 7002, 9443
+META_PORT = 7001
+CHUNK_PORT = 7002
+HTTPS_PORT = 9443
 
 KINDS = {
     "meta": ("metadata server", META_PORT, "--node-id meta-{number} --listen {listen} --advertise {address}"),

@@ -49,7 +49,8 @@ async def show(membership: Membership, options: argparse.Namespace, tell: Tell) 
 
 async def add(membership: Membership, options: argparse.Namespace, tell: Tell) -> Outcome:
     """Let one in, wait until it has caught up, let it vote; with --learner only the first."""
-    name, address = options.name, str(parse_address(options.address))
+    name = options.name
+    address = str(parse_address(options.address))
     found = await membership.let_in(name, address)
     if options.learner:
         return document(found), f"{name} is a learner; when it has caught up: dfs meta promote --name {name}"

@@ -115,7 +115,8 @@ def show(found: list[NodeInfo]) -> str:
         state = "removing" if info.removing else info.state.name.lower()
         if info.state is NodeState.DRAINING or (info.removing and info.left_chunks):
             state += f" ({info.left_chunks} left)"
-        size, free = format_size(info.bytes), format_size(info.free)
+        size = format_size(info.bytes)
+        free = format_size(info.free)
         name = info.name if names[info.name] == 1 else f"{info.name}/{info.node}"
         rows.append((name, state, info.rack or "-", str(info.chunks), size, free, info.address))
     return table(rows)

@@ -18,7 +18,8 @@ REFUSED = 7
 
 
 async def group(client: Client, options: argparse.Namespace) -> int:
-    users, name = client.users, options.group
+    users = client.users
+    name = options.group
     if options.off:
         await users.remove_group(name)
         print_json({"group": name, "removed": True}) if options.json else print(f"removed the group {printable(name)}")

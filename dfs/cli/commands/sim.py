@@ -83,7 +83,8 @@ def asked_for(options: argparse.Namespace) -> Asked:
 def sim(options: argparse.Namespace) -> int:
     """The exit code.  Raises UsageError."""
     asked = asked_for(options)
-    out, say = writer(sys.stdout), writer(sys.stderr if options.json else sys.stdout)
+    out = writer(sys.stdout)
+    say = writer(sys.stderr if options.json else sys.stdout)
     prepare()
     totals = Totals()
     began = time.perf_counter()

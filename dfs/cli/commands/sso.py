@@ -42,7 +42,8 @@ async def list_providers(client: Client, options: argparse.Namespace) -> int:
 
 
 async def end_keys(client: Client, options: argparse.Namespace) -> int:
-    name, removes = options.provider, options.action == "remove"
+    name = options.provider
+    removes = options.action == "remove"
     await (client.providers.remove if removes else client.providers.revoke)(name)
     if options.json:
         print_json({"provider": name, "removed": removes})

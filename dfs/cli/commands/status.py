@@ -39,7 +39,8 @@ CONDITIONS = {DiskState.SOUND: "", DiskState.READ_ONLY: "READ-ONLY", DiskState.F
 
 def repair(document: dict[str, Any]) -> str:
     """How many copies are missing, and how fast they are made, in one line."""
-    debt, healing = document["debt"], document.get("healing")
+    debt = document["debt"]
+    healing = document.get("healing")
     if document["leader"] is None:
         return "not known without a leader"
     if not debt["chunks"]:
@@ -83,7 +84,8 @@ def _repair_progress(debt: dict[str, Any], healing: dict[str, Any] | None) -> st
 
 def stored(health: Health, document: dict[str, Any]) -> str:
     """The default scheme, the free space, and how far conversions are."""
-    room, coding = health.room, document.get("redundancy", {})
+    room = health.room
+    coding = document.get("redundancy", {})
     if room is None:
         return ""
     parts = [f"as {room.scheme}"]
@@ -253,7 +255,8 @@ def summary_lines(health: Health, cluster: Sequence[str] = ()) -> list[str]:
     """What happened, whether to act, how the files stand, and what to type; then the other problems.
 
     Scripts look for the words "PROBLEM" and "needs you"."""
-    verdict, results = health.verdict, [each for each in health.problems if is_mended_with(each, health.problems)]
+    verdict = health.verdict
+    results = [each for each in health.problems if is_mended_with(each, health.problems)]
     urgent = [each for each in health.problems if needs_owner(each) and each not in results]
     action = f"{count(len(urgent), 'problem')} need{'s' * (len(urgent) == 1)} you."
     action = action if urgent else "Nothing needs you now."
@@ -331,7 +334,8 @@ def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, An
     def advice(todo: Sequence[Advice]) -> list[dict[str, Any]]:
         return [{"text": each.text, "reason": each.reason, "commands": each.lines(cluster)} for each in todo]
 
-    verdict, room = health.verdict, health.room
+    verdict = health.verdict
+    room = health.room
     return {
         "headline": verdict.headline,
         "detail": verdict.detail,
@@ -365,7 +369,8 @@ def _local_outage(login: logins.Login | None, addresses: list[str]) -> ServeOuta
 
 
 async def _status(runtime: Runtime, addresses: list[str], options: argparse.Namespace, settings: Settings) -> int:
-    login, cluster = folder_login(options, addresses), cluster_flags(options)
+    login = folder_login(options, addresses)
+    cluster = cluster_flags(options)
     try:
         seen = await look(runtime, addresses, login)
     except Unavailable as error:
@@ -381,7 +386,8 @@ async def _status(runtime: Runtime, addresses: list[str], options: argparse.Name
     if seen.leader:
         await runtime.threads.run(logins.follow, best_view(seen.views))
     facts = await gather_facts(runtime, seen, login, replication=settings.chosen(REPLICATION))
-    health, document = assess(facts), seen.document()
+    health = assess(facts)
+    document = seen.document()
     sentences = [problem.sentence_for(cluster) for problem in health.problems]
     document |= {"problems": sentences} if options.check else await exposure(runtime, document, login)
     if options.json:

@@ -47,7 +47,9 @@ BATCH = 256
 
 async def replicas(options: argparse.Namespace, runtime: Runtime, say: Callable[[str], None]) -> int:
     """One line for each replica that lies in the folder; 1 if something is wrong with one."""
-    disk, root, bad = RealDisk(), os.path.abspath(options.data), 0
+    disk = RealDisk()
+    root = os.path.abspath(options.data)
+    bad = 0
 
     def begin() -> Iterator[FoundReplica]:
         keys = DiskKeys.read(disk, os.path.abspath(options.disk_key_file)) if options.disk_key_file else None

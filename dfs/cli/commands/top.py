@@ -93,7 +93,8 @@ def rates(before: Snapshot, after: Snapshot) -> dict[str, Any]:
     operations: dict[tuple[str, str], list[Load]] = {}
     for (role, name), state in states.items():
         row: dict[str, Any] = {"role": role, "name": name, "state": state}
-        old, new = before.servers[role].get(name), after.servers[role].get(name)
+        old = before.servers[role].get(name)
+        new = after.servers[role].get(name)
         if old is not None and new is not None and new.uptime_ms > old.uptime_ms:
             seconds = (new.uptime_ms - old.uptime_ms) / 1000
             loads = list(_loads(old, new, seconds))

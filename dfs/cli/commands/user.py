@@ -81,7 +81,9 @@ async def user(client: Client, options: argparse.Namespace) -> int:
         case "list":
             _show_accounts([await users.get(options.user)] if options.user else await users.list(), options.json)
         case "add":
-            allow, admin, gateway = options.allow or (), bool(options.admin), bool(options.gateway)
+            allow = options.allow or ()
+            admin = bool(options.admin)
+            gateway = bool(options.gateway)
             if not (allow or admin or gateway or options.policy or options.group):
                 raise UsageError("say what the user may do", "give --allow PREFIX:RIGHTS, as in reports/:read,list")
             groups = [await users.group(name) for name in options.group]
@@ -129,7 +131,8 @@ async def _change(client: Client, options: argparse.Namespace) -> None:
     elif not has_rights:
         raise UsageError("say what to change", "see dfs user change --help")
     account = await client.users.get(options.user)
-    changed, terms = account.user, account.terms
+    changed = account.user
+    terms = account.terms
     if has_rights:
         changed = await client.users.change(options.user, options.allow, admin=options.admin, gateway=options.gateway)
         terms = UserTerms(terms.policies, terms.disabled)
@@ -138,7 +141,8 @@ async def _change(client: Client, options: argparse.Namespace) -> None:
 
 async def policy(client: Client, options: argparse.Namespace) -> int:
     """`dfs user policy`."""
-    users, name = client.users, options.policy
+    users = client.users
+    name = options.policy
     if options.off:
         await users.remove_policy(name)
         _say(options, {"policy": name, "removed": True}, f"removed the policy {name}")

@@ -52,7 +52,8 @@ async def whatif(client: Client, options: argparse.Namespace, settings: Settings
     named = {word for word in words if any(_is_named(each, [word], layout) for each in known)}
     _check_named(options, named, lost)
     sound = [server for server in servers if not loses(server) and not bad_disks([server])]
-    places, failed = sum(server.state in PLACES for server in sound), failed_servers(servers)
+    places = sum(server.state in PLACES for server in sound)
+    failed = failed_servers(servers)
     fold = WhatIf(loses, places, drains=bool(options.drain))
     async for part in client.survey():
         fold.take(part.without(failed) if failed else part)
@@ -102,15 +103,19 @@ def _check_named(options: argparse.Namespace, known: set[str], lost: list[ChunkS
 
 def _uploads(left: int, health: Health, replication: int) -> str:
     """By the cluster's default, unless this client asks for another number of copies."""
-    room, scheme, quorum = health.room, Scheme.copies(replication), replication // 2 + 1
+    room = health.room
+    scheme = Scheme.copies(replication)
+    quorum = replication // 2 + 1
     if room is not None and replication == DEFAULT_COPIES:
-        scheme, quorum = room.scheme, room.quorum
+        scheme = room.scheme
+        quorum = room.quorum
     return uploads_with(left, scheme, 1 if room is not None and room.lowers_quorum else quorum)
 
 
 def _is_named(server: Disk | Member, words: Collection[str], layout: Layout) -> bool:
     """A question may call a server by its name, its machine, its folder or one above that, or MACHINE:FOLDER."""
-    folder, disk = PurePosixPath(server.path or "/"), server.disk if isinstance(server, Member) else server.name
+    folder = PurePosixPath(server.path or "/")
+    disk = server.disk if isinstance(server, Member) else server.name
     paths = {str(path) for path in (folder, *folder.parents) if path.name}
 
     def is_on(machine: str) -> bool:
@@ -181,7 +186,8 @@ def show(document: dict[str, Any], drain: bool, layout: Layout) -> str:
 async def _survey(
     client: Client, options: argparse.Namespace, servers: Sequence[ChunkServerInfo], layout: Layout
 ) -> int:
-    fold, failed = AllLosses(), failed_servers(servers)
+    fold = AllLosses()
+    failed = failed_servers(servers)
     async for part in client.survey():
         fold.take(part.without(failed) if failed else part)
     document = survey_document(fold) | {"disks": bad_disks(servers)}

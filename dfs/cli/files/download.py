@@ -176,7 +176,8 @@ async def is_whole(client: Client, options: argparse.Namespace, name: str, out: 
 async def cat(client: Client, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads) -> int:
     """`dfs cat`: one file after the other to stdout."""
     keep_freed_memory()
-    client, tally = await as_of(client, options, named(options)), Tally(options.json, bar)
+    client = await as_of(client, options, named(options))
+    tally = Tally(options.json, bar)
     write = to_stream(sys.stdout.buffer, threads)
     async for info in files(client, options, named(options), tally):
         await client.download(info.name, write, parallel=settings[PARALLEL] or DOWNLOAD_PARALLEL)

@@ -31,7 +31,8 @@ async def show(client: Client, options: argparse.Namespace, runtime: Runtime, ba
     is_single = await sole(client, options, named(options)) is not None
     if options.follow and not is_single:
         raise UsageError("--follow works on one file only", "name a single file")
-    tally, gap = Tally(options.json, bar), ""
+    tally = Tally(options.json, bar)
+    gap = ""
     write = to_stream(sys.stdout.buffer, runtime.threads)
     async for info in files(client, options, named(options), tally):
         if not is_single:
@@ -75,7 +76,8 @@ async def before_lines(file: RemoteFile, count: int) -> int:
 async def follow(client: Client, file: RemoteFile, write: Write, runtime: Runtime, as_json: bool) -> None:
     """Write what is appended, until this is cancelled.  It follows the name, as `tail -F` does."""
     while True:
-        shown, start = file.info, max(0, file.size - OVERLAP)
+        shown = file.info
+        start = max(0, file.size - OVERLAP)
         last = await file.read_range(start)
         while file.info.file_id == shown.file_id:
             await pause(runtime.reactor, POLL)

@@ -152,7 +152,8 @@ async def quota(client: Client, options: argparse.Namespace) -> int:
     if options.action == "list":
         _show_usage([each async for each in client.folders.usage() if each.quota is not None], options.json)
         return 0
-    folder, limit = folder_named(options.folder), getattr(options, "size", None)
+    folder = folder_named(options.folder)
+    limit = getattr(options, "size", None)
     if folder != top_folder(folder):
         raise UsageError("only buckets have a quota", f"use {top_folder(folder.lstrip('/'))!r}")
     await client.folders.set_quota(folder, limit)

@@ -76,9 +76,12 @@ def open_log(copies: str, path: str, foreground: bool) -> logging.Logger:
 
 async def mount(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
     """Return when the folder is unmounted.  A signal stores the open files and unmounts; a second one ends at once."""
-    reactor, threads = runtime.reactor, runtime.threads
-    folder, prefix = await threads.run(os.path.realpath, options.folder), under(options.prefix.lstrip("/"))
-    client, read_only = await as_of(client, options, [prefix]), options.read_only or options.at is not None
+    reactor = runtime.reactor
+    threads = runtime.threads
+    folder = await threads.run(os.path.realpath, options.folder)
+    prefix = under(options.prefix.lstrip("/"))
+    client = await as_of(client, options, [prefix])
+    read_only = options.read_only or options.at is not None
     copies, log_path = (os.path.join(default_state_folder(), name) for name in ("mount", "mount.log"))
     log = await threads.run(open_log, copies, log_path, options.foreground)
 

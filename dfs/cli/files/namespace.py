@@ -46,7 +46,8 @@ async def list_files(client: Client, options: argparse.Namespace) -> int:
     """`dfs ls`: one line a file or folder, as it comes."""
     client = await as_of(client, options, options.names or [top_folder(options.prefix)])
     client = client.at_deletion() if options.deleted else client
-    tally, shown = counting_tally(options), 0
+    tally = counting_tally(options)
+    shown = 0
     if options.table and not options.json:
         print(COLUMNS.format("size", "copies", "created (UTC)", "name"))
     batch: list[FileInfo | Folder] = []
@@ -104,7 +105,8 @@ def _has_only_versions(usage: Usage) -> bool:
 
 async def _explain_empty(client: Client, options: argparse.Namespace, name: str, tally: Tally) -> None:
     """Say why a name lists nothing, unless it is an empty folder.  If deleted files are kept there, point to them."""
-    exists, hint = await is_folder(client, name), ""
+    exists = await is_folder(client, name)
+    hint = ""
     if name[0] == "/":
         hint = f"names in the cluster do not begin with /: try {name.lstrip('/')!r}"
     if not (options.deleted or options.at):
@@ -146,7 +148,8 @@ async def named_entries(client: Client, name: str, recursive: bool) -> AsyncIter
 
 async def show_entries(client: Client | None, batch: list[FileInfo | Folder], options: argparse.Namespace) -> None:
     """Print the entries, and empty the list.  ``client`` is asked how the files are stored, if that is shown."""
-    entries, batch[:] = list(batch), []
+    entries = list(batch)
+    batch[:] = []
     files = [each for each in entries if isinstance(each, FileInfo)]
     words: dict[str, str] = {}
     if client is not None and (options.table or options.long) and not options.json:
@@ -169,7 +172,8 @@ def show_entry(found: FileInfo | Folder, options: argparse.Namespace, scheme: st
         else:
             print(printable(found.name))
         return
-    created, scheme = show_time(found.created_ms), scheme or str(found.replication)
+    created = show_time(found.created_ms)
+    scheme = scheme or str(found.replication)
     if options.json:
         print_json({"name": found.name, "file_id": found.file_id, "size": found.size, "created": created})
     elif options.table:

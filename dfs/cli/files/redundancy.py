@@ -47,7 +47,8 @@ async def redundancy(client: Client, options: argparse.Namespace, reactor: IReac
     folder = None if options.folder is None else folder_named(options.folder)
     if folder is not None and folder != top_folder(folder):
         raise UsageError("redundancy is set for buckets only", f"use {top_folder(folder.lstrip('/'))!r}, or /")
-    coding, layout = await client.folders.coding(), (await client.monitor.health(counts=False)).layout
+    coding = await client.folders.coding()
+    layout = (await client.monitor.health(counts=False)).layout
     if folder is not None and options.scheme is not None:
         await _change(client, folder, coding.machines, layout, options, threads)
     elif options.yes or options.dry_run:
@@ -90,16 +91,19 @@ async def _change(
     former = _scheme((await client.folders.redundancy(folder)).policy)
     if options.scheme == "unset":
         default = (await client.folders.redundancy("")).policy if folder else None
-        chosen, scheme = None, default.scheme if default else None
+        chosen = None
+        scheme = default.scheme if default else None
     else:
         chosen = scheme = best_scheme(machines) if options.scheme == "auto" else Scheme.parse(options.scheme)
         policy_for(scheme, machines)
-    name, is_lower = printable(folder or "/"), scheme is not None and is_weaker(scheme, former, machines)
+    name = printable(folder or "/")
+    is_lower = scheme is not None and is_weaker(scheme, former, machines)
     plan = await client.folders.coding(folder, scheme)
     if scheme is not None and plan.excess_bytes and scheme.overhead > former.overhead:
         raise does_not_fit(scheme, plan.excess_bytes)
     if scheme is not None and is_lower and not (options.yes or options.dry_run):
-        now, then = promise(former, machines, layout), promise(scheme, machines, layout)
+        now = promise(former, machines, layout)
+        then = promise(scheme, machines, layout)
         await _confirm(f"{name} survives {now} now, and {then} with {scheme}", "lower its redundancy", options, threads)
     if not options.dry_run:
         await client.folders.set_redundancy(folder, chosen)
@@ -201,11 +205,13 @@ def _left(coding: Coding) -> tuple[int, int]:
 
 async def _wait(client: Client, reactor: IReactorTime) -> Coding:
     """Until every file is stored as it is set, or until an obstacle has kept everything still for STUCK seconds."""
-    left, since = (-1, -1), 0.0
+    left = (-1, -1)
+    since = 0.0
     while True:
         coding = await client.folders.coding()
         if _left(coding) != left:
-            left, since = _left(coding), reactor.seconds()
+            left = _left(coding)
+            since = reactor.seconds()
         is_done = not (any(left) or coding.is_counting or coding.healing.is_counting)
         if is_done or ((coding.obstacle or coding.healing.obstacle) and reactor.seconds() - since > STUCK):
             return coding

@@ -43,14 +43,16 @@ class Tally:
     """
 
     def __init__(self, as_json: bool, bar: Bar, exists: str = "", is_counting: bool = False) -> None:
-        self._exists, self._is_counting = exists, is_counting
+        self._exists = exists
+        self._is_counting = is_counting
         self.counts: Counter[str] = Counter()
         self.bytes = 0  # of files that were there already too
         self.undo = ""  # the command that undoes it
         self.undo_warning = ""  # why that command may not restore all
         self._moved = 0
         self._hint = ""
-        self._as_json, self._bar = as_json, bar
+        self._as_json = as_json
+        self._bar = bar
         self._codes: set[int] = set()
         self._began = time.monotonic()
 
@@ -67,7 +69,9 @@ class Tally:
 
     def reached(self, files: int, size: int) -> None:
         """So many files are done in all, where the cluster does the work."""
-        self.counts["files"], self.bytes, self._moved = files, size, size
+        self.counts["files"] = files
+        self.bytes = size
+        self._moved = size
         self._bar.show(lambda: count(files, "file"))
 
     def failed(self, name: str, error: DFSError) -> None:

@@ -41,11 +41,14 @@ async def trash(client: Client, options: argparse.Namespace) -> int:
 
 async def show(client: Client, as_json: bool) -> int:
     """One line a file, those whose time ends first foremost."""
-    now, overview, shown = await client.cluster_time_ms(), await client.monitor.overview(), 0
+    now = await client.cluster_time_ms()
+    overview = await client.monitor.overview()
+    shown = 0
     warning = trash_warning(overview.trash)
     async for each in client.trash():
         sooner_ms = overview.keep_ms - SPARED_MS if shown < overview.trash.surplus else 0
-        info, left = each.info, max(0.0, (each.ends_ms - sooner_ms - now) / 1000)
+        info = each.info
+        left = max(0.0, (each.ends_ms - sooner_ms - now) / 1000)
         if as_json:
             fields = {"name": info.name, "file_id": info.file_id, "size": info.size, "seconds_left": left}
             print_json(fields | {"may_end_early": bool(warning)})

@@ -66,7 +66,8 @@ def parse_paths(options: argparse.Namespace) -> Move:
         return Move(words, options.name[0])
     if not options.names:
         return Move(words, None)
-    last, others = words[-1], words[:-1]
+    last = words[-1]
+    others = words[:-1]
     kind = local_kind(last) if others else ""
     flags = ["--recursive"] if options.recursive else []
     if kind == "folder" and last.endswith("/") == options.recursive:

@@ -37,7 +37,8 @@ class PositionFile:
     """Where a watch stopped, and of which feed.  Its methods block, and raise CommandFailed."""
 
     def __init__(self, path: str, cluster: str, folder: str) -> None:
-        self._path, self._feed = os.path.abspath(path), {"cluster": cluster, "folder": folder}
+        self._path = os.path.abspath(path)
+        self._feed = {"cluster": cluster, "folder": folder}
 
     def read(self) -> int | None:
         """None if there is no file yet."""
@@ -65,7 +66,9 @@ class PositionFile:
 
 async def watch(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
     """`dfs watch`.  It outlasts an outage of the cluster or of the webhook, unless ``--once`` is given."""
-    folder, after, saved = under(options.folder), options.after, None
+    folder = under(options.folder)
+    after = options.after
+    saved = None
     if options.position_file:
         saved = PositionFile(options.position_file, (await client.status()).cluster_id.hex(), folder)
         found = await runtime.threads.run(saved.read)
@@ -92,7 +95,8 @@ async def watch(client: Client, options: argparse.Namespace, runtime: Runtime) -
 
 
 async def _show(event: FileEvent, options: argparse.Namespace, runtime: Runtime) -> None:
-    kind, time = event.kind.name.lower(), show_time(event.time_ms)
+    kind = event.kind.name.lower()
+    time = show_time(event.time_ms)
     if options.json:
         print_json({"event": kind, "name": event.name, "size": event.size, "time": time, "position": event.position})
     else:
@@ -109,7 +113,9 @@ async def _deliver(event: FileEvent, webhook: Webhook, options: argparse.Namespa
     if event.cause in (Cause.PROPERTIES, Cause.TAGS, Cause.NO_TAGS):  # a receiver that tags would be called for ever
         return
     name = "ObjectCreated:Put" if event.kind is ChangeKind.PUT else "ObjectRemoved:Delete"
-    document, delay, told = {"Records": [s3_record(event, name, "dfs-watch")]}, FIRST_PAUSE, ""
+    document = {"Records": [s3_record(event, name, "dfs-watch")]}
+    delay = FIRST_PAUSE
+    told = ""
     while reason := (await runtime.threads.run(webhook.post, [document]))[1]:
         message = f"the webhook did not take the event of {event.name!r}: {reason}"
         if options.once:
@@ -117,7 +123,8 @@ async def _deliver(event: FileEvent, webhook: Webhook, options: argparse.Namespa
         if reason != told:
             print_error(0, message, "trying again until it does", options.json)
         await pause(runtime.reactor, delay)
-        delay, told = min(2 * delay, LONGEST_PAUSE), reason
+        delay = min(2 * delay, LONGEST_PAUSE)
+        told = reason
     if told:
         print_error(0, "the webhook takes events again", "", options.json)
 

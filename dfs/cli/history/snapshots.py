@@ -80,7 +80,8 @@ async def delete(client: Client, options: argparse.Namespace) -> int:
 
 
 async def schedule(client: Client, options: argparse.Namespace) -> int:
-    folder, every_ms = options.folder, milliseconds(options.every or 0)
+    folder = options.folder
+    every_ms = milliseconds(options.every or 0)
     former = (await known_folder(client, folder)).settings.history.schedules
     schedules = [each for each in former if options.every is not None and each.every_ms != every_ms]
     if options.off and options.every is not None and len(schedules) == len(former):

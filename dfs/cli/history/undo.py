@@ -49,7 +49,8 @@ async def _scope(client: Client, word: str, when: str) -> str:
 
 async def _differences(client: Client, scope: str, before: Moment, after: Moment | None) -> AsyncIterator[Difference]:
     """Raises FileNotFound if neither moment has anything of this name."""
-    is_folder, none = not scope or scope.endswith("/"), True
+    is_folder = not scope or scope.endswith("/")
+    none = True
     async for each in client.history.diff(scope, before, after, partial=True):
         if not is_folder and each.name != scope:
             return
@@ -68,12 +69,14 @@ def _file(info: FileInfo | None) -> dict[str, int] | None:
 
 async def diff(client: Client, options: argparse.Namespace) -> int:
     """`dfs diff`."""
-    scope, total = await _scope(client, options.name, options.start), 0
+    scope = await _scope(client, options.name, options.start)
+    total = 0
     before = await find_moment(client, options, scope, options.start)
     after = None if options.to is None else await find_moment(client, options, scope, options.to)
     async for each in _differences(client, scope, before, after):
         total += 1
-        line, kind = f"{each.kind.value:<10}  {printable(each.name)}", each.kind.value
+        line = f"{each.kind.value:<10}  {printable(each.name)}"
+        kind = each.kind.value
         report(options, line, name=each.name, change=kind, before=_file(each.before), after=_file(each.after))
     if not options.json:
         end = show_time(after.wall_ms) if after else "now"
@@ -107,8 +110,10 @@ async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, ba
 
 async def _undo(client: Client, options: argparse.Namespace, runtime: Runtime, bar: Bar, steps: Differences) -> int:
     scope = await _scope(client, options.name, options.to)
-    moment, now = await find_moment(client, options, scope, options.to), await client.history.moment(scope)
-    kinds, kept = Counter[DifferenceKind](), 0
+    moment = await find_moment(client, options, scope, options.to)
+    now = await client.history.moment(scope)
+    kinds = Counter[DifferenceKind]()
+    kept = 0
     async for each in _differences(client, scope, moment, None):
         if each.before or options.delete:
             steps.append(each)
@@ -122,7 +127,8 @@ async def _undo(client: Client, options: argparse.Namespace, runtime: Runtime, b
             print(f"to make {title}:")
             _show_plan(steps, removed)
         await confirm(options, runtime, _summary(kinds, removed))
-    tally, done = Tally(options.json, bar), 0
+    tally = Tally(options.json, bar)
+    done = 0
 
     def told(step: Difference, error: DFSError | None) -> None:
         nonlocal done

@@ -32,7 +32,10 @@ STATES = {
 def _show(entries: list[KeptVersion], as_json: bool) -> None:
     rows: list[tuple[str, ...]] = [("file id", "version id", "size", "from", "until", "lock")]
     for each in entries:
-        since_ms, until_ms, info, number = each.since_ms, each.until_ms, each.info, each.version_id
+        since_ms = each.since_ms
+        until_ms = each.until_ms
+        info = each.info
+        number = each.version_id
         version = None if number is None else str(number or "null")
         if as_json:
             file = {"file_id": info and info.file_id, "size": info and info.size, "delete_marker": info is None}
@@ -49,11 +52,13 @@ def _show(entries: list[KeptVersion], as_json: bool) -> None:
 
 async def _show_folder(client: Client, options: argparse.Namespace) -> bool:
     """Print the S3 versions in a folder as they come.  Returns whether there were any."""
-    folder, is_shown = under(options.name), False
+    folder = under(options.name)
+    is_shown = False
     if not (await client.folders.info(top_folder(folder))).settings.versioning:
         return False
     async for each in client.versions.list(folder):
-        info, number = each.info, str(each.version_id or "null")
+        info = each.info
+        number = str(each.version_id or "null")
         if options.json:
             file = {"file_id": info and info.file_id, "size": info and info.size, "delete_marker": info is None}
             rest = {"from": utc_time(each.changed_ms), "lock": lock_document(info.lock if info else None)}

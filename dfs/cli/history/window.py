@@ -29,8 +29,11 @@ from dfs.runtime.units import format_duration, format_size
 async def show(client: Client, options: argparse.Namespace) -> int:
     """`dfs history show`."""
     folder = options.folder
-    info, snapshots = await known_folder(client, folder), await client.history.snapshots(folder)
-    settings, past, window = info.settings, info.past, info.settings.history.window_ms / 1000
+    info = await known_folder(client, folder)
+    snapshots = await client.history.snapshots(folder)
+    settings = info.settings
+    past = info.past
+    window = info.settings.history.window_ms / 1000
     since_ms = (await client.history.moment(folder)).exact_from_ms + 999
     rows: list[tuple[str, ...]] = [
         ("folder", printable(folder)),
@@ -74,10 +77,12 @@ async def change(client: Client, options: argparse.Namespace, runtime: Runtime) 
 
 async def drop(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
     """`dfs history drop`."""
-    folder, name = options.folder, printable(options.folder)
+    folder = options.folder
+    name = printable(options.folder)
     await known_folder(client, folder)
     moment = await client.history.drop_moment(folder, options.before)
-    before, is_now = show_time(moment.wall_ms), options.before == "now"
+    before = show_time(moment.wall_ms)
+    is_now = options.before == "now"
     older = [each for each in await client.history.snapshots(folder) if is_now or each.stamp < moment.stamp]
     lost = f"what was deleted or replaced in {name} before {before}, and {count(len(older), 'snapshot')}"
     await confirm(options, runtime, f"this erases for good {lost}{', and the older S3 versions' * options.versions}")

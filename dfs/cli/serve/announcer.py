@@ -62,8 +62,13 @@ class Announcer:
         is_json: bool,
         replication: int | None,
     ) -> None:
-        self._machine, self._servers, self._runtime, self._tell = machine, servers, runtime, tell
-        self._first, self._is_json, self._replication = first, is_json, replication
+        self._machine = machine
+        self._servers = servers
+        self._runtime = runtime
+        self._tell = tell
+        self._first = first
+        self._is_json = is_json
+        self._replication = replication
         self._ready_file = ready_file
         self._is_default = self._is_provided = False
         self._has_noted_disks = False
@@ -109,14 +114,16 @@ class Announcer:
         """Raises CommandFailed if the gateway refuses its flags."""
         if words := self._servers.exit_message(GATEWAY):
             raise CommandFailed(f"the gateway cannot start: {words}")
-        status, doors = reconciler.status, self._servers.doors
+        status = reconciler.status
+        doors = self._servers.doors
         own = f"{self._machine.host}:{(doors.https or doors.http).port}"
         return status is not None and own in status.gateways
 
     async def save_login(self) -> None:
         """Whoever runs `dfs serve` is logged in, at the members' present addresses."""
         machine = self._machine
-        login, paths = machine.login, {known.path: known.mount for known in machine.config.disks.values()}
+        login = machine.login
+        paths = {known.path: known.mount for known in machine.config.disks.values()}
         systems = [disk.contents.file_system for disk in machine.disks if disk.contents and disk.is_present]
         roots = {each.mount: each.root for each in systems}
         if (login, paths, roots) != self._saved:
@@ -137,7 +144,8 @@ class Announcer:
         return health if is_counted or now - self._ready_at > COUNT_TIMEOUT else None
 
     def _print(self, view: View, health: Health) -> None:
-        machine, doors = self._machine, self._servers.doors
+        machine = self._machine
+        doors = self._servers.doors
         scheme = Scheme.copies(self._replication) if self._replication else view.scheme
         urls = doors.urls(machine.host)
         if self._is_json:

@@ -407,9 +407,11 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     if options.address and (reason := network.why_not_free(Address(options.address, 0))):
         raise CommandFailed(f"--address {options.address}: {reason}", "name an address of this machine", 2)
     hints = tuple(map(str, parse_addresses(options.meta or "")))
-    address, name = options.address or "", options.name or ""
+    address = options.address or ""
+    name = options.name or ""
     paths = tuple(options.names)
-    keys, metadata = options.disk_keys, options.metadata or ""
+    keys = options.disk_keys
+    metadata = options.metadata or ""
     given = ServeOptions(paths, address, name, options.any_folder, hints, keys, settings[STORE], metadata)
     given = evolve(given, base=os.path.realpath(options.base) if options.base else "")
     if options.read_only:
@@ -459,7 +461,8 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     for path in () if machine.volumes else labels.transient(machine):
         tell(f"{path} will be deleted with the container; to keep the files, start with a volume at /data")
     servers = Servers(machine, doors, options.launcher, options.key_file, runtime, tell)
-    servers.mirrors, servers.ledger = dict(options.mirror), options.ledger
+    servers.mirrors = dict(options.mirror)
+    servers.ledger = options.ledger
     service = Service(machine, servers, runtime, settings[DEAD_AFTER], tell)
     replication = settings.chosen(REPLICATION)
     announcer = Announcer(machine, servers, runtime, tell, first, options.ready_file, options.json, replication)

@@ -121,10 +121,14 @@ class HostedServer:
         self.number: int = order["start"]
         self.name: str = order["name"]
         self.is_gateway = order.get("plugin") == "dfs-s3"
-        self.words, self.has_failed, self.hangs = "", False, False
+        self.words = ""
+        self.has_failed = False
+        self.hangs = False
         self.reactor: Any = SharedReactor(loop)
         self.threads = PoolThreads(self.reactor, owner=self.name)
-        self._order, self._on_stopped, self._on_hang = order, on_stopped, on_hang
+        self._order = order
+        self._on_stopped = on_stopped
+        self._on_hang = on_hang
         self._files: OpenFiles = set()
         self._service: Any = None
         self._peers: dict[str, str] = {}
@@ -205,7 +209,8 @@ class Host:
     def __init__(self, orders: socket.socket, log: Log) -> None:
         self._loop = Loop()
         self._reactor: Any = SharedReactor(self._loop)
-        self._orders, self._log = orders, log
+        self._orders = orders
+        self._log = log
         self._guests: dict[int, HostedServer] = {}
         self._releases: dict[HostedServer, threading.Thread] = {}
 
@@ -223,7 +228,8 @@ class Host:
             self._loop.run_once()
 
     def _observe(self, event: LogEvent) -> None:
-        guests, current = list(self._guests.values()), self._loop.current
+        guests = list(self._guests.values())
+        current = self._loop.current
         name = owner_of(threading.current_thread()) or next((g.name for g in guests if g.reactor is current), "dfs")
         self._log.write(name, event)
 

@@ -309,7 +309,8 @@ def _output(invocation: str, is_whole: bool = False) -> str:
 
 async def _first_start(invocation: str, runtime: Runtime) -> str:
     """What the service has printed when it serves. Raises CommandFailed if it ends first, or takes too long."""
-    run, end = runtime.threads.run, runtime.reactor.seconds() + START_TIMEOUT
+    run = runtime.threads.run
+    end = runtime.reactor.seconds() + START_TIMEOUT
     while True:
         has_started = welcome.is_in(await run(_output, invocation))
         has_ended = not invocation or await run(_invocation) != invocation

@@ -26,7 +26,8 @@ class KeyFile:
     """See :class:`dfs.serve.launching.IKeyFile`."""
 
     def __init__(self) -> None:
-        self._file, self._key = InheritedFile(), b""
+        self._file = InheritedFile()
+        self._key = b""
         self.path = self._file.path
 
     def put(self, key: bytes) -> None:

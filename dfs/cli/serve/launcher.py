@@ -37,7 +37,8 @@ from dfs.serve.launching import FURTHER_GATEWAY, MIRROR, STOP_LIMIT, Start
 from dfs.serve.members import VOTERS
 
 SHARED_MODULES = (*PLUGINS.values(), "Crypto.Hash.SHA256", "Crypto.Protocol.KDF", "dfs.kv.semidbm_store")
-PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
+PR_SET_PDEATHSIG = 1
+PR_SET_NAME = 15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 DEFAULT_PROCESSES = 2  # one for the gateway, and one for storage, whose servers save work by sharing it
 MAX_DEFAULT_GATEWAYS = 4  # by default; one storage process keeps no more of them busy
@@ -118,7 +119,8 @@ class Launcher:
     def __init__(self, processes: int, disks: int, log: Log) -> None:
         prepare_for_sharing()
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        self._processes, self._disks = processes, disks
+        self._processes = processes
+        self._disks = disks
         self._links: dict[str, _Link] = {}
         self._failed: set[str] = set()
         self._count = 0
@@ -325,7 +327,9 @@ def _serve_orders(orders: socket.socket, log: Log, supervisor: _Supervisor) -> N
     signal.set_wakeup_fd(wake)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
     links: dict[int, _Link] = {}  # by pid; the host's end, on which its exit is reported
-    me, watched, kills = os.getpid(), [orders.fileno(), woken], _Kills()
+    me = os.getpid()
+    watched = [orders.fileno(), woken]
+    kills = _Kills()
     os.write(wake, b"\0")  # the supervisor may have ended before there was a handler
     while True:
         ready = select.select(watched, [], [], supervisor.time_left() or _Kills.LOOK_EVERY)[0]

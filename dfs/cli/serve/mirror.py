@@ -48,7 +48,8 @@ class MirrorService(Service):
     """:param end: ends this server with a sentence.  `dfs serve` starts it again after a while."""
 
     def __init__(self, runner: MirrorRunner, end: Callable[[str], None]) -> None:
-        self._runner, self._end = runner, end
+        self._runner = runner
+        self._end = end
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]

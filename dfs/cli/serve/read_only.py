@@ -53,7 +53,8 @@ async def serve(
     tell: Callable[[str], None],
 ) -> int:  # fmt: skip
     """Raises CommandFailed, LauncherGone."""
-    signals, folder = stop_signals(), options.scratch
+    signals = stop_signals()
+    folder = options.scratch
     if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:  # a closed terminal must not leave the copy behind
         signal.signal(signal.SIGHUP, lambda number, _: signals.append(number))
     cluster = ReadOnlyCluster(given, RealSystem(), options.launcher, runtime, signals, tell)

@@ -56,7 +56,8 @@ def _path_of(server: Mapping[str, Any]) -> str:
 
 def _disk(server: Mapping[str, Any]) -> Disk:
     """As far as the names of machines depend on it."""
-    state, machine = NodeState[server.get("state", "alive").upper()], (server.get("label") or {}).get("machine", "")
+    state = NodeState[server.get("state", "alive").upper()]
+    machine = (server.get("label") or {}).get("machine", "")
     return Disk(server["name"], server["address"], "", ("", ""), state, machine=machine)
 
 
@@ -97,7 +98,8 @@ def meant(word: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
 
 def _refuse_metadata_disk(word: str, members: Collection[Mapping[str, Any]]) -> None:
     for each in members:
-        name, folder = disk_of(each["name"]), each["disk"]["folder"] if each["disk"] else ""
+        name = disk_of(each["name"])
+        folder = each["disk"]["folder"] if each["disk"] else ""
         if is_metadata_disk(name) and (word == name or folder == os.path.join(os.path.abspath(word), METADATA)):
             raise CommandFailed(f"{word} holds only metadata", "start `dfs serve` without --metadata", 2)
 
@@ -111,10 +113,12 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
     nodes = await _reported_nodes(client, reactor)
     leaving = [node for node in nodes if node.name in names]
     await _check_rest(client, leaving, [node for node in nodes if node.name not in names and node.state in STAYING])
-    listed, size = ", ".join(sorted(names)), sum(node.bytes for node in leaving)
+    listed = ", ".join(sorted(names))
+    size = sum(node.bytes for node in leaving)
     if not options.json:
         print(f"{'would retire' if options.dry_run else 'retiring'} {listed}: {format_size(size)} to move", flush=True)
-    told, keyed = reactor.seconds(), [each for each in servers if each["name"] in names and each.get("label")]
+    told = reactor.seconds()
+    keyed = [each for each in servers if each["name"] in names and each.get("label")]
     dead = {node.name for node in leaving if node.state is NodeState.DEAD}  # a look at them might hang
     here = {each["name"]: _path_of(each) for each in keyed if each["name"] not in dead and _is_here(each)}
     unrefused = reactor.seconds()
@@ -132,7 +136,8 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
         elif reactor.seconds() - unrefused > LONGEST_REFUSAL:
             raise refusal
         if reactor.seconds() - told > TELL_EVERY and not options.json:
-            told, left = reactor.seconds(), sum(node.left_bytes for node in leaving)
+            told = reactor.seconds()
+            left = sum(node.left_bytes for node in leaving)
             why = "`dfs status` shows what the move waits for"
             if refusal is not None:
                 why = f"{refusal.message}; {refusal.hint}" if refusal.hint else refusal.message
@@ -159,7 +164,8 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
 
 def _is_here(server: Mapping[str, Any]) -> bool:
     """Other machines often have disks at the same paths."""
-    host, path = parse_address(server["address"]).host, _path_of(server)
+    host = parse_address(server["address"]).host
+    path = _path_of(server)
     is_readable = not network.why_not_free(Address(host, 0)) and os.access(path, os.R_OK)
     return is_readable and os.path.exists(os.path.join(path, KEY_FILE))
 
@@ -247,7 +253,8 @@ async def _check_rest(client: Client, leaving: list[NodeInfo], staying: list[Nod
     if len(staying) < copies:
         hint = "add a disk first, or choose a scheme for fewer disks with `dfs redundancy`" if staying else "add a disk"
         raise CommandFailed(f"{count(len(staying), 'disk')} would be left, but files need {copies}", hint, 2)
-    size, free = sum(node.bytes for node in leaving), sum(node.free for node in staying)
+    size = sum(node.bytes for node in leaving)
+    free = sum(node.free for node in staying)
     if size > free and (silent := [node.name for node in staying if not node.total]):
         raise CommandFailed(f"the free space of {', '.join(silent)} is not known yet", "try again in a moment", 5)
     if size > free:

@@ -33,7 +33,8 @@ def document(urls: Sequence[str], disks: Mapping[str, str], health: Health, sche
 
     :param disks: the paths of this machine's disks, by name.
     """
-    room, survives = health.room.fits if health.room else 0, safety(health, scheme)
+    room = health.room.fits if health.room else 0
+    survives = safety(health, scheme)
     return {"urls": list(urls), "disks": dict(disks), "scheme": str(scheme), "room": room, "survives": survives}
 
 
@@ -43,10 +44,12 @@ def lines(
     """:param cluster: the flags that name this cluster to the `dfs` command, if any have to.
     :param is_inner: the URLs lead here only from inside a container.
     """
-    where, console = "  and  ".join(urls), f"{urls[0]}/_console/"
+    where = "  and  ".join(urls)
+    console = f"{urls[0]}/_console/"
     if is_inner:
         ports = [f"{url.partition(':')[0].upper()} on port {url.rpartition(':')[2]}" for url in urls]
-        where, console = f"{' and '.join(ports)} of this container", "the same, in a browser"
+        where = f"{' and '.join(ports)} of this container"
+        console = "the same, in a browser"
     dfs = shlex.join(["dfs", *cluster])
     # What is in the way of a conversion is that of its latest try, which may have come before all disks were there.
     problems = [problem for problem in health.problems if problem.kind is not ProblemKind.CONVERSION]
@@ -70,7 +73,8 @@ def _room(health: Health, scheme: Scheme, dfs: str) -> str:
     """What fits, and what would with a cheaper scheme.  None is offered while a disk is missing."""
     if health.room is None:
         return "not known yet"
-    fits, working = health.room.fits, [disk for disk in health.layout.disks if disk.is_working]
+    fits = health.room.fits
+    working = [disk for disk in health.layout.disks if disk.is_working]
     machines = [*Counter(disk.host for disk in working).values()]
     said = f"{format_size(fits)} of files fit on {count(len({disk.drive for disk in working}), 'disk')}"
     said += f" of {len(machines)} machines" if len(machines) > 1 else ""

@@ -43,7 +43,8 @@ class MetadataBackups:
         Back up the metadata now, as an admin.  The backup counts once it has been read back and matches the state hash
         of the tables.
         """
-        context, reader = self._context, self._context.runtime.entropy(16)
+        context = self._context
+        reader = self._context.runtime.entropy(16)
         await self._check_room()
         copies, spec = await context.policies.copies(m.BACKUP_NAME, None)
         opened = await context.ask(m.OpenTables(reader), m.TablesOpened)
@@ -58,7 +59,8 @@ class MetadataBackups:
 
     async def _check_room(self) -> None:
         """A backup takes no space that would end the trash early, or that uploads need."""
-        size, policy = (await self.state()).size, await self._context.policies.of(m.BACKUP_NAME)
+        size = (await self.state()).size
+        policy = await self._context.policies.of(m.BACKUP_NAME)
         alive = await self._alive_nodes()
         roomy = sum(node.fullness < Fullness.YIELDING and node.free > 2 * size for node in alive)
         if roomy < min(len(alive), policy.scheme.pieces if policy else len(alive)):
@@ -73,7 +75,8 @@ class MetadataBackups:
         deadline = reactor.seconds() + REPORTS_TIMEOUT
         while True:
             alive = [node for node in await Operator(self._context).nodes() if node.state is NodeState.ALIVE]
-            heard, is_late = [node for node in alive if node.total], reactor.seconds() >= deadline
+            heard = [node for node in alive if node.total]
+            is_late = reactor.seconds() >= deadline
             if heard and (is_late or len(heard) == len(alive)):
                 return heard
             if is_late:
@@ -81,17 +84,21 @@ class MetadataBackups:
             await pause(reactor, 1.0)
 
     async def _sealed(self, reader: bytes, opened: m.TablesOpened) -> AsyncIterator[bytes]:
-        context, moment = self._context, opened.moment
+        context = self._context
+        moment = opened.moment
         head = BackupHead(moment.key_number, moment.wall_ms, opened.salt, opened.position)
         yield head.encode()
-        block, offset, number = bytearray(), 0, 0
+        block = bytearray()
+        offset = 0
+        number = 0
         while True:
             piece = (await context.ask(m.ReadTables(reader, offset), m.TablesPiece)).data
             offset += len(piece)
             block += piece
             if not piece or len(block) + m.TABLES_PIECE > BLOCK:
                 yield await context.runtime.threads.run(seal_block, head, opened.key, number, bytes(block))
-                block, number = bytearray(), number + 1
+                block = bytearray()
+                number = number + 1
             if not piece:
                 return
 
@@ -99,7 +106,9 @@ class MetadataBackups:
         """Download and verify a backup before an older one ends for it.  Returns the length of the snapshot stream."""
         from dfs.client.admin.backup_check import BackupCheck  # here, because it delays every command
 
-        context, runtime, check = evolve(self._context, is_proof=True), self._context.runtime, BackupCheck(opened)
+        context = evolve(self._context, is_proof=True)
+        runtime = self._context.runtime
+        check = BackupCheck(opened)
 
         async def take(piece: bytearray) -> None:
             await runtime.threads.run(check.receive, piece)

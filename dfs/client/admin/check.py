@@ -94,11 +94,13 @@ class RecordCheck:
         return found
 
     def _redundancy(self, part: Part, chunk: SurveyedChunk) -> list[Finding]:
-        readable, scheme = part.live(chunk), part.scheme(chunk)
+        readable = part.live(chunk)
+        scheme = part.scheme(chunk)
         if scheme.is_whole(readable):
             return []
         recorded = sum(bool(each.nodes) for each in chunk.stripe.shards) if chunk.stripe else len(chunk.nodes)
-        none, tolerance = Damage.LOST if recorded >= scheme.data else Damage.UNSOUND, scheme.tolerance(readable)
+        none = Damage.LOST if recorded >= scheme.data else Damage.UNSOUND
+        tolerance = scheme.tolerance(readable)
         damage = none if tolerance < 0 else Damage.SHORT if tolerance else Damage.SINGLE
         sentence = f"{readable} of {scheme.pieces} replicas can be read ({recorded} are recorded)"
         if scheme.is_coded:
@@ -106,7 +108,8 @@ class RecordCheck:
         return [self._finding(part, chunk.index, damage, sentence)]
 
     def _whole(self, part: Part) -> list[Finding]:
-        found, info = [], part.info
+        found = []
+        info = part.info
         if (self._next, self._size) != (info.count, info.size):
             sentence = f"{self._next} chunks, {self._size} bytes are recorded; {info.count}, {info.size} belong there"
             found.append(self._finding(part, None, Damage.BROKEN, sentence))
@@ -125,7 +128,8 @@ class RecordCheck:
 
 def on_suspect_servers(part: Part) -> list[Finding]:
     """The replicas on suspect servers that their chunks cannot do without."""
-    found, info = [], part.info
+    found = []
+    info = part.info
     for chunk in part.chunks:
         nodes = part.readable(chunk)
         suspect = [node.name for node in nodes if node.state is NodeState.SUSPECT]
@@ -147,7 +151,9 @@ class DeepCheck:
         self, context: Context, parallel: int, report: bool, confirm: Callable[[Part, Finding], Awaitable[bool]]
     ) -> None:
         self._context = evolve(context, is_proof=True)
-        self._parallel, self._report, self._confirm = parallel, report, confirm
+        self._parallel = parallel
+        self._report = report
+        self._confirm = confirm
         self.replicas = 0
 
     async def take(self, batch: Sequence[Part]) -> list[list[Finding]]:
@@ -171,7 +177,10 @@ class DeepCheck:
 
     async def _shards(self, part: Part, chunk: SurveyedChunk) -> list[Finding]:
         """Read every shard.  If all are sound, prove that together they give the chunk."""
-        found, contents, scheme, is_sound = [], {}, part.scheme(chunk), True
+        found = []
+        contents = {}
+        scheme = part.scheme(chunk)
+        is_sound = True
         for shard in part.stored(chunk):
             for node in part.readable(shard):
                 destination = MemoryDestination(0, shard.length)

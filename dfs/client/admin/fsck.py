@@ -71,7 +71,9 @@ async def check_files(
     :param repair: with ``deep``, report bad replicas, so that they are set aside and replaced.
     :param progress: called with what was looked at so far.
     """
-    record, replicas, report = RecordCheck(), DeepCheck(context, parallel, repair, partial(_still, context)), Report()
+    record = RecordCheck()
+    replicas = DeepCheck(context, parallel, repair, partial(_still, context))
+    report = Report()
     last_affected = None
     has_failed: dict[str, bool] = {}  # the disks of suspect servers
     async for part, of_replicas in _read(parts(context, prefix), replicas, BATCH * parallel if deep else 0):
@@ -91,7 +93,9 @@ async def check_files(
                 report.affected += 1
             found(evolve(finding, is_past=part.is_past, is_shared=part.is_shared))
         report.past += part.is_past and part.last
-        report.files, report.chunks, report.bytes = record.files, record.chunks, record.bytes
+        report.files = record.files
+        report.chunks = record.chunks
+        report.bytes = record.bytes
         report.replicas = replicas.replicas
         if progress is not None:
             progress(report)
@@ -116,7 +120,8 @@ async def _read(
         if chunks >= at_once:
             for pair in zip(batch, await replicas.take(batch), strict=True):
                 yield pair
-            batch, chunks = [], 0
+            batch = []
+            chunks = 0
     for pair in zip(batch, await replicas.take(batch), strict=True):
         yield pair
 

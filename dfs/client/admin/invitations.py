@@ -18,7 +18,8 @@ from dfs.runtime.address import parse_address
 from dfs.runtime.interfaces import Runtime
 
 LIFETIME = 3600.0
-PREFIX, LOGIN_PREFIX = "invite1:", f"login1:{INVITED}"
+PREFIX = "invite1:"
+LOGIN_PREFIX = f"login1:{INVITED}"
 
 
 async def make_invitation(users: Users, runtime: Runtime) -> Login:

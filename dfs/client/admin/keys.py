@@ -50,7 +50,10 @@ class Rotation:
     def __init__(
         self, runtime: Runtime, disk: IDisk, path: str, cluster_key: bytes, meta: Sequence[str], patience: float = 30.0
     ) -> None:
-        self._runtime, self._disk, self._path, self._patience = runtime, disk, path, patience
+        self._runtime = runtime
+        self._disk = disk
+        self._path = path
+        self._patience = patience
         self.prepare: Callable[[str], None] = lambda new: None
         self._keys = KeyRing(cluster_key)
         identity = Identity(Role.META, "dfs key", self._keys.cluster, runtime.entropy(16), self._keys)

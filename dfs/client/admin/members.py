@@ -75,8 +75,10 @@ class Membership:
         :raises Unavailable: it got no further for as long as the client's patience lasts.
         :raises NoSuchMember: somebody removed it meanwhile.
         """
-        reactor, patience = self._context.runtime.reactor, self._context.patience
-        match, since = -1, reactor.seconds()
+        reactor = self._context.runtime.reactor
+        patience = self._context.patience
+        match = -1
+        since = reactor.seconds()
         while True:
             found = await self._of_leader()
             member = self._must_name(found, name)
@@ -84,7 +86,8 @@ class Membership:
             if member.voter or (member.alive and member.caught_up):
                 return
             if member.match > match:
-                match, since = member.match, reactor.seconds()
+                match = member.match
+                since = reactor.seconds()
             elif reactor.seconds() - since > patience:
                 raise _stuck(member, found.last_index, patience)
             await pause(reactor, POLL)

@@ -18,7 +18,9 @@ ALARM_AFTER = 900.0
 
 
 def status_of(found: m.MirrorLag) -> MirrorStatus:
-    mirror, report, lag_ms = found.mirror, found.mirror.report, found.lag_ms or 0
+    mirror = found.mirror
+    report = found.mirror.report
+    lag_ms = found.lag_ms or 0
     state: Any = "current" if found.lag_ms is None else "copying" if mirror.position else "first round"
     return MirrorStatus(
         mirror.name, mirror.folder, mirror.user, report.target, "behind" if lag_ms > mirror.alarm_ms else state,

@@ -97,7 +97,8 @@ async def gather_facts(
 
     :param counts, replication: see :meth:`Monitor.health`.
     """
-    best, address = best_view(look.views), look.leader_address
+    best = best_view(look.views)
+    address = look.leader_address
 
     async def optional(request: object, kind: type[Answer]) -> Answer | None:
         try:
@@ -110,7 +111,8 @@ async def gather_facts(
     layout = layout_of(best, look.views, members.members if members else ())
     if look.redundancy is None:  # the leader is new or slow, and each further question might take its whole time
         address = None
-    safety, trends = await optional(GetSafety(counts, replication or 0), Safety), await optional(GetTrends(), Trends)
+    safety = await optional(GetSafety(counts, replication or 0), Safety)
+    trends = await optional(GetTrends(), Trends)
     overview = await optional(GetOverview(), Overview)
     is_tight = any(disk.is_nearly_full for disk in layout.disks)
     space = await optional(GetSpace(), SpaceUse) if counts or is_tight else None
@@ -145,7 +147,8 @@ class Monitor:
     """Read the status and the counters of all servers.  This works without a leader too."""
 
     def __init__(self, context: Context, folders: Folders) -> None:
-        self._context, self._folders = context, folders
+        self._context = context
+        self._folders = folders
 
     async def health(self, counts: bool = True, replication: int | None = None) -> Health:
         """Whether the files can be read and stored, which losses they survive, what is wrong, and what to do.
@@ -228,7 +231,8 @@ class Monitor:
         For gateways that reach no leader: send the poll of :meth:`poll_notifications` to every member.  The answers are
         in the order of addresses.
         """
-        runtime, caller = self._context.runtime, self._context.caller
+        runtime = self._context.runtime
+        caller = self._context.caller
 
         async def one(address: str) -> Notifications | None:
             try:

@@ -116,7 +116,8 @@ def _cluster(document: Mapping[str, Any]) -> Iterable[Family]:
     yield one("files", "Files in the namespace.", document["files"])
     yield one("file_bytes", "Bytes of all files, one copy of each.", document["bytes"])
     yield one("alarms", "Sentences that want an operator; `dfs status` shows them.", len(document["alarms"]))
-    debt, healing = document["debt"], document.get("healing")
+    debt = document["debt"]
+    healing = document.get("healing")
     if healing is None or not healing["counting"]:  # a new leader knows of nothing yet: no figure is better than 0
         yield from (one(f"debt_{name}", text, debt[key]) for key, name, text in DEBT_FIGURES if key in debt)
     if healing is not None:
@@ -148,7 +149,8 @@ def _health(health: Health) -> Iterable[Family]:
 
 
 def _members(members: Iterable[Mapping[str, Any]]) -> Iterable[Family]:
-    up, applied = [], []
+    up = []
+    applied = []
     for member in members:
         labels = {"node": member["name"]}
         up.append((labels, float(member["role"] != "unreachable")))

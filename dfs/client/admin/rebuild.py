@@ -491,7 +491,8 @@ class Rebuild:
     async def _recover(self, metadata: LeaderCaller, file: PlainFile) -> Finding:
         """Record one file, under its own name or else under its ``lost_name``."""
         candidate = file.candidate
-        file_id, told = candidate.file_id, candidate.contradictions
+        file_id = candidate.file_id
+        told = candidate.contradictions
         if not candidate.whole:
             own = candidate.name or lost_name(candidate)
             return Finding(Verdict.INCOMPLETE, file_id, own, candidate.size, shortage(candidate), told)
@@ -501,7 +502,8 @@ class Rebuild:
             return Finding(Verdict.REFUSED, file_id, own, candidate.size, sentence, told)
         name, why = file.naming
         if file.is_nameless:
-            name, why = lost_name(candidate), "a part of a composed file"
+            name = lost_name(candidate)
+            why = "a part of a composed file"
         elif candidate.is_recipe:
             return Finding(Verdict.INCOMPLETE, file_id, candidate.name, 0, "a recipe of it cannot be read", told)
         return await self._name(candidate, name, why, partial(self._record, metadata, candidate))
@@ -510,7 +512,9 @@ class Rebuild:
         self, candidate: Candidate, name: str, why: str, record: Callable[[str], Awaitable[bool]]
     ) -> Finding:
         """Record a file under ``name``, or under its ``lost_name`` if that is taken."""
-        file_id, told, new = candidate.file_id, candidate.contradictions, True
+        file_id = candidate.file_id
+        told = candidate.contradictions
+        new = True
         try:
             if not self._settings.dry_run:
                 try:
@@ -518,7 +522,8 @@ class Rebuild:
                 except FileExists as error:
                     if why:
                         raise
-                    name, why = lost_name(candidate), error.message
+                    name = lost_name(candidate)
+                    why = error.message
                     new = await record(name)
         except (FileExists, FileNotFound, BadRequest) as error:
             return Finding(Verdict.REFUSED, file_id, name, candidate.size, error.message, told)
@@ -531,7 +536,8 @@ class Rebuild:
         file has the name.
         """
         new = False
-        count, shards = len(candidate.chunks), {found.index: found for found in candidate.shards}
+        count = len(candidate.chunks)
+        shards = {found.index: found for found in candidate.shards}
         step = MAX_RECOVERED // 16 if shards else MAX_RECOVERED
         for first in range(0, count, step):
             part = RecoverFile(

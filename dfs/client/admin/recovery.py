@@ -139,14 +139,16 @@ class Assembly:
         nothing tells whether its shards had been proven."""
         chunks = {chunk.index: chunk for chunk in self._chunks}
         for index, replicas in self._shards.items():
-            generation, copy = max(each.held.generation for each in replicas), chunks.get(index)
+            generation = max(each.held.generation for each in replicas)
+            copy = chunks.get(index)
             labels = [(each.held, ShardLabel.decode(each.description)) for each in replicas]
             told = [(held, label) for held, label in labels if label and held.generation == generation]
             if not told or (copy is not None and copy.generation > generation):
                 continue
             length, sha256 = Counter((label.length, label.sha256) for _, label in told).most_common(1)[0][0]
             if copy is not None and copy.generation == generation:
-                length, sha256 = copy.length, copy.sha256
+                length = copy.length
+                sha256 = copy.sha256
             told = [(held, label) for held, label in told if (label.length, label.sha256) == (length, sha256)]
             scheme = None
             if copy is None or copy.generation < generation:
@@ -156,13 +158,15 @@ class Assembly:
                     self._describe(index, said)
             shards = {held.index: FoundShard(held.index, held.sha256) for held, _ in told}
             self._found.append(FoundShards(index, scheme, tuple(shards.values())))
-        self._chunks, self._shards = [chunks[index] for index in sorted(chunks)], {}
+        self._chunks = [chunks[index] for index in sorted(chunks)]
+        self._shards = {}
         if not self._chunks:  # only shards that say nothing
             self._chunks = [CommittedChunk(0, Generation(0), 0, NO_DIGEST)]
 
     def _describe(self, index: int, said: Description) -> None:
         properties, name = split_label(said.label.name)  # an older client that resumed the upload wrote none
-        label, self._properties = evolve(said.label, name=name), self._properties or properties
+        label = evolve(said.label, name=name)
+        self._properties = self._properties or properties
         if self._label is None:
             self._label = label
         elif self._label != label:

@@ -165,7 +165,8 @@ def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyTyp
 
     :param problems: by address, why a node gave no answer.
     """
-    leader, best = leader_of(views), best_view(views)
+    leader = leader_of(views)
+    best = best_view(views)
     by_name = {view.node: view for view in views}
     labels = {label.name: label for label in best.labels}
     too_old = {alarm.subject for alarm in best.typed_alarms if alarm.kind == ProblemKind.TOO_OLD}
@@ -335,7 +336,8 @@ class Look:
 
     def document(self) -> dict[str, Any]:
         """The document that ``dfs status --json`` prints."""
-        document, access = merge(self.views, self.silences), self.access
+        document = merge(self.views, self.silences)
+        access = self.access
         document |= {"protected": self.is_protected, "user": access and access.user.name}
         document["at_rest"] = access and access.at_rest
         if self.redundancy is not None:

@@ -71,7 +71,8 @@ async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
     nodes: dict[int, SurveyedNode] = {}
     held: Part | None = None
     seen: set[int] = set()
-    current, shown = -1, False
+    current = -1
+    shown = False
     async for page in _pages(context, prefix):
         nodes.update({node.number: node for node in page.nodes})
         for file in page.files:
@@ -81,7 +82,8 @@ async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
                 yield evolve(held, last=not goes_on)
                 held = None
             if not goes_on:
-                current, shown = file_id, file_id not in seen
+                current = file_id
+                shown = file_id not in seen
                 seen = seen if len(seen) < MAX_SEEN else set()
                 seen.update([file_id] if prefix else [])
             if shown:

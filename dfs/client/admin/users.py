@@ -122,7 +122,8 @@ def key_wish(lifetime: float | None, allow: Allow | bytes | None, label: str) ->
 
 async def issued(context: Context, request: m.GetTemporaryKey | m.AdmitPerson) -> Login:
     answer = await context.ask(request, m.IssuedKey)
-    key, caller = session_tokens.read(answer.token), context.caller
+    key = session_tokens.read(answer.token)
+    caller = context.caller
     return Login(caller.cluster, key.user, key.parent, answer.secret, tuple(caller.addresses), answer.token)
 
 
@@ -131,7 +132,8 @@ class Users:
     Lifetimes are in seconds."""
 
     def __init__(self, context: Context, only: str = "") -> None:
-        self._context, self._only = context, only
+        self._context = context
+        self._only = only
         self._signing_keys: dict[object, tuple[float, str, bytes]] = {}
 
     async def whoami(self) -> m.Access:
@@ -225,7 +227,8 @@ class Users:
         """
         if not is_user_name(name):
             raise BadName(f"no user can be called {name!r}", "use up to 64 letters, digits and . _ @ -, but not guest")
-        user, terms = User(name, _rules(allow), admin, gateway), m.UserTerms(_attached(policies), disabled, origin)
+        user = User(name, _rules(allow), admin, gateway)
+        terms = m.UserTerms(_attached(policies), disabled, origin)
         return await self._add_key(user, terms, lifetime, s3_keys, m.KeySettings(m.KeyTerms(origin=origin)))
 
     async def new_key(
@@ -262,11 +265,13 @@ class Users:
         replaces: m.KeyInfo | None = None,
     ) -> Login:
         """:param terms: of a user who is to be created."""
-        is_new, more = terms is not None, (terms or m.UserTerms(), settings, replaces)
+        is_new = terms is not None
+        more = (terms or m.UserTerms(), settings, replaces)
         chosen = m.ChosenKey(s3_keys[0], s3_keys[1].encode()) if s3_keys else None
         if chosen is not None:
             check_chosen(chosen)
-        context, lifetime_ms = self._context, 0 if lifetime is None else max(1, int(lifetime * 1000))
+        context = self._context
+        lifetime_ms = 0 if lifetime is None else max(1, int(lifetime * 1000))
         status = await context.ask(m.GetStatus(), m.Status)
         key = await context.mutate(
             lambda operation: m.AddKey(operation, user, is_new, lifetime_ms, chosen, *more), m.NewKey, False
@@ -292,7 +297,8 @@ class Users:
         self, name: str, *, attach: Iterable[str] = (), detach: Iterable[str] = (), disabled: bool | None = None
     ) -> m.UserTerms:
         """Attach and detach policies by name, or disable and enable all of a user's keys.  Returns the former terms."""
-        added, removed = _attached(attach), _attached(detach)
+        added = _attached(attach)
+        removed = _attached(detach)
         for _ in range(TRIES):
             former = (await self.get(name)).terms
             policies = _attached({*former.policies, *added}.difference(removed))
@@ -407,7 +413,8 @@ class Users:
 
     async def import_notes(self, prefix: str) -> dict[str, str]:
         """For `dfs import`: the values of its notes, by the rest of their subjects."""
-        found, after = dict[str, str](), prefix
+        found = dict[str, str]()
+        after = prefix
         while after.startswith(prefix):
             if not (page := (await self._context.ask(m.ListImportNotes(after), m.ImportNotePage)).notes):
                 break
@@ -497,7 +504,8 @@ class Users:
                 number, token = key_and_token(access_key_id)
                 request = m.GetSigningKey(number, day, region, service, token)
             answer = await self._context.ask(request, m.SigningKey)
-            given, key = id_of(answer.number) if answer.number else access_key_id, answer.key
+            given = id_of(answer.number) if answer.number else access_key_id
+            key = answer.key
             if len(self._signing_keys) >= MAX_SIGNING_KEYS:
                 self._signing_keys.clear()
             self._signing_keys[scope] = now + SIGNING_KEY_LIFE, given, key

@@ -52,7 +52,9 @@ class WhatIf:
     """
 
     def __init__(self, loses: Callable[[SurveyedNode], bool], places: int, drains: bool = False) -> None:
-        self._loses, self._places, self._drains = loses, places, drains
+        self._loses = loses
+        self._places = places
+        self._drains = drains
         self._file_lost = self._file_single = self._is_unreadable = False
         self.losses = Losses()
         self.backups = self.backups_left = 0
@@ -61,7 +63,8 @@ class WhatIf:
         """Fold a part in."""
         losses = self.losses
         for chunk in part.chunks:
-            scheme, left = part.scheme(chunk), part.live(chunk, self._loses)
+            scheme = part.scheme(chunk)
+            left = part.live(chunk, self._loses)
             if scheme.tolerance(part.live(chunk)) < 0:
                 self._is_unreadable = True
                 losses.already_lost += 1
@@ -123,7 +126,8 @@ class AllLosses:
     def take(self, part: Part) -> None:
         """Fold a part in."""
         for chunk in part.chunks:
-            scheme, holders = part.scheme(chunk), part.readable(chunk)
+            scheme = part.scheme(chunk)
+            holders = part.readable(chunk)
             self.nodes.update({node.number: node for node in holders})
             live = part.live(chunk)
             tolerance = scheme.tolerance(live)

@@ -19,7 +19,10 @@ class _UserCaller:
     """A LeaderCaller that sends each request within an AsUser."""
 
     def __init__(self, caller: LeaderCaller, key: int | None, token: bytes, facts: Facts | None) -> None:
-        self._caller, self._key, self._token, self._facts = caller, key, token, facts
+        self._caller = caller
+        self._key = key
+        self._token = token
+        self._facts = facts
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._caller, name)

@@ -160,7 +160,8 @@ class Context:
 
     def held_up(self, lasted: float, reason: object) -> None:
         """Record that a call has been failing for ``lasted`` seconds, and will be retried."""
-        self._latest.reason, self._latest.lasted = str(reason), lasted
+        self._latest.reason = str(reason)
+        self._latest.lasted = lasted
         self._latest.noted = self.runtime.reactor.seconds()
 
     def obstacle(self, after: float) -> str:
@@ -205,7 +206,8 @@ class Context:
 
     async def find_nearest(self, servers: Mapping[str, str]) -> None:
         """Wait until ``pool.paths`` knows the nearest of these servers, which are names by address."""
-        pool, reactor = self.pool, self.runtime.reactor
+        pool = self.pool
+        reactor = self.runtime.reactor
         tries = [each for server in servers.items() if (each := pool.explore(*server)) is not None]
         if not tries:
             return

@@ -47,7 +47,9 @@ class LoginSearch:
         if login is None:
             cluster = await self._cluster(runtime, caller, patience)
             login = await runtime.threads.run(logins.find, cluster, caller.addresses)
-        self.login, self.is_over, self.was_saved = login, True, login is not None
+        self.login = login
+        self.is_over = True
+        self.was_saved = login is not None
         caller.identity = with_login(caller.identity, login)
 
     async def _cluster(self, runtime: Runtime, caller: LeaderCaller, patience: float) -> bytes:

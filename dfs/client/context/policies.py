@@ -25,7 +25,8 @@ class Policies:
     def __init__(
         self, seconds: Callable[[], float], ask: Callable[[object, type[FolderPolicy]], Awaitable[FolderPolicy]]
     ) -> None:
-        self._seconds, self._ask = seconds, ask
+        self._seconds = seconds
+        self._ask = ask
         self._known: dict[str, tuple[float, FolderPolicy]] = {}
         self._asking = Lock()
         self.fast_shards = False

@@ -25,7 +25,8 @@ class RetryBudget:
     def __init__(self, context: Context, first_pause: float = 0.05) -> None:
         self._context = context
         self._seconds = context.runtime.reactor.seconds
-        self._first_pause, self._pauses = first_pause, count()
+        self._first_pause = first_pause
+        self._pauses = count()
         self.start_anew()
 
     def start_anew(self) -> None:
@@ -40,7 +41,8 @@ class RetryBudget:
             now = self._seconds()
             if not self._moves:
                 self.lasted += now - self._since
-            self._since, self._moves = now, True
+            self._since = now
+            self._moves = True
 
     def is_over(self, reason: object) -> bool:
         """
@@ -50,7 +52,8 @@ class RetryBudget:
         now = self._seconds()
         if self._since is not None:
             self.lasted += now - self._since
-        self._since, self._moves = now, False
+        self._since = now
+        self._moves = False
         if self.lasted >= self._context.patience:
             return True
         self._context.held_up(self.lasted, reason)

@@ -46,8 +46,10 @@ class SharedMemory:
     """
 
     def __init__(self, reactor: Any, machine: IMachine, size: int) -> None:
-        self.size, self.is_offered = min(size, LARGEST), False
-        self._reactor, self._machine = reactor, machine
+        self.size = min(size, LARGEST)
+        self.is_offered = False
+        self._reactor = reactor
+        self._machine = machine
         self._memory: ISharedMemory | None = None
         self._gaps: list[tuple[int, int]] = []  # start and end of what is free, in order
         self._in_use = 0
@@ -78,7 +80,8 @@ class SharedMemory:
         """:param is_done: no thread and no server uses it any more."""
         self._in_use, self._used = self._in_use - 1, self._reactor.seconds()
         self._is_spoiled |= not is_done
-        start, end = slot.offset, slot.offset + len(slot.view)
+        start = slot.offset
+        end = slot.offset + len(slot.view)
         first = last = bisect(self._gaps, (start, end))
         if first and self._gaps[first - 1][1] == start:
             first, start = first - 1, self._gaps[first - 1][0]
@@ -113,7 +116,8 @@ class SharedMemory:
             self._idle.cancel()
         if self._memory is not None:
             self._memory.close()
-        self._memory, self._is_spoiled = None, False
+        self._memory = None
+        self._is_spoiled = False
 
     def close(self) -> None:
         self._is_closed = True

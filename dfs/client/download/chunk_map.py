@@ -89,7 +89,8 @@ class ChunkMap:
     ) -> None:
         self.info = info
         self.lock = Lock()  # held during a lookup, so that readers share its answer
-        self._context, self._fresh = context, fresh
+        self._context = context
+        self._fresh = fresh
         self._extents: Sequence[Extent] = () if is_composed(info) else (Extent(0, info.size, 0, info),)
         self._pages: dict[FileId, tuple[float, dict[int, ChunkInfo]]] = {}  # by content: when listed, and what
         if only is not None:
@@ -153,7 +154,9 @@ class ChunkWalk:
 
     def __init__(self, chunks: ChunkMap, offset: int, end: int) -> None:
         self.info = chunks.info
-        self._chunks, self._offset, self._end = chunks, offset, end
+        self._chunks = chunks
+        self._offset = offset
+        self._end = end
         self._hashes = hashlib.sha256()  # the digest of a plain file
         self._digest = NO_DIGEST  # the digest of a composed file
 

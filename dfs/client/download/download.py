@@ -138,7 +138,8 @@ class FileDownload:
         self._context = context
         self._disk: IDisk = context.disk
         self._threads: IThreads = context.runtime.threads
-        self._info, self._only = info, only
+        self._info = info
+        self._only = only
         self._path = path
         self._force = force
         self._sync = sync
@@ -284,8 +285,10 @@ async def stream_chunks(
 def _portions(wanted: ChunkRange, memory: int | None) -> Iterator[ChunkRange]:
     """The ranges in which a stream reads a chunk.  A long coded chunk is read by whole shards, because each has a
     SHA-256 of its own.  Only what does not fit into ``memory`` is cut further, and then checked by its CRCs alone."""
-    chunk, end = wanted.chunk, wanted.offset + wanted.length
-    most, step = min(PORTION, memory or PORTION), chunk.length
+    chunk = wanted.chunk
+    end = wanted.offset + wanted.length
+    most = min(PORTION, memory or PORTION)
+    step = chunk.length
     if chunk.stripe is not None and wanted.length > most:
         shard = -(-chunk.length // chunk.stripe.scheme.data)
         step = shard * max(1, most // shard)

@@ -61,7 +61,10 @@ class Fetch:
     """
 
     def __init__(self, context: Context, wanted: ChunkRange, tries: Tries, moved: Callable[[], None]) -> None:
-        self._context, self._wanted, self._tries, self._moved = context, wanted, tries, moved
+        self._context = context
+        self._wanted = wanted
+        self._tries = tries
+        self._moved = moved
         self.local = 0
 
     async def run(self, destination: Destination) -> bool:
@@ -85,10 +88,13 @@ class Fetch:
 
     async def _short_circuit(self, replicas: list[Replica], destination: Destination) -> bool:
         """Whether the whole chunk came from the file of a chunk server on this machine."""
-        context, wanted, files = self._context, self._wanted, self._context.local_files
+        context = self._context
+        wanted = self._wanted
+        files = self._context.local_files
         if files is None or not wanted.whole or wanted.length <= MAX_SMALL or context.is_proof:
             return False
-        paths, reactor = context.pool.paths, context.runtime.reactor
+        paths = context.pool.paths
+        reactor = context.runtime.reactor
         candidates = [each for each in replicas if files.may_read(each.node) and not paths.is_silent(each.address)]
         replica = min(candidates, key=lambda each: paths.round_trip(each.address), default=None)
         if replica is None or BESIDE < paths.round_trip(replica.address) < math.inf:
@@ -103,7 +109,8 @@ class Fetch:
             return place is not None and await files.copy(place, wanted.chunk, destination)
 
     async def _locate(self, replica: Replica) -> ReplicaPlace | None:
-        context, chunk = self._context, self._wanted.chunk
+        context = self._context
+        chunk = self._wanted.chunk
         connection = await cancellable(context.pool.acquire(replica.address, replica.node), context.pool.release)
         try:
             request = LocateChunk(self._wanted.file_id, chunk.index, chunk.generation, chunk.grant)
@@ -114,7 +121,9 @@ class Fetch:
 
     def _ordered(self, replicas: tuple[Replica, ...]) -> list[Replica]:
         context = self._context
-        rank, reads, draw = ranks(context, replicas), context.read_rates.reads, context.runtime.random.random
+        rank = ranks(context, replicas)
+        reads = context.read_rates.reads
+        draw = context.runtime.random.random
         if self._wanted.chunk.index == 0 and MAX_SMALL < self._wanted.chunk.length < MAX_MEDIUM:
             return sorted(replicas, key=lambda each: rank[each.node])
         return sorted(replicas, key=lambda each: (rank[each.node], reads[each.node], draw()))
@@ -153,7 +162,8 @@ class Fetch:
 
     def _leave_if_slow(self, opened: Opened, began: float, others: list[Replica]) -> None:
         """A healthy replica of unknown speed is worth a try while less than half has come, unless it is far."""
-        context, length = self._context, self._wanted.length
+        context = self._context
+        length = self._wanted.length
         rest = length - opened.sink.received
         if opened.sink.is_writing or length < LARGE:  # the destination or the round trips set the pace
             return

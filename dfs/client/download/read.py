@@ -35,11 +35,13 @@ NONE_IS_SOUND = "no chunk server is known to have a sound replica"  # none is re
 
 async def read_into(context: Context, wanted: ChunkRange, destination: Destination, meter: Meter | None = None) -> None:
     """Write a verified range of a chunk to its destination.  Raises ChunkUnreadable, LocalFileError."""
-    listed, renewed = wanted.chunk.grant, context.renewed.get(wanted.file_id)
+    listed = wanted.chunk.grant
+    renewed = context.renewed.get(wanted.file_id)
     if listed and renewed and renewed.expires_ms >= listed.expires_ms:
         wanted = evolve(wanted, chunk=evolve(wanted.chunk, grant=renewed))
     budget = RetryBudget(context, FIRST_PAUSE)
-    tries, rounds = Tries(budget.moved), 0
+    tries = Tries(budget.moved)
+    rounds = 0
     while True:
         stripe = wanted.chunk.stripe
         fetch = ShardFetch(context, wanted, stripe, tries) if stripe else Fetch(context, wanted, tries, tries.moved)
@@ -50,7 +52,8 @@ async def read_into(context: Context, wanted: ChunkRange, destination: Destinati
         await budget.pause()
         chunk = await _look_up(context, wanted, tries)
         if (chunk.stripe and chunk.stripe.scheme) != (stripe and stripe.scheme):
-            tries, rounds = Tries(budget.moved), 0
+            tries = Tries(budget.moved)
+            rounds = 0
         wanted = evolve(wanted, chunk=chunk)
     if meter is not None:
         meter.advance(wanted.length)

@@ -101,7 +101,8 @@ class ChunkSink:
     def _settle(self) -> None:
         """Wake the waiters, once the stream is over and the thread has finished."""
         if self._over and not self._busy:
-            waiters, self._waiters = self._waiters, []
+            waiters = self._waiters
+            self._waiters = []
             for waiter in waiters:
                 waiter.callback(None)
 
@@ -150,7 +151,8 @@ class ChunkSink:
         if self._busy or self._over:
             return
         if self._waiting:
-            blocks, self._waiting = self._waiting, []
+            blocks = self._waiting
+            self._waiting = []
             self._busy = True
             is_quick = self.received <= INLINE and isinstance(self._destination, MemoryDestination | PieceDestination)
             writing = execute(self._write, blocks) if is_quick else self._threads.run(self._write, blocks)
@@ -160,7 +162,8 @@ class ChunkSink:
 
     def _write(self, blocks: list[Block]) -> int:
         """Verify, hash and write blocks.  Runs on a thread."""
-        comparison, end = self._comparison, blocks[-1].offset + blocks[-1].length
+        comparison = self._comparison
+        end = blocks[-1].offset + blocks[-1].length
         for block in blocks:
             if not block_is_sound(block):
                 raise self._corrupt("sent bytes with a wrong checksum")

@@ -32,7 +32,8 @@ LAST = 4
 
 def ranks(context: Context, replicas: Sequence[Replica]) -> dict[str, tuple[int, ...]]:
     """Rank the replicas for reading, by node name.  Lower is better."""
-    paths, addresses = context.pool.paths, {each.node: each.address for each in replicas}
+    paths = context.pool.paths
+    addresses = {each.node: each.address for each in replicas}
     slow = context.read_rates.slow(addresses, context.runtime.reactor.seconds())
     return {
         each.node: (

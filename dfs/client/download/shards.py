@@ -41,15 +41,18 @@ Reader = Callable[[Moved], Coroutine[Deferred[Any], Any, Pieces | None]]
 
 def shard_of(chunk: ChunkInfo, stripe: Stripe, position: int) -> ChunkInfo:
     """A shard, as the chunk that its server holds."""
-    shard, length = stripe.shards[position], -(-chunk.length // stripe.scheme.data)
+    shard = stripe.shards[position]
+    length = -(-chunk.length // stripe.scheme.data)
     index = stripe.scheme.indexes(chunk.index)[position]
-    named, fast = (index, chunk.chunk_id, chunk.generation), chunk.fast_hashes[position : position + 1]
+    named = (index, chunk.chunk_id, chunk.generation)
+    fast = chunk.fast_hashes[position : position + 1]
     return ChunkInfo(*named, length, shard.sha256, shard.replicas, chunk.grant, None, fast)
 
 
 def is_sound(context: Context, replicas: tuple[Replica, ...]) -> bool:
     """Whether some server that holds one of them is expected to answer."""
-    shunned, now = context.shunned, context.runtime.reactor.seconds()
+    shunned = context.shunned
+    now = context.runtime.reactor.seconds()
     return any(
         not is_silent and state <= RANK[NodeState.DRAINING] and shunned.get(node, now) <= now
         for node, (is_silent, state, *_) in ranks(context, replicas).items()
@@ -63,7 +66,10 @@ class ShardFetch:
     """
 
     def __init__(self, context: Context, wanted: ChunkRange, stripe: Stripe, tries: Tries) -> None:
-        self._context, self._wanted, self._stripe, self._tries = context, wanted, stripe, tries
+        self._context = context
+        self._wanted = wanted
+        self._stripe = stripe
+        self._tries = tries
         self._k = stripe.scheme.data
         self._length = -(-wanted.chunk.length // self._k)
         self._failed: set[int] = set()
@@ -88,8 +94,10 @@ class ShardFetch:
     def _parts(self) -> list[tuple[int, int, int]]:
         """Position, start and end of what the range needs of each data shard.  The last one is read with its padding,
         so that it can be whole."""
-        wanted, length = self._wanted, self._length
-        start, end = wanted.offset, wanted.offset + wanted.length
+        wanted = self._wanted
+        length = self._length
+        start = wanted.offset
+        end = wanted.offset + wanted.length
         end = self._k * length if end == wanted.chunk.length else end
         positions = range(start // length, -(-end // length))
         return [(at, max(0, start - at * length), min(length, end - at * length)) for at in positions]
@@ -105,7 +113,9 @@ class ShardFetch:
         return next(iter((await self._collect(dict(ways), 1, self._tries.moved)).values()), [])
 
     async def _recover(self, position: int, start: int, end: int, moved: Moved) -> Pieces | None:
-        threads, memory, pieces = self._context.runtime.threads, self._context.decoding_memory, []
+        threads = self._context.runtime.threads
+        memory = self._context.decoding_memory
+        pieces = []
 
         async def decode(low: int, high: int) -> Pieces | None:
             found = await self._enough(low, high, [at for at in self._by_health() if at != position], moved)
@@ -142,11 +152,13 @@ class ShardFetch:
     async def _collect(self, readers: Mapping[int, Reader], count: int, tell: Moved) -> dict[int, Pieces]:
         """What ``count`` of the readers get, by position, or fewer if that fails.  The next reader is begun when one
         fails or all are silent."""
-        reactor, spare = self._context.runtime.reactor, list(readers)
+        reactor = self._context.runtime.reactor
+        spare = list(readers)
         found: dict[int, Pieces] = {}
         running: dict[int, Deferred[None]] = {}
         silent: set[int] = set()
-        extra, has_moved = 0, False
+        extra = 0
+        has_moved = False
 
         def moved() -> None:
             nonlocal has_moved

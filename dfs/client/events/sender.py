@@ -130,7 +130,10 @@ class Sender:
         connect: Connect,
         report: Callable[[m.Delivery], None],
     ) -> None:
-        self._runtime, self._client, self._connect, self._report = runtime, client, connect, report
+        self._runtime = runtime
+        self._client = client
+        self._connect = connect
+        self._report = report
         self._loops: dict[m.NotifyTarget, tuple[_Loop, Deferred[None]]] = {}
 
     def serve(self, targets: Sequence[m.NotifyTarget]) -> None:
@@ -148,7 +151,8 @@ class Sender:
         reported = m.Delivery(target)
         with suppress(CancelledError):
             while not loop.is_closed:
-                has_more, former = False, loop.attempts
+                has_more = False
+                former = loop.attempts
                 try:
                     has_more = await loop.round(await self._client())
                 except (DFSError, SettingError):

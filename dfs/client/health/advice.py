@@ -164,7 +164,8 @@ def add_disk(layout: Layout, text: str = "Add a disk.", reason: str = "") -> Adv
 
 def make_room(facts: Facts) -> tuple[Advice, ...]:
     """The first step erases nothing of dfs, because a notice has only that one."""
-    space, layout = facts.space, facts.layout
+    space = facts.space
+    layout = facts.layout
     holders = f"What holds the space: {space.holders}." if space else ""
     add = add_disk(layout)
     add = evolve(add, reason=joined(add.reason, holders))
@@ -216,7 +217,8 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
     :param complaint: why `dfs serve` does not use what is at its mount point now.  It may name the cure.
     """
     which = disk.hardware and f"The disk is: {disk.hardware}."
-    keep, cause = KEEP_OLD_DISK if is_needed else "", disk.reason and f"The system says: {disk.reason}."
+    keep = KEEP_OLD_DISK if is_needed else ""
+    cause = disk.reason and f"The system says: {disk.reason}."
     if disk.condition is DiskState.READ_ONLY and not disk.is_lost:
         text = "Look at `dmesg`. Before you replace the disk, check that no file would be lost with it."
         reason = "The disk can still be read, and its data is being copied to other disks that have free space."
@@ -271,7 +273,8 @@ def take_out(disk: Disk, layout: Layout) -> list[Advice]:
     how = f" with `{shlex.join(['umount', '-l', disk.path])}`" if disk.path else ""
     then = "Then repair its file system and mount it again, or mount an empty disk there. Neither needs a restart."
     if layout.platform(disk.host):
-        how, then = " on the host", "Stop the container first. Repair or replace the disk, and start the container."
+        how = " on the host"
+        then = "Stop the container first. Repair or replace the disk, and start the container."
     return [Advice(f"If no file would be lost, unmount the disk{how}.", joined(then, otherwise))]
 
 
@@ -436,7 +439,8 @@ def free_members(full: Sequence[Member], layout: Layout) -> Advice:
 
 def forget(disks: Sequence[Disk], facts: Facts) -> list[Advice]:
     """Only once the other disks hold all that these held."""
-    layout, healing = facts.layout, facts.healing
+    layout = facts.layout
+    healing = facts.healing
     staying = sum(disk.is_working for disk in layout.disks)
     is_healed = healing is not None and not (healing.chunks or healing.counting)
     is_dead = all(disk.state is NodeState.DEAD for disk in disks)
@@ -569,7 +573,8 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         return choose_side(subject, layout, leader)
     if kind is ProblemKind.SPLIT_BRAIN:
         address = next((member.address for member in layout.members if member.name == leader), "ADDRESS:PORT")
-        stray, own = layout.machine_name(subject), layout.machine_name(host_of(address))
+        stray = layout.machine_name(subject)
+        own = layout.machine_name(host_of(address))
         text = f"If {stray} was restored from an old snapshot, restart `dfs serve` there with `--meta {address}` added."
         reason = "The files that were stored there are kept, and `dfs status` then says how to add them."
         stop = Advice(f"If instead {own} runs from an old disk, stop `dfs serve` there.")
@@ -646,7 +651,8 @@ def finish_upgrade(layout: Layout) -> list[Advice]:
 
 
 def precautions(facts: Facts) -> list[Advice]:
-    layout, todo = facts.layout, []
+    layout = facts.layout
+    todo = []
     if len(layout.drives) == 1:
         if any(alarm.kind == ProblemKind.UNUSED_FOLDER for alarm in facts.alarms):  # it does not tell the folder's role
             reason = "Fix the folder that is not used. Unless it is that of --metadata, it is that second disk."
@@ -696,7 +702,8 @@ def _faster_metadata(facts: Facts) -> list[Advice]:
 
 def _better_scheme(facts: Facts) -> list[Advice]:
     """It must not be less safe in any way, and the stored files must have room in it."""
-    machines, present = facts.coding.machines if facts.coding else (), facts.scheme
+    machines = facts.coding.machines if facts.coding else ()
+    present = facts.scheme
     better = safe_scheme(machines) if machines else present
     if facts.replication or is_weaker(better, present, machines):  # a writer's own number follows no scheme
         return []

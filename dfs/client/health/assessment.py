@@ -20,7 +20,9 @@ from dfs.protocol.values import NodeState
 
 def assess(facts: Facts) -> Health:
     """How safe the files are."""
-    space, is_readable, survives = free_space(facts), can_read(facts), survival(facts)
+    space = free_space(facts)
+    is_readable = can_read(facts)
+    survives = survival(facts)
     is_counted = facts.healing is not None and not facts.healing.counting and facts.layout.has_all_reports
     health = Health(
         verdict=Verdict(Tone.WELL, ""),

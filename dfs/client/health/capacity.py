@@ -30,7 +30,8 @@ def free_space(facts: Facts) -> Room:
     expected = sum(not disk.is_leaving and not (disk.is_lost and layout.successor(disk)) for disk in layout.disks)
     scheme, written = (_on(facts.scheme, disks) for disks in (expected, len(working)))
     has_room = written.parity >= scheme.parity and can_upload(facts) is not False
-    roomy, troubled = [disk for disk in working if not disk.is_nearly_full], _troubled(facts)
+    roomy = [disk for disk in working if not disk.is_nearly_full]
+    troubled = _troubled(facts)
     is_any_short = any(disk.is_nearly_full and (disk.free or disk.name not in troubled) for disk in working)
     is_nearly_full = is_any_short and (len(roomy) < written.pieces or not fitting(written, roomy))
     growth = growth_rate(samples_until_now(facts))

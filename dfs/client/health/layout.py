@@ -207,7 +207,8 @@ class Layout:
     def members_on(self, hosts: Collection[str], disks: Collection[Disk] = ()) -> set[str]:
         """The metadata servers that would be lost with these machines and disks."""
         sharing = Counter(disk.drive for disk in self.disks)
-        names, drives = {disk.name for disk in disks}, {disk.drive for disk in disks if sharing[disk.drive] == 1}
+        names = {disk.name for disk in disks}
+        drives = {disk.drive for disk in disks if sharing[disk.drive] == 1}
         return {each.name for each in self.members if each.host in hosts or each.disk in names or each.drive in drives}
 
     @property
@@ -230,7 +231,8 @@ class Layout:
             return set()
         if told := [disk for disk in self.machines[host] if disk.machine]:
             return {min(told, key=lambda disk: disk.is_down).machine}  # a missing disk may have a former name
-        own, origins = self._origins[host], self._origins.values()
+        own = self._origins[host]
+        origins = self._origins.values()
         return {name for name in own if {name} not in origins} or own
 
     def disks_of(self, machine: str) -> list[Disk]:
@@ -294,7 +296,8 @@ class Layout:
 
     def names(self, disks: Collection[Disk]) -> list[str]:
         """All disks of a machine are called by the name of the machine, if there are several machines."""
-        names, wanted = [], set(disks)
+        names = []
+        wanted = set(disks)
         for host in dict.fromkeys(disk.host for disk in disks):
             chosen = [disk for disk in self.machines[host] if disk in wanted]
             if len(self.machines) > 1 and 1 < len(self.machines[host]) == len(chosen):
@@ -317,27 +320,34 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
     :param views: of the members that answered.
     :param heard: what the leader knows of the members.
     """
-    starter, labels = _starter(best), {label.name: label for label in best.labels}
+    starter = _starter(best)
+    labels = {label.name: label for label in best.labels}
     servers = sorted(best.chunk_servers, key=lambda server: in_order(server.name))
     disks = tuple(_disk(each, labels.get(each.name), starter) for each in servers)
     has_pods = any(each.platform == POD for each in best.gateways)
     moved = (_displaced(disks) if has_pods else {}) | _new_hosts(disks)
     disks = tuple(evolve(disk, address=_at(moved.get(disk.name), disk.address)) for disk in disks)
-    answered, known = {view.node: view for view in views}, {each.name: each for each in heard}
+    answered = {view.node: view for view in views}
+    known = {each.name: each for each in heard}
     by_name = {disk.name: disk for disk in disks}
     members = []
     for each in best.members:
-        view, info = answered.get(each.name), known.get(each.name)
+        view = answered.get(each.name)
+        info = known.get(each.name)
         own = next((own.disk for own in view.members if own.name == each.name), None) if view else each.disk
-        drive, path = (host_of(each.address), drive_of(None, own)), own.folder if own else ""
+        drive = (host_of(each.address), drive_of(None, own))
+        path = own.folder if own else ""
         if disk := by_name.get(disk_of(each.name)):
-            drive, path = disk.drive, disk.path
+            drive = disk.drive
+            path = disk.path
         elif is_metadata_disk(disk_of(each.name)):
             shared = (disk.drive for disk, server in zip(disks, servers, strict=True) if _share(server, each, own))
-            drive, path = next(shared, (drive[0], disk_of(each.name))), disk_path(path)
+            drive = next(shared, (drive[0], disk_of(each.name)))
+            path = disk_path(path)
         is_up = view is not None or (info is not None and info.alive)
         is_voter = view.role != "learner" if view else info is None or info.voter
-        is_encrypted, version = bool(own and own.encrypted), view.version if view else ""
+        is_encrypted = bool(own and own.encrypted)
+        version = view.version if view else ""
         address = _at(moved.get(disk_of(each.name)), each.address)
         members.append(
             Member(each.name, address, drive, disk_of(each.name), is_up, is_voter, path, is_encrypted, version)

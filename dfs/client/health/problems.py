@@ -62,7 +62,10 @@ def _loss(facts: Facts, can_read: bool | None) -> str:
 
 class _Finder:
     def __init__(self, facts: Facts, room: Room, can_read: bool | None) -> None:
-        self._facts, self._layout, self._room, self._can_read = facts, facts.layout, room, can_read
+        self._facts = facts
+        self._layout = facts.layout
+        self._room = room
+        self._can_read = can_read
         self._alarms = {_identity(alarm): facts.layout.in_owners_words(alarm.sentence) for alarm in facts.alarms}
         self._silent = [member for member in facts.layout.members if not member.is_up]
         self._too_old = {alarm.subject for alarm in facts.alarms if alarm.kind == Kind.TOO_OLD}
@@ -107,7 +110,8 @@ class _Finder:
     def _refused_as_too_old(self) -> Iterator[Problem]:
         """These servers run, so nobody is advised to replace them or to go on without them."""
         layout = self._layout
-        disks, members = list(filter(self._is_too_old, layout.disks)), list(filter(self._is_too_old, layout.members))
+        disks = list(filter(self._is_too_old, layout.disks))
+        members = list(filter(self._is_too_old, layout.members))
         servers: list[Disk | Member] = [*disks, *members]
         if not servers:
             return
@@ -116,7 +120,8 @@ class _Finder:
             self._take(server.name, Kind.TOO_OLD, Kind.DISK)
         where = self._where(servers)
         summary = f"dfs is too old on {where}, so the other servers refuse to work with it."
-        effect, todo = NOT_SERVED if self._facts.leader is None else self._loss, (advice.upgrade(where),)
+        effect = NOT_SERVED if self._facts.leader is None else self._loss
+        todo = (advice.upgrade(where),)
         yield Problem(Kind.TOO_OLD, "", Tone.MISSING, summary, effect, todo, tuple(disk.name for disk in disks))
 
     # ---- the metadata
@@ -131,7 +136,8 @@ class _Finder:
 
     def _no_leader(self) -> Problem:
         """Without a leader nobody knows how the disks stand, so they are no problems of their own."""
-        facts, layout = self._facts, self._layout
+        facts = self._facts
+        layout = self._layout
         if leader := next((member for member in layout.members if member.name == facts.followed), None):
             summary = f"The metadata server {self._place(leader)} leads, but does not answer here."
             look = advice.reach_leader(self._why_silent(leader))
@@ -212,7 +218,8 @@ class _Finder:
         return Problem(Kind.MACHINE, host, Tone.MISSING, summary, self._loss, todo, names)
 
     def _disk(self, disk: Disk) -> Problem | None:
-        layout, members = self._layout, [member for member in self._layout.members if member.disk == disk.name]
+        layout = self._layout
+        members = [member for member in self._layout.members if member.disk == disk.name]
         is_dispensable = layout.starter is Starter.SERVE and disk.is_down and disk not in awaited(self._facts)
         name = layout.disk_name(disk)
         is_replaced = (disk.is_lost or is_dispensable) and layout.successor(disk) is not None
@@ -220,7 +227,8 @@ class _Finder:
         is_gone = disk.is_down and (bool(complaint) or any(not member.is_up for member in members))
         if not (disk.is_lost or is_gone or disk.condition is DiskState.READ_ONLY):
             trouble = self._take(disk.name, Kind.DISK)
-            summary, check = f"{name} is in trouble.", (advice.CHECK_DISK,)
+            summary = f"{name} is in trouble."
+            check = (advice.CHECK_DISK,)
             return Problem(Kind.DISK, disk.name, Tone.DOUBT, summary, trouble, check, (disk.name,)) if trouble else None
         self._take_members(members)
         if is_replaced and layout.starter is not Starter.SERVE:
@@ -261,7 +269,9 @@ class _Finder:
 
     def _stuck(self, is_explained: bool) -> Iterator[Problem]:
         """:param is_explained: another problem is the reason, and ends this one with it."""
-        healing, coding, layout = self._facts.healing, self._facts.coding, self._layout
+        healing = self._facts.healing
+        coding = self._facts.coding
+        layout = self._layout
         singles = self._take("", Kind.HEALING)
         if is_explained:
             return
@@ -279,7 +289,8 @@ class _Finder:
     # ---- space
 
     def _too_few_disks(self) -> Iterator[Problem]:
-        facts, layout = self._facts, self._layout
+        facts = self._facts
+        layout = self._layout
         if has_too_few_disks(facts):
             working = sum(disk.is_working for disk in layout.disks)
             effect = f"An upload needs {count(facts.write_quorum, f'working {layout.noun}')}, and dfs has {working}."
@@ -292,7 +303,9 @@ class _Finder:
 
     def _full(self) -> Iterator[Problem]:
         """Filling and full disks are one problem, so that getting worse does not look like an end."""
-        layout, room, refuses = self._layout, self._room, is_full(self._facts)
+        layout = self._layout
+        room = self._room
+        refuses = is_full(self._facts)
         if not (refuses or room.is_nearly_full):
             return
         short = [member for member in layout.members if self._take(member.name, Kind.METADATA_SPACE)]
@@ -309,7 +322,8 @@ class _Finder:
         todo = advice.make_room(self._facts)
         if short and self._facts.space and self._facts.space.remedy is Remedy.FREE_MEMBER:
             summary = summary if full else "The disks that hold the metadata are full."
-            effect, todo = "Uploads are refused.", (advice.free_members(short, layout),)
+            effect = "Uploads are refused."
+            todo = (advice.free_members(short, layout),)
         if self._take("", Kind.METADATA_READ_ONLY):
             effect = "Files can be read. Uploads, deletes and all other changes are refused."
         names = tuple(disk.name for disk in full)
@@ -321,10 +335,13 @@ class _Finder:
             return
         ended = f"It has erased {count(trash.cut.files, 'file')} too soon." if trash.cut else ""
         if trash.threat is not None and (trash.cut or trash.threat is not TrashCause.DISKS):
-            cause, summary = trash.threat, "The trash erases files early"
+            cause = trash.threat
+            summary = "The trash erases files early"
             effect = joined(ended, sentence_of(trash_warning(trash)))
         elif trash.cut:
-            cause, summary, effect = trash.cut.cause, "The trash could not keep its files", ended
+            cause = trash.cut.cause
+            summary = "The trash could not keep its files"
+            effect = ended
         else:
             return
         todo = advice.keep_trash(self._facts, cause)

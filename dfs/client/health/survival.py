@@ -21,7 +21,9 @@ from dfs.protocol.values import NodeState
 
 def can_read(facts: Facts) -> bool | None:
     """Nothing is promised while it depends on a disk that is silent, or while the leader still counts."""
-    healing, census, disks = facts.healing, facts.census, facts.layout.disks
+    healing = facts.healing
+    census = facts.census
+    disks = facts.layout.disks
     if healing is None:
         return None if facts.leader or facts.followed else False
     has_lost = census is not None and any(each.left < each.scheme.data for each in census.groups)
@@ -54,7 +56,8 @@ def survival(facts: Facts) -> Survival | None:
     """By the census.  What is not stored yet will lie as the scheme asks.  An outdated empty count tells nothing."""
     if facts.census is None or (facts.census.age_ms and not facts.census.groups):
         return None
-    layout, groups = facts.layout, facts.census.groups
+    layout = facts.layout
+    groups = facts.census.groups
     stored = [Losses(group.disks, group.machines) for group in groups]
     files = reduce(and_, stored) if stored else of_scheme(facts.scheme, layout)
     writable = [disk for disk in layout.disks if disk.is_working and disk.free]
@@ -148,7 +151,8 @@ def limits_of_promise(schemes: Collection[Scheme], layout: Layout) -> str:
         unmet = f"{listed(wanted)} cannot be met now, with {count(_in_service(layout), layout.noun)} in service."
     if layout.noun != "disk":
         return joined(unmet, "Some servers share a disk, so the copies or shards on them would be lost together.")
-    promised, names = (of_scheme(scheme, layout) for scheme in schemes), of_names(layout)
+    promised = (of_scheme(scheme, layout) for scheme in schemes)
+    names = of_names(layout)
     return joined(unmet, "" if all(files & names == files for files in promised) else _names_only(layout))
 
 
@@ -159,7 +163,8 @@ def _names_only(layout: Layout) -> str:
 
 def metadata_sentence(layout: Layout) -> str:
     """What keeps the names of the files, and which loss would stop it."""
-    members, running = len(layout.members), [member.name for member in layout.members if member.is_up]
+    members = len(layout.members)
+    running = [member.name for member in layout.members if member.is_up]
     if members == 1 and len(layout.drives) <= 1:
         return "File names are on one metadata server."
     if members == 1:
@@ -203,7 +208,8 @@ def is_pair(layout: Layout) -> bool:
 
 def _pause(found: Survival, layout: Layout) -> str:
     """Which of the losses that are survived would stop the service, or "" if none is survived."""
-    total, smooth = found.total, found.without_pause
+    total = found.total
+    smooth = found.without_pause
     if not total.disks:
         return ""
     if smooth == total:

@@ -32,7 +32,8 @@ def verdict(facts: Facts, health: Health) -> Verdict:
     if news is not None and facts.leader is None:
         headline, why = (news.effect, news.summary) if news.effect else (news.summary, "")
         return Verdict(news.tone, headline, joined(why, STILL_STORED), news, STILL_STORED)
-    shortage, doubt = _shortage(facts), _doubt(facts)
+    shortage = _shortage(facts)
+    doubt = _doubt(facts)
     readable = "All files can be read." if health.can_read else _unreadable_for_now(facts)
     if news is not None and health.is_read_only:
         files = joined(readable, *(each.summary for each in health.problems if each is not news))
@@ -89,7 +90,8 @@ def _shortage(facts: Facts) -> str:
 
 def _progress(facts: Facts, news: Problem | None = None) -> str:
     """What dfs does about missing pieces, and for how long."""
-    healing, layout = facts.healing, facts.layout
+    healing = facts.healing
+    layout = facts.layout
     if healing is None or healing.chunks == healing.lost:
         has_failed = any(each.condition is DiskState.FAILED and not each.is_counted for each in layout.disks)
         if has_failed or layout.in_state(NodeState.SUSPECT):
@@ -140,7 +142,8 @@ def _doubt(facts: Facts) -> tuple[str, ...]:
 
 def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
     """A headline and its detail.  Files may have other schemes than their folders, so only the census counts."""
-    layout, census = facts.layout, facts.census
+    layout = facts.layout
+    census = facts.census
     if survives is None or census is None:
         changed = "Files have changed since the last count." if census else ""
         return "No file lacks a copy or a shard.", joined(changed, "Which losses the files survive is not counted yet.")
@@ -155,7 +158,8 @@ def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
         shared = f"The {layout.drives.total()} chunk servers share it." if layout.drives.total() > 1 else ""
         return "All files are on one disk.", joined(shared, "If that disk fails, the files are lost.")
     if exposed := [group for group in census.groups if not group.disks]:
-        size, is_all = format_size(sum(group.bytes for group in exposed)), len(exposed) == len(census.groups)
+        size = format_size(sum(group.bytes for group in exposed))
+        is_all = len(exposed) == len(census.groups)
         is_crowded = any(group.sure > group.scheme.data for group in exposed)
         why = "Several of their copies or shards lie in folders that share a disk." if is_crowded else ""
         headline = f"{'The' if is_all else f'{size} of'} files would not survive a lost disk."
@@ -178,7 +182,9 @@ def _conversion(facts: Facts) -> str:
 
 def further_advice(facts: Facts, health: Health) -> list[Advice]:
     """While something is wrong only what helps with that, and else precautions."""
-    healing, layout, census = facts.healing, facts.layout, facts.census
+    healing = facts.healing
+    layout = facts.layout
+    census = facts.census
     if healing is None:
         return []
     if any(problem.kind in NEWS for problem in health.problems):  # its own advice says whether waiting is enough

@@ -11,7 +11,9 @@ from dfs.protocol.messages.nodes import RepairObstacle
 from dfs.protocol.messages.space import TrashCause, TrashState
 from dfs.protocol.redundancy import Scheme
 
-MINUTE, HOUR, DAY = 60, 3600, 86400
+MINUTE = 60
+HOUR = 3600
+DAY = 86400
 NUMBERS = {1: "one", 2: "two", 3: "three", 4: "four"}
 FIRST_WORDS = frozenset(("the", "no", "nobody", "nothing", "large", "too", "events", "requests", "uploads"))
 _FIGURE = re.compile(r"(?<![\w./:-])\d[\d,]*(\.\d+)?(?![\w:-]|\.\d)( (([KMGTP]i)?B|s|min|h|d)\b)?|s\b")

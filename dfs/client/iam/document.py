@@ -43,7 +43,8 @@ def statements_of(text: bytes) -> list[tuple[str, Any]]:
         raise BadPolicy("a policy has the key Statement, and may have Version and Id")
     if document.get("Version", "") not in ("", *VERSIONS):
         raise BadPolicy(f"the Version of a policy is {VERSIONS[0]}")
-    found, statements = [], document["Statement"]
+    found = []
+    statements = document["Statement"]
     for number, statement in enumerate(statements if isinstance(statements, list) else [statements], 1):
         sid = f" ({shown(statement['Sid'])})" if isinstance(statement, dict) and statement.get("Sid") else ""
         found.append((f"statement {number}{sid}", statement))

@@ -22,7 +22,8 @@ class Fields:
     def __init__(self, values: object, what: str) -> None:
         if not isinstance(values, dict):
             raise BadRequest(f"{what} is not a JSON object")
-        self._values, self._what = values, what
+        self._values = values
+        self._what = what
 
     @classmethod
     def parse(cls, text: bytes, what: str) -> Fields:

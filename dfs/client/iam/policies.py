@@ -52,7 +52,9 @@ def _policy(name: str, parsed: list[ParsedStatement]) -> tuple[NamedPolicy, list
     allowed, denied, is_exact = as_permits(statements)
     lengths = [len(each.prefix.replace(OWN_NAME, 64 * "x").encode()) for each in (*allowed, *denied)]
     if max(len(allowed), len(denied)) > MAX_PERMITS or sum(lengths) > MAX_RULE_BYTES or max([0, *lengths]) > MAX_NAME:
-        allowed, denied, is_exact = (), EVERYTHING if denied else (), False
+        allowed = ()
+        denied = EVERYTHING if denied else ()
+        is_exact = False
     if not is_exact:
         check_size(statements)
     denies_admin = any(each.denies and each.admin for each in parsed)

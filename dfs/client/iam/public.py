@@ -100,7 +100,8 @@ def _policy(text: bytes, bucket: str) -> tuple[PublicPolicy, list[Gap]]:
 
 
 def _for_everyone(parsed: ParsedStatement, folder: str) -> Iterator[Statement]:
-    statement, fields = parsed.statement, parsed.fields
+    statement = parsed.statement
+    fields = parsed.fields
     if "Principal" not in fields:
         raise BadPolicy(f'{parsed.place}: it needs the Principal "*"')
     for what, is_there in (
@@ -125,7 +126,8 @@ def _for_everyone(parsed: ParsedStatement, folder: str) -> Iterator[Statement]:
         yield evolve(statement, actions=actions, patterns=patterns)
         return
     objects = tuple(each for each in patterns if each != folder)
-    on_objects, lists = rights & ~Right.LIST.value if objects else 0, folder in patterns and rights & Right.LIST
+    on_objects = rights & ~Right.LIST.value if objects else 0
+    lists = folder in patterns and rights & Right.LIST
     if rights and not (on_objects or lists):
         places = f"s3:ListBucket takes {ARN}{folder[:-1]}, others {ARN}{folder}*"
         raise BadPolicy(f"{parsed.place}: no Action applies to a Resource; {places}")
@@ -142,7 +144,8 @@ def _within(pattern: str, folder: str, place: str) -> list[str]:
 
 
 def _rights(parsed: ParsedStatement) -> int:
-    rights, actions = 0, strings(parsed.fields["Action"], "Action")
+    rights = 0
+    actions = strings(parsed.fields["Action"], "Action")
     for action in actions:
         word = action.lower()
         matched = [word] if word in _RIGHTS else []

@@ -52,7 +52,8 @@ class ParsedStatement:
     """
 
     def __init__(self, place: str, fields: Any) -> None:
-        self.place, self.fields = place, fields
+        self.place = place
+        self.fields = fields
         self.gaps: list[Gap] = []
         self.admin: list[str] = []
         try:
@@ -91,7 +92,8 @@ class ParsedStatement:
 
     def _actions(self) -> int:
         key = self._either("Action")
-        names, found = strings(self.fields[key], key), 0
+        names = strings(self.fields[key], key)
+        found = 0
         for name in names:
             if (actions := matching(name)) is None and not name.startswith(("admin:", "kms:", "sts:", "s3tables:")):
                 self.note(f"the action {shown(name)}", _MANUAL)

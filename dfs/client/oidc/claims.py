@@ -36,7 +36,8 @@ def person_of(provider: Provider, claims: Claims) -> Person:
     """Many providers let people type any email address, so only a verified one counts.  Raises PermissionDenied."""
     if claims.get("email_verified") not in (True, "true"):
         claims = {name: value for name, value in claims.items() if name != "email"}
-    subject, unique = claims.get("sub"), list(values_of(claims, provider.name_claim or "sub"))
+    subject = claims.get("sub")
+    unique = list(values_of(claims, provider.name_claim or "sub"))
     if not (isinstance(subject, str) and subject.isprintable() and 0 < len(subject.encode()) <= 255):
         raise PermissionDenied("permission denied: the token has no usable claim sub")
     if len(unique) != 1:

@@ -29,7 +29,8 @@ async def sign_in(runtime: Runtime, gateway: str, provider: str, show: Callable[
     api = gateway.rstrip("/").removesuffix("/_console") + "/_console/api/"
     begun = await runtime.threads.run(_call, f"{api}sso-device", {"provider": provider}, "device_code")
     show(begun["url"], begun["user_code"])
-    interval, end = begun["interval"], runtime.reactor.seconds() + begun["expires_in"]
+    interval = begun["interval"]
+    end = runtime.reactor.seconds() + begun["expires_in"]
     while runtime.reactor.seconds() < end:
         await pause(runtime.reactor, interval)
         answer = await runtime.threads.run(_call, f"{api}sso-poll", begun, "login")

@@ -48,7 +48,8 @@ def fetch(
 
     :param authority: certificates in PEM, to be trusted in place of the system's.
     """
-    seconds, parts = timeout or TIMEOUT, urlsplit(url)
+    seconds = timeout or TIMEOUT
+    parts = urlsplit(url)
     sent = {"User-Agent": f"dfs/{__version__}", "Accept": ACCEPT, **(headers or {})}
     try:
         connection = HTTPConnection(parts.netloc, timeout=seconds)
@@ -79,7 +80,8 @@ def _exchange(
 ) -> Answer:
     """A socket's timeout begins anew with each byte, so a timer cuts off a server that trickles."""
     connection.connect()
-    stream, was_cut = connection.sock, threading.Event()
+    stream = connection.sock
+    was_cut = threading.Event()
 
     def cut() -> None:
         was_cut.set()

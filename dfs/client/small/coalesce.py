@@ -56,8 +56,13 @@ class Coalescer(Generic[Part, Outcome]):
         at_once: int = 1,
         ahead: Callable[[], int] = lambda: 0,
     ) -> None:
-        self._reactor, self._send, self._key, self._weigh = reactor, send, key, weigh
-        self._most, self._heaviest, self._at_once = most, heaviest, at_once
+        self._reactor = reactor
+        self._send = send
+        self._key = key
+        self._weigh = weigh
+        self._most = most
+        self._heaviest = heaviest
+        self._at_once = at_once
         self._waiting: deque[_Waiting[Part, Outcome]] = deque()
         self._due = False
         self._ahead = ahead
@@ -110,7 +115,8 @@ class Coalescer(Generic[Part, Outcome]):
             self._gathering = self._gathering or self._reactor.callLater(GATHER, self.look)
             if self._gathering.active():
                 return True
-        timer, self._gathering = self._gathering, None
+        timer = self._gathering
+        self._gathering = None
         if timer is not None and timer.active():
             timer.cancel()
         return False

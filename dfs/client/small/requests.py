@@ -136,7 +136,9 @@ class SharedRequests:
     def __init__(self, context: Context) -> None:
         self.context = context
         self._ranked: tuple[tuple[Replica, ...], float, list[Replica]] = ((), 0.0, [])
-        reactor, cls, weak = context.runtime.reactor, type(self), proxy(self)
+        reactor = context.runtime.reactor
+        cls = type(self)
+        weak = proxy(self)
         self._reserves: Coalescer[SmallUpload, BegunUpload | None] = Coalescer(
             reactor, partial(cls._send_reserves, weak), _kind, _reserved_bytes, MAX_TOGETHER, ASKED_BYTES,
             ahead=lambda: weak._under_way,
@@ -277,10 +279,13 @@ class SharedRequests:
         return _granted(answer, parts)
 
     async def _send_stores(self, parts: Sequence[SharedFile]) -> Sequence[tuple[int, FilesStored]]:
-        first, memory, shared = parts[0].file, parts[0].memory, self.context.shared_memory
+        first = parts[0].file
+        memory = parts[0].memory
+        shared = self.context.shared_memory
         if memory and not (shared and shared.is_usable):  # a disk hangs, as a batch before has found
             return [(0, FilesStored((), 0))] * len(parts)
-        uploads, chunks = tuple([part.file.upload for part in parts]), tuple([part.chunk for part in parts])
+        uploads = tuple([part.file.upload for part in parts])
+        chunks = tuple([part.chunk for part in parts])
         self._storing += len(parts)
         try:
             answer = await self.context.mutate(
@@ -325,7 +330,8 @@ class SharedRequests:
         return as_many(answer.outcomes, parts)
 
     async def _send_gets(self, parts: Sequence[SmallRead]) -> Sequence[bytes | DFSError]:
-        context, replica = self.context, parts[0].replica
+        context = self.context
+        replica = parts[0].replica
         self._to_ask.discard(replica.node)
         connection = await cancellable(context.pool.acquire(replica.address, replica.node), context.pool.release)
         try:
@@ -368,7 +374,8 @@ class BatchSink:
 
     def attach(self, stream: IIncomingStream, most: int) -> None:
         """Attach the incoming stream, which may carry at most ``most`` bytes."""
-        self._stream, self._most = stream, most
+        self._stream = stream
+        self._most = most
 
     def _give_up(self, error: DFSError) -> None:
         if not self._over:

@@ -42,7 +42,8 @@ async def put_shards(context: Context, files: Sequence[CodedPut]) -> list[Commit
     Raises QuorumFailed.
     """
     placement = files[0].begun.placement
-    scheme, wholes = placement.scheme, tuple([file.whole for file in files])
+    scheme = placement.scheme
+    wholes = tuple([file.whole for file in files])
     assert scheme is not None
 
     async def put(position: int, connection: IConnection) -> Sequence[ChunkOutcome]:
@@ -67,7 +68,8 @@ def _part(file: CodedPut, position: int) -> SmallChunk:
     Describe one shard for a batch.  Its checksums predate the proof of the coding, so the server stores only what was
     proven.
     """
-    begun, shard = file.begun, file.shards[position]
+    begun = file.begun
+    shard = file.shards[position]
     first, *more = [crc for block in shard.blocks for crc in block.crcs]
     named = begun.file_id, begun.generation
     return SmallChunk(*named, shard.length, first, shard.digest, begun.mac, file.label, tuple(more))
@@ -76,7 +78,8 @@ def _part(file: CodedPut, position: int) -> SmallChunk:
 def _commit(file: CodedPut, outcomes: Sequence[ChunkOutcome]) -> CommitShards | Refusal:
     if refusal := next((each.refusal for each in outcomes if each.refusal), None):
         return refusal
-    begun, whole = file.begun, file.whole
+    begun = file.begun
+    whole = file.whole
     assert begun.placement.scheme is not None
     written = tuple(
         WrittenShard(shard.digest, outcome.replicas[0].node, outcome.replicas[0].number)

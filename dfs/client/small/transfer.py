@@ -86,7 +86,8 @@ async def upload_small(
     requests: SharedRequests, content: bytes, options: UploadOptions, progress: Observer | None
 ) -> UploadResult:
     """Store a file of one chunk; when it returns the file is durable and visible.  Raises what an upload raises."""
-    context, size = requests.context, len(content)
+    context = requests.context
+    size = len(content)
     began = context.runtime.reactor.seconds()
     spec = evolve(options.spec or FileSpec(), fence=context.fence) if context.fence else options.spec
     upload = NewUpload(options.name, size, options.replaces, options.properties, spec)
@@ -96,7 +97,8 @@ async def upload_small(
         return await upload_stream(context, HeldSource(content), options, progress)
     if progress is not None:
         Meter(context.runtime.reactor.seconds, size, progress).advance(size)
-    seconds, digest = context.runtime.reactor.seconds() - began, show_digest(file_digest(writer.sha256))
+    seconds = context.runtime.reactor.seconds() - began
+    digest = show_digest(file_digest(writer.sha256))
     return UploadResult(options.name, file_id, size, digest, min(size, 1), writer.degraded, size, 0, seconds)
 
 
@@ -112,9 +114,13 @@ class SmallWriter:
     """
 
     def __init__(self, requests: SharedRequests, file: SmallUpload, content: bytes) -> None:
-        self._requests, self._context = requests, requests.context
-        self._file, self._name, self._content = file, file.upload.name, content
-        self.sha256, self.degraded = b"", False
+        self._requests = requests
+        self._context = requests.context
+        self._file = file
+        self._name = file.upload.name
+        self._content = content
+        self.sha256 = b""
+        self.degraded = False
 
     async def write(self) -> int:
         """The id of the file once it has appeared.  After 0 it never will, so another try cannot make it twice."""
@@ -126,7 +132,8 @@ class SmallWriter:
         return await holding_any([self._context.upload_memory, self._context.short_memory], memory, self._write)
 
     async def _write(self) -> int:
-        shared, scheme = self._context.shared_memory, self._file.scheme
+        shared = self._context.shared_memory
+        scheme = self._file.scheme
         if shared is None or (slot := shared.take(slot_length(len(self._content), scheme))) is None:
             return await (self._write_coded(scheme) if scheme else self._write_copies())
         is_done = False
@@ -134,7 +141,8 @@ class SmallWriter:
             if (chunk := await self._described(slot)) is None:
                 return 0
             file_id, answer = await self._requests.store(SharedFile(self._file, slot.address, chunk))
-            is_done, self.sha256 = not answer.has_failed, chunk.sha256
+            is_done = not answer.has_failed
+            self.sha256 = chunk.sha256
             self.degraded = scheme is None and answer.copies < self._file.replication
             return file_id
         finally:
@@ -175,7 +183,8 @@ class SmallWriter:
 
     async def _finish(self, begun: BegunUpload, put: Callable[[], Awaitable[bool]]) -> int:
         """As :meth:`write`.  ``put`` returns whether the file has its name."""
-        context, size = self._context, len(self._content)
+        context = self._context
+        size = len(self._content)
         try:
             if await put():
                 return begun.file_id
@@ -196,7 +205,8 @@ class SmallWriter:
         return begun.file_id
 
     async def _put(self, begun: BegunUpload) -> bool:
-        content, label = self._content, begun.note + self._name
+        content = self._content
+        label = begun.note + self._name
         crcs = piece_crcs(memoryview(content))
         chunk = SmallChunk(
             begun.file_id, begun.generation, len(content), crcs[0], self.sha256, begun.mac, label, crcs[1:]
@@ -242,10 +252,12 @@ async def get_small(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo) 
 async def _get_shards(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo, stripe: Stripe) -> bytes | None:
     """The data shards, each compared with its committed hash.  None unless all come promptly, because only a read of
     its own lets parity stand in."""
-    context, shards = requests.context, [shard_of(chunk, stripe, at) for at in range(stripe.scheme.data)]
+    context = requests.context
+    shards = [shard_of(chunk, stripe, at) for at in range(stripe.scheme.data)]
     if not all(is_sound(context, shard.replicas) for shard in shards):
         return None
-    reactor, missing = context.runtime.reactor, set(shards)
+    reactor = context.runtime.reactor
+    missing = set(shards)
 
     async def get(shard: ChunkInfo) -> bytes:
         content = await requests.get(info, shard)

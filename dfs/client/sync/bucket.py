@@ -723,7 +723,8 @@ class Download:
 
     def read(self, length: int) -> bytes:
         """The next bytes, fewer only at the end.  The last call raises ChunkUnreadable if the bytes are wrong."""
-        pieces, end = [], min(self.size, self.done + length)
+        pieces = []
+        end = min(self.size, self.done + length)
         while self.done < end:
             pieces.append(self._read(min([end, *self._part_ends[len(self._digests) :][:1]]) - self.done))
             self._digest.update(pieces[-1])

@@ -50,7 +50,9 @@ class Recorder(SyncObserver):
         self, told: OnFileDone | None = None, found: Callable[[Mismatch], None] | None = None,
         progress: Observer | None = None,
     ) -> None:  # fmt: skip
-        self._told, self._found, self._progress = told, found, progress
+        self._told = told
+        self._found = found
+        self._progress = progress
         self._counts: Counter[str] = Counter()
         self._warnings: list[str] = []
         self._first: Ended | None = None  # failure
@@ -141,7 +143,8 @@ async def sync(
     exclude: Iterable[str], transfer: TransferOptions, recorder: Recorder,
 ) -> SyncResult:  # fmt: skip
     source, target = (each if isinstance(each, str) else os.path.abspath(each) for each in paths)
-    patterns, when = (exclude,) if isinstance(exclude, str) else tuple(exclude), context.when
+    patterns = (exclude,) if isinstance(exclude, str) else tuple(exclude)
+    when = context.when
     with _as_dfs_errors():
         is_partial = when is not None and when.exact_in is None
         options = SyncOptions(source, target, delete, dry_run, patterns, when is not None, is_partial, transfer)

@@ -61,15 +61,18 @@ class ToCluster(FlatRoute):
         return ours.size == theirs.size
 
     async def _copy(self, change: Change, advance: Callable[[int], None]) -> int:
-        info, copy = change.entry.info, partial(self._copy_now, change, advance)
+        info = change.entry.info
+        copy = partial(self._copy_now, change, advance)
         if info is None or info.chunk_size <= LARGE_CHUNK_SIZE:
             return await copy()
         return await self.budget.memory(LARGE_CHUNKS).holding(min(info.size, info.chunk_size), copy)
 
     async def _copy_now(self, change: Change, advance: Callable[[int], None]) -> int:
         async with await self.client.open(self.prefix + change.path) as file:
-            info, name = file.info, self.target_prefix + change.path
-            properties, former = objects.for_other_cluster(info), change.former and change.former.info
+            info = file.info
+            name = self.target_prefix + change.path
+            properties = objects.for_other_cluster(info)
+            former = change.former and change.former.info
             properties = objects.as_repaired(properties) if self.repairs else properties
             if former and not self.options.checksum and objects.has_bytes_of(former, info):
                 await self.target.set_properties(name, properties, if_version=former.file_id)

@@ -139,10 +139,8 @@ async def stored_level(client: BaseClient, folder: str) -> Level:
         for name, entry in found.items():
             own = name.removeprefix(folder)
             if own in ("/", ".", "./", "..", "../") or "\0" in entry.link or (not own and entry.size):
-                own, entry = (
-                    own or "/",
-                    Entry(skipped=Skipped(name, "cannot be the name of a local file", True, "rename it")),
-                )
+                own = own or "/"
+                entry = Entry(skipped=Skipped(name, "cannot be the name of a local file", True, "rename it"))
             level[own] = entry
         if not page.token or not found:
             return level
@@ -183,9 +181,11 @@ class TreeComparison:
     async def changes(self, folder: str = "", is_new: bool = False, replaces: bool = False) -> AsyncIterator[Step]:
         """What makes the target like the source, in an order in which it can be done.  A folder that ``replaces`` a
         file is made even if all in it is left out."""
-        source, target = await self.source(folder), {} if is_new else await self.target(folder)
+        source = await self.source(folder)
+        target = {} if is_new else await self.target(folder)
         is_made = "" in target or "/" in target  # the second may be a file with bytes, named like the marker
-        itself, made = source.pop("", Entry()), target.pop("", None)
+        itself = source.pop("", Entry())
+        made = target.pop("", None)
         if skipped := itself.skipped or (made.skipped if made else None):
             yield skipped
             return
@@ -196,7 +196,9 @@ class TreeComparison:
         elif folder and made and itself.mode and ((itself.mode ^ made.mode) & OTHERS if made.mode else is_unusual):
             yield Change("copy", folder, Entry(mode=itself.mode), made)
         for name, entry in sorted(source.items()):
-            path, former, twin = folder + name, target.get(name), _twin(name)
+            path = folder + name
+            former = target.get(name)
+            twin = _twin(name)
             if self.exclude.match(path):
                 continue
             if skipped := entry.skipped or (former.skipped if former else None):
@@ -356,12 +358,16 @@ class FlatComparison:
 
     async def _batches(self) -> AsyncIterator[list[Change]]:
         """Merge the two listings into batches of changes.  At this stage "same" means only equal sizes."""
-        source, target, batch = self._listed(self.source), self._listed(self.target), []
-        new, old = await anext(source, None), await anext(target, None)
+        source = self._listed(self.source)
+        target = self._listed(self.target)
+        batch = []
+        new = await anext(source, None)
+        old = await anext(target, None)
         while new or (old and self.delete):
             if new and old and new[0] == old[0]:
                 batch.append(Change("same" if new[1].size == old[1].size else "copy", *new, old[1]))
-                new, old = await anext(source, None), await anext(target, None)
+                new = await anext(source, None)
+                old = await anext(target, None)
             elif new and (not old or new[0] < old[0]):
                 batch.append(Change("copy", *new))
                 new = await anext(source, None)

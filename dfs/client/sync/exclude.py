@@ -30,7 +30,8 @@ class Excludes:
 
     def match(self, path: str) -> bool:
         """Whether a path is left alone.  It is relative to the top folder, and that of a folder ends in ``/``."""
-        name, is_folder = "/" + path.removesuffix("/"), path.endswith("/")
+        name = "/" + path.removesuffix("/")
+        is_folder = path.endswith("/")
         return any(pattern.search(name) for pattern, for_files in self._patterns if is_folder or for_files)
 
     def cover(self, path: str) -> bool:

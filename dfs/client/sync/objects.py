@@ -141,7 +141,8 @@ def is_repaired(info: FileInfo | None) -> bool:
 
 def has_bytes_of(copy: FileInfo, info: FileInfo) -> bool:
     """Whether a file of another cluster is known to have the bytes and the checksums of this one."""
-    ours, theirs = properties_of(info), properties_of(copy)
+    ours = properties_of(info)
+    theirs = properties_of(copy)
     is_marked = copy.digest == info.digest or theirs.get(RECEIPT) == _hash(info.digest)
     return is_marked and copy.size == info.size and all(ours.get(key) == theirs.get(key) for key in (ETAG, CHECKSUM))
 

@@ -11,7 +11,8 @@ from dfs.client.sync.exclude import Excludes
 from dfs.runtime.errors import UsageError
 from dfs.runtime.paths import check_local
 
-SCHEME, S3 = "dfs:", "s3://"
+SCHEME = "dfs:"
+S3 = "s3://"
 BUCKET = re.compile(r"[\w.-]+(/[^\ud800-\udfff]*)?", re.ASCII)
 
 AT_ONCE = 16
@@ -90,7 +91,8 @@ class SyncOptions:
         for side in (self.source, self.target):
             if not side.startswith((SCHEME, S3)):
                 check_local(side)
-        other, stored = self.other, self.source if self.fetches else self.target
+        other = self.other
+        stored = self.source if self.fetches else self.target
         if other.startswith(SCHEME):
             raise UsageError("both folders are in the cluster", "`dfs cp --recursive` copies there")
         if not other or not stored.startswith(SCHEME):

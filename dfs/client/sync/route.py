@@ -114,7 +114,9 @@ class FlatRoute(Route):
         meter = Meter(reactor.seconds, None, progress)
 
         async def work(change: Change) -> None:
-            size, error, copy = 0, None, partial(self._copy, change, meter.advance)
+            size = 0
+            error = None
+            copy = partial(self._copy, change, meter.advance)
             try:
                 size = await (copy() if change.entry.size <= SMALL else locked(self.budget.large_files, copy))
             except (Unavailable, ClusterFull):
@@ -133,7 +135,8 @@ class FlatRoute(Route):
         """A range of a stored file, within the rate limit."""
         if self.limit is None:
             return await file.read_range(offset, length)
-        pieces, end = [], min(offset + length, file.size)
+        pieces = []
+        end = min(offset + length, file.size)
         for start in range(offset, end, self.limit.piece):
             await self.limit.take(count := min(self.limit.piece, end - start))
             pieces.append(await file.read_range(start, count))

@@ -43,8 +43,11 @@ class Sync:
     def __init__(
         self, route: Route, comparison: Comparison, observer: SyncObserver, dry_run: bool, top: str = ""
     ) -> None:
-        self._route, self._comparison, self._observer = route, comparison, observer
-        self._dry_run, self._top = dry_run, top
+        self._route = route
+        self._comparison = comparison
+        self._observer = observer
+        self._dry_run = dry_run
+        self._top = top
         self.has_work = False
         self._under_way: dict[str, Change] = {}
         self._touched: list[Change] = []
@@ -98,7 +101,8 @@ class Sync:
 
     async def _copy(self, route: Route, steps: AsyncIterator[Step]) -> bool:
         """Copy the changes.  Returns whether all succeeded."""
-        failed, left = self._failures, list[Swap | Skipped]()
+        failed = self._failures
+        left = list[Swap | Skipped]()
         await route.transfer(self._files(route, steps, left), self._ended, self._show)
         await self._touch()
         done = [isinstance(each, Swap) and await self._try(each, self._swap(each)) for each in left]
@@ -133,7 +137,8 @@ class Sync:
         Replace a file by a folder, or the reverse.  Returns whether the copies were made.  The cluster can hold a file
         and a folder of one name; a disk cannot.
         """
-        route, threads = self._route, self._route.runtime.threads
+        route = self._route
+        threads = self._route.runtime.threads
         if not isinstance(route, ToDisk):
             if is_copied := await self._copy(route, swap.copies):
                 await self._delete(swap.removals)
@@ -149,7 +154,8 @@ class Sync:
 
     def _ended(self, end: Ended) -> None:
         change = self._under_way.pop(end.name)
-        new, old = change.entry, change.former
+        new = change.entry
+        old = change.former
         if end.skipped and old and (new.modified_ns, new.mode, "") != (old.modified_ns, old.mode, old.link):
             self._touched.append(change)
         self._failures += end.error is not None
@@ -161,12 +167,14 @@ class Sync:
         self._observer.progress(evolve(progress, total=total, remaining=remaining))
 
     async def _touch(self) -> None:
-        changes, self._touched = self._touched, []
+        changes = self._touched
+        self._touched = []
         if isinstance(route := self._route, DiskRoute):
             await gather(route.runtime.reactor, (self._try(each, route.touch(each)) for each in changes))
 
     async def _delete(self, steps: AsyncIterator[Step]) -> None:
-        reactor, batch = self._route.runtime.reactor, list[Change]()
+        reactor = self._route.runtime.reactor
+        batch = list[Change]()
         async for change in steps:
             if isinstance(change, Change) and change.action == "delete" and hash(change.path) in self._lacking:
                 if len(batch) == AT_ONCE or change.path.endswith("/"):  # a folder waits for its files

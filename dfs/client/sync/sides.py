@@ -96,13 +96,17 @@ class _Sides:
     async def _visibility(self) -> Callable[[str], bool]:
         """Which paths the source would list.  A name that the login may not list is no proof that a file is gone."""
         if self.options.fetches and self.options.delete:
-            user, prefix = await principal_of(self.client.users), self.options.prefix
+            user = await principal_of(self.client.users)
+            prefix = self.options.prefix
             return lambda path: user.may(Right.LIST, prefix + path)
         return always
 
     async def with_disk(self) -> None:
-        options, transfer, threads = self.options, self.options.transfer, self.runtime.threads
-        given, fetches = options.other, options.fetches
+        options = self.options
+        transfer = self.options.transfer
+        threads = self.runtime.threads
+        given = options.other
+        fetches = options.fetches
         folder = await threads.run(os.path.realpath, given)
         kind = await threads.run(local_kind, folder)
         if kind == "file" or not (kind or fetches):
@@ -160,7 +164,8 @@ class _Sides:
         self.observer.warn(message, hint)
 
     async def _with_bucket(self, route: BucketRoute, top: str = "") -> None:
-        options, bucket = self.options, route.bucket
+        options = self.options
+        bucket = route.bucket
         if not options.fetches and bucket.prefix and not await anext(bucket.entries(), None):
             raise FileNotFound(f"there is no object below {S3}{bucket.name}/{bucket.prefix}", "check the prefix")
         stored = partial(stored_listing, self.client, route.prefix)

@@ -147,7 +147,8 @@ async def with_scheme(context: Context, options: UploadOptions, size: int | None
     is_folders = options.part is not None or follows_policy(options.replication, options.spec)
     if not is_folders or not can_be_coded(0, longest, options.name):
         return options
-    found, is_far = await context.policies.answer_for(options.name), context.caller.is_far
+    found = await context.policies.answer_for(options.name)
+    is_far = context.caller.is_far
     if found.policy is None or not found.policy.scheme.is_coded:
         return options
     large_chunk = 0 if is_far and (size or 0) < LARGE_FILE else found.large_chunk
@@ -362,7 +363,8 @@ async def is_readable(context: Context, info: FileInfo, options: UploadOptions, 
 
     :param only: its one chunk, if that is known.
     """
-    parts, is_whole = ChunkMap(context, info).walk(), only is None or _has_enough(only)
+    parts = ChunkMap(context, info).walk()
+    is_whole = only is None or _has_enough(only)
     with suppress(Forbidden):  # a user who may only write is not told where the chunks are
         while is_whole and only is None and (part := await parts.take()) is not None:
             is_whole = _has_enough(part[1].chunk)

@@ -29,7 +29,8 @@ class PlacementsAhead:
     def __init__(self, context: Context, granted: UploadGranted, count: int | None, scheme: Scheme | None) -> None:
         self._context = context
         self._granted = granted
-        self._count, self._scheme = count, scheme
+        self._count = count
+        self._scheme = scheme
         self._lock = Lock()
         self._known: dict[int, Placement] = {}
         self._keep(granted.placements)
@@ -51,7 +52,8 @@ class PlacementsAhead:
             return  # another writer asked for it meanwhile
         most = placed_at_once(self._granted.chunk_size)
         count = most if self._count is None else max(1, min(most, self._count - index))
-        upload, scheme = self._granted, self._scheme
+        upload = self._granted
+        scheme = self._scheme
         answer = await self._context.mutate(
             lambda operation: AllocateChunks(operation, upload.file_id, upload.epoch, index, count, scheme), Placements
         )
@@ -59,7 +61,10 @@ class PlacementsAhead:
 
     async def replace(self, failed: Placement, avoid: Iterable[str], preference: Preference | None) -> Placement:
         """Another placement after a failed write, or the news that it was committed after all."""
-        file_id, epoch, index, generation = self._granted.file_id, self._granted.epoch, failed.index, failed.generation
+        file_id = self._granted.file_id
+        epoch = self._granted.epoch
+        index = failed.index
+        generation = failed.generation
         names = tuple(sorted(avoid))
         answer = await self._context.mutate(
             lambda operation: ReplaceChunk(operation, file_id, epoch, index, generation, names, preference),

@@ -15,7 +15,8 @@ class KnownServers:
     """The chunk servers that an upload's placements have named, and which of them failed."""
 
     def __init__(self, context: Context) -> None:
-        self._paths, self._seconds = context.pool.paths, context.runtime.reactor.seconds
+        self._paths = context.pool.paths
+        self._seconds = context.runtime.reactor.seconds
         self._addresses: dict[str, str] = {}
         self._failed: dict[str, float] = {}
         self._cut_off = ""
@@ -42,7 +43,8 @@ class KnownServers:
 
     def preference(self) -> Preference | None:
         """What the leader is told, if there is anything."""
-        failed, distant = self._lately_failed(), tuple(filter(self._is_distant, self._addresses))
+        failed = self._lately_failed()
+        distant = tuple(filter(self._is_distant, self._addresses))
         if self._cut_off in failed and self._cut_off not in distant:
             distant = (*distant, self._cut_off)[-MAX_NODES:]
         return Preference(failed, distant) if failed or distant else None
@@ -51,5 +53,7 @@ class KnownServers:
         return tuple(name for name, at in self._failed.items() if self._seconds() - at < MEMORY)[-MAX_NODES:]
 
     def _is_distant(self, name: str) -> bool:
-        paths, address, others = self._paths, self._addresses[name], self._addresses.values()
+        paths = self._paths
+        address = self._addresses[name]
+        others = self._addresses.values()
         return paths.is_silent(address) or paths.is_slow(address, others) or paths.is_far(address, others)

@@ -174,7 +174,8 @@ class ChunkUploader:
 
     async def _store_shared(self, body: SlotBody, placement: Placement) -> Stored | None:
         """None if the chunk has to go over sockets.  Whatever is wrong with the upload itself shows there too."""
-        context, named = self._context, (self._granted.file_id, body.index, placement.generation)
+        context = self._context
+        named = (self._granted.file_id, body.index, placement.generation)
         try:
             chunk = await describe(context, body, placement.scheme)
         except InternalError as error:
@@ -258,7 +259,8 @@ class ChunkUploader:
 
     async def _put_shards(self, placement: Placement, body: ChunkBody, all_sent: Callable[[], None]) -> bytes:
         """The SHA-256 of the chunk, which is committed."""
-        description, moved = self._description(placement, body), partial(self._moved, body.index)
+        description = self._description(placement, body)
+        moved = partial(self._moved, body.index)
         writer = StripeWriter(self._context, self._granted.file_id, placement, description, moved)
         return await writer.write(body, all_sent)
 
@@ -293,7 +295,8 @@ class ChunkUploader:
         return await context.put_at(primary, put)
 
     async def _send(self, connection: IConnection, request: PutLabelled, body: ChunkBody) -> ChunkSender:
-        moved, context = partial(self._moved, body.index), self._context
+        moved = partial(self._moved, body.index)
+        context = self._context
         content = BodyContent(body, context.runtime.threads)
         sending = ChunkSender(connection, request, content, context.idle_timeout, moved)
         await sending.send()

@@ -72,9 +72,13 @@ class Upload:
         scheme: Scheme | None = None,
     ) -> None:
         count = None if source.size is None else -(-source.size // granted.chunk_size)
-        senders, self._workers, self._memory = SENDERS, PARALLEL, context.upload_memory
+        senders = SENDERS
+        self._workers = PARALLEL
+        self._memory = context.upload_memory
         if parallel is not None:
-            senders, self._workers, self._memory = parallel, parallel, ByteSemaphore(parallel * MAX_CHUNK_SIZE)
+            senders = parallel
+            self._workers = parallel
+            self._memory = ByteSemaphore(parallel * MAX_CHUNK_SIZE)
         if count is not None:
             self._workers = min(self._workers, max(1, count))
         self._context = context
@@ -116,7 +120,9 @@ class Upload:
 
     async def commit(self, digest: bytes, options: UploadOptions) -> None:
         """Make the name appear."""
-        upload, size, count = self._granted, self.size, self.chunks
+        upload = self._granted
+        size = self.size
+        count = self.chunks
         properties = options.final_properties() if options.final_properties else None
         file = await self._context.mutate(
             lambda operation: CommitFile(operation, upload.file_id, upload.epoch, size, count, digest, properties),
@@ -139,7 +145,8 @@ class Upload:
 
     async def _work(self) -> None:
         while (taken := await locked(self._taking, self._take)) is not None:
-            body, stored = taken[0], await self._store(*taken)
+            body = taken[0]
+            stored = await self._store(*taken)
             self._hashes[body.index] = stored.sha256
             self.size += body.length
             self.sent += stored.sent
@@ -154,7 +161,8 @@ class Upload:
 
         def keep(count: int) -> None:
             nonlocal held
-            spare, held = max(0, held - count), min(held, count)
+            spare = max(0, held - count)
+            held = min(held, count)
             self._memory.release(spare)
 
         try:
@@ -195,7 +203,10 @@ class LeaseRenewal:
     def __init__(
         self, reactor: Any, interval: float, renew: Callable[[], Any], lost: Callable[[Failure], None]
     ) -> None:
-        self._reactor, self._interval, self._renew, self._lost = reactor, interval, renew, lost
+        self._reactor = reactor
+        self._interval = interval
+        self._renew = renew
+        self._lost = lost
         self._running: Deferred[None] | None = None
         self._timer = reactor.callLater(interval, self._begin)
 

@@ -46,7 +46,8 @@ def _rule(call: Call) -> Rule:
 
 
 async def overview(call: Call) -> Document:
-    users, buckets = [_account(each) for each in await call.fs.users.list()], []
+    users = [_account(each) for each in await call.fs.users.list()]
+    buckets = []
     async for usage in call.fs.folders.usage():
         if usage.folder:
             buckets.append(asdict(usage) | {"in_s3": is_bucket_name(usage.folder[:-1])})
@@ -90,7 +91,8 @@ async def add_key(call: Call) -> Document:
     """It may have a ``label``, a policy of its own as ``text``, and an end after ``seconds``."""
     name = call.text("name")
     given = {"label": "", "text": "", "seconds": 0} | cast(Document, call.arguments)
-    label, seconds = argument(given, "label", str), argument(given, "seconds", int)
+    label = argument(given, "label", str)
+    seconds = argument(given, "seconds", int)
     allow = _allow(argument(given, "text", str))
     if not 0 <= seconds < 1 << 40 or len(label.encode()) > 64:
         raise HttpError(400, "A key's name may have 64 bytes, and its expiry must lie in the future.")
@@ -104,7 +106,8 @@ async def revoke_key(call: Call) -> None:
 
 async def change_rights(call: Call) -> None:
     """Give or take some rights to one prefix; the others stay."""
-    name, change = call.text("name"), _rule(call)
+    name = call.text("name")
+    change = _rule(call)
     rules = [rule for each in await call.fs.users.list() if each.user.name == name for rule in each.user.rules]
     rights: dict[str, int] = {}
     for rule in (*rules, change):
@@ -115,7 +118,8 @@ async def change_rights(call: Call) -> None:
 
 
 async def attach(call: Call) -> None:
-    name, policies = call.text("name"), [call.text("policy")]
+    name = call.text("name")
+    policies = [call.text("policy")]
     if argument(call.arguments, "on", bool):
         await call.fs.users.change_terms(name, attach=policies)
     else:
@@ -134,7 +138,10 @@ async def set_policy(call: Call) -> None:
 
 async def change_group(call: Call) -> None:
     """One ``step`` at a time, with the member or the policy as its ``word``."""
-    name, step, word, users = call.text("name"), call.text("step"), call.text("word"), call.fs.users
+    name = call.text("name")
+    step = call.text("step")
+    word = call.text("word")
+    users = call.fs.users
     if step == "remove":
         await users.remove_group(name)
     elif step in ("create", "enable", "disable"):

@@ -79,7 +79,8 @@ def header_of(path: str, info: FileInfo) -> ZipInfo:
     header = ZipInfo(path, time.localtime(seconds)[:6])
     header.extra = struct.pack("<HHBl", 0x5455, 5, 1, seconds)  # the "extended timestamp", which is in UTC
     mode = S_IFDIR | 0o755 if path.endswith("/") else S_IFREG | (properties.mode & 0o777 or 0o644)
-    header.external_attr, header.file_size = mode << 16, info.size
+    header.external_attr = mode << 16
+    header.file_size = info.size
     return header
 
 
@@ -99,7 +100,8 @@ class Outbox:
 
     async def send(self, reactor: Any) -> None:
         """Return when the client has taken all that was written."""
-        pieces, self._pieces = self._pieces, []
+        pieces = self._pieces
+        self._pieces = []
         for start in range(0, len(pieces), 1000):
             if start:
                 await pause(reactor, 0.0)  # the index has several pieces for each file
@@ -129,15 +131,19 @@ async def _files(fs: Client, chosen: list[str]) -> AsyncIterator[FileInfo]:
 
 async def _contents(call: Call) -> Contents:
     """Collect the files for an archive.  Raises HttpError for whatever can be refused before the first byte."""
-    chosen, folder = selection(call), call.text("folder")
+    chosen = selection(call)
+    folder = call.text("folder")
     (lister, reader), user = await _readers(call, folder), await principal_of(call.fs.users)
-    names, size, memory = [], 0, 0
+    names = []
+    size = 0
+    memory = 0
     async for info in _files(lister, chosen):
         if not user.may(Right.READ, info.name):
             raise HttpError(403, f"You may not read {info.name}. Leave it out, or ask an admin for the right.")
         if info.name != folder or info.size:
             names.append(info.name)
-            size, memory = size + info.size, memory + ENTRY + 4 * len(info.name.encode())
+            size = size + info.size
+            memory = memory + ENTRY + 4 * len(info.name.encode())
         if memory > MAX_INDEX:
             hint = "Choose a smaller folder, or use the command dfs get -r."
             raise HttpError(400, f"More than {len(names):,} files are too many for one ZIP. {hint}")
@@ -153,7 +159,8 @@ async def measure(call: Call) -> Document:
 
 
 async def download(call: Call) -> Response:
-    contents, chosen = await _contents(call), selection(call)
+    contents = await _contents(call)
+    chosen = selection(call)
     title = (chosen[0] if len(chosen) == 1 else call.text("folder")).removesuffix("/") or "files"
     headers = {"Content-Type": "application/zip", "Content-Disposition": attachment(f"{title}.zip")}
     return Response(200, headers, partial(_send, call, contents))
@@ -171,7 +178,8 @@ async def _send(call: Call, contents: Contents, send: Write) -> None:
 
 
 async def _write_archive(call: Call, contents: Contents, outbox: Outbox) -> None:
-    runtime, folder = call.services.runtime, call.text("folder")
+    runtime = call.services.runtime
+    folder = call.text("folder")
     paths = await runtime.threads.run(unique_paths, [name.removeprefix(folder) for name in contents.names])
     archive = ZipFile(cast(IO[bytes], outbox), "w")
     try:

@@ -71,7 +71,8 @@ async def details(call: Call) -> Document:
     name = call.text("name")
     fs = past.reader(call, name)
     info = await fs.stat(name)
-    properties, storage = metadata.properties_of(info), await _storage(fs, info)
+    properties = metadata.properties_of(info)
+    storage = await _storage(fs, info)
     return {
         "type": properties.content_type or mimetypes.types_map.get(splitext(name)[1].lower(), ""),
         "media": media_type(name).partition("/")[0],

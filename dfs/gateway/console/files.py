@@ -59,7 +59,8 @@ async def _bucket_sizes(fs: Client) -> dict[str, int]:
 
 async def list_folder(call: Call) -> Document:
     """List a page of a folder.  With ``deep`` it has all names below the folder, including markers."""
-    folder, is_deep = call.text("folder"), bool(call.text("deep"))
+    folder = call.text("folder")
+    is_deep = bool(call.text("deep"))
     fs = past.reader(call, folder)
     page = await fs.folders.page(folder, delimiter="" if is_deep else "/", after=call.text("after"))
     entries: list[Document] = [{"name": name} for name in page.folders]
@@ -76,7 +77,8 @@ async def list_folder(call: Call) -> Document:
 
 async def check_upload(call: Call) -> None:
     """Refuse now what the cluster would refuse after the last byte."""
-    name, needed = call.text("name"), argument(call.arguments, "size", int)
+    name = call.text("name")
+    needed = argument(call.arguments, "size", int)
     if not (await principal_of(call.fs.users)).may(Right.WRITE, name):
         raise HttpError(403, "You may not write here. Ask an admin for the right.")
     with suppress(FileNotFound):
@@ -95,7 +97,8 @@ async def check_upload(call: Call) -> None:
 
 async def upload(call: Call) -> Document:
     """Upload a file, with the ETag and content type that it would get through S3."""
-    request, services = call.request, call.services
+    request = call.request
+    services = call.services
     if not request.has_length:
         raise HttpError(411, "An upload needs the header Content-Length.")
     payload = Payload(request, Signature("", "", "", "", UNSIGNED), b"", services.runtime.threads, None)
@@ -145,7 +148,8 @@ def _send(request: Request, file: RemoteFile) -> Response:
 
 async def share(call: Call) -> Document:
     """A link names one version, so it never gives away what is stored under that name later."""
-    seconds, now = argument(call.arguments, "seconds", int), call.services.runtime.wall_time()
+    seconds = argument(call.arguments, "seconds", int)
+    now = call.services.runtime.wall_time()
     if not 1 <= seconds <= LIFETIMES["link"]:
         raise HttpError(400, "A link must last between one second and seven days.")
     info = (await call.fs.open(call.text("name"))).info  # only who may read may share
@@ -192,7 +196,8 @@ async def make_folder(call: Call) -> Document:
 
 
 async def rename(call: Call) -> Document:
-    source, target = call.text("source"), _new_name(call)
+    source = call.text("source")
+    target = _new_name(call)
     if source.endswith("/"):
         await _check_free(call, target)
         return {"left": (await call.fs.folders.rename(source, target)).left}

@@ -39,13 +39,15 @@ _log = Logger()
 
 class Reporter:
     def __init__(self, services: Services, outages: Callable[[], tuple[Outage, ...]] = tuple) -> None:
-        self._services, self._outages = services, outages
+        self._services = services
+        self._outages = outages
         self._counters = RequestCounters(services.runtime.reactor.seconds)
         self._first_byte = Durations()
         self._received = self._sent = 0
         self.name = self._url = self._local_url = ""
         self._reporting: Deferred[None] | None = None
-        self._sampled_hour, self._next_sample = 0, services.runtime.reactor.seconds() + SPACE_INTERVAL
+        self._sampled_hour = 0
+        self._next_sample = services.runtime.reactor.seconds() + SPACE_INTERVAL
         self._ticker = Ticker(services.runtime.reactor, REPORT_INTERVAL, self._tick, "metrics")
         self._latest: ReportGateway | None = None  # without its uptime; None once it is known to be outdated
         self._proxies = UnknownProxies(services.runtime.reactor.seconds)

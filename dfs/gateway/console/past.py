@@ -68,7 +68,8 @@ async def snapshots_of(fs: Client, bucket: str) -> list[Document]:
 
 async def find_moment(call: Call) -> Document:
     """Resolve a moment in a folder's past.  ``when`` is a time as the commands take it, or the label of a snapshot."""
-    folder, when = call.text("folder"), call.text("when")
+    folder = call.text("folder")
+    when = call.text("when")
     moment = await call.fs.history.moment(folder, when, partial=True)
     snapshots = await snapshots_of(call.fs, moment.folder)
     return {
@@ -147,7 +148,8 @@ async def apply(
     call: Call, moment: Moment, differences: list[Difference], delete: bool, settings: bool = False
 ) -> Document:
     """Undo these differences.  ``back`` in the answer has the arguments with which :func:`undo` takes that back."""
-    history, folder = call.fs.history, call.text("folder")
+    history = call.fs.history
+    folder = call.text("folder")
     before = await history.moment(folder)
     result = await history.undo(folder, moment, delete=delete, partial=True, differences=differences, settings=settings)
     back = None

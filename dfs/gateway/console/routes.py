@@ -33,7 +33,9 @@ from dfs.protocol.rights.evaluation import Principal
 from dfs.runtime.errors import SettingError
 from dfs.runtime.settings import pasted
 
-PAGES, API, SHARE = "/_console/", "/_console/api/", "/_share/"
+PAGES = "/_console/"
+API = "/_console/api/"
+SHARE = "/_share/"
 CALLBACK = "/_console/sso/"  # and the provider's name, so that no provider can answer for another
 READ_WAIT = 10.0
 SCRAPE_WAIT = 6.0  # Prometheus gives up after 10 s
@@ -156,8 +158,10 @@ async def _without_session(request: Request) -> object:
 
 class Console:
     def __init__(self, services: Services, directory: Directory) -> None:
-        self._services, self._sign_on = services, sign_on.SignOn(services, directory)
-        self._sessions, self._health = Sessions(services), health.SafetyPage(services)
+        self._services = services
+        self._sign_on = sign_on.SignOn(services, directory)
+        self._sessions = Sessions(services)
+        self._health = health.SafetyPage(services)
         folder = package_files("dfs.gateway.console") / "static"
         self._static = {each.name: each.read_bytes() for each in folder.iterdir()}
 
@@ -166,7 +170,8 @@ class Console:
             response = await self._route(request)
         except (HttpError, DFSError, S3Error, SettingError) as error:
             return _refusal(error, request.origin.advice)
-        response.headers, response.refusal = HEADERS | response.headers, _refusal
+        response.headers = HEADERS | response.headers
+        response.refusal = _refusal
         return response
 
     async def _route(self, request: Request) -> Response:

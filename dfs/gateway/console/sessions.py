@@ -111,7 +111,8 @@ class Sessions:
 
     async def by_secret(self, access_key: str, secret: str) -> Signer:
         """Authenticate by a secret.  ``secret`` is that of the access key, or a whole login line, as it was pasted."""
-        padded, secret = pasted(secret, keeps_spaces=True), pasted(secret)
+        padded = pasted(secret, keeps_spaces=True)
+        secret = pasted(secret)
         if is_chosen(access_key) and not secret.startswith("login1:"):
             return await self._by_chosen(access_key, secret, padded)
         if ":" in secret:
@@ -119,7 +120,8 @@ class Sessions:
                 login = Login.parse(secret)
             except ValueError:
                 raise HttpError(401, "This login line is not complete. Paste all of it.") from None
-            access_key, secret = login.session_token or login.access_key_id, login.secret_access_key
+            access_key = login.session_token or login.access_key_id
+            secret = login.secret_access_key
         signer = await self._signer(access_key, day_of(self._now()))
         if signer is None or not hmac.compare_digest(signer.key, signing_key(secret, signer.day, *SCOPE)):
             raise HttpError(401, WRONG_KEY + self._advice)

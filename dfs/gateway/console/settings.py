@@ -112,7 +112,8 @@ async def _redundancy(call: Call, folder: str, is_admin: bool) -> Document:
     A bucket's redundancy, for its settings page.  Only admins learn of the schemes that fit, and of the conversions.
     """
     own, default = [await call.fs.folders.redundancy(each) for each in (folder, "")]
-    scheme, is_own = _scheme_of(own.policy), own.policy is not None and own.folder == folder
+    scheme = _scheme_of(own.policy)
+    is_own = own.policy is not None and own.folder == folder
     layout = (await call.fs.monitor.health(counts=False)).layout
     if not is_admin:
         return {"scheme": _scheme_document(scheme, layout), "own": is_own}
@@ -132,9 +133,12 @@ async def _redundancy(call: Call, folder: str, is_admin: bool) -> Document:
 
 async def overview(call: Call) -> Document:
     """A bucket's settings, with the user's rights in ``may``.  What the user may not see is None."""
-    fs, folder = call.fs, _bucket(call)
-    info, user = await fs.folders.info(folder), await principal_of(fs.users)
-    snapshots, settings = await past.snapshots_of(fs, folder), info.settings
+    fs = call.fs
+    folder = _bucket(call)
+    info = await fs.folders.info(folder)
+    user = await principal_of(fs.users)
+    snapshots = await past.snapshots_of(fs, folder)
+    settings = info.settings
     if not (info.exists or snapshots or settings.history.window_ms):
         raise HttpError(404, "There is no such bucket. If it was deleted, look for it under Deleted.")
     usage = expiry = None
@@ -143,7 +147,8 @@ async def overview(call: Call) -> Document:
     with suppress(PermissionDenied):
         expiry = [_expiry_document(rule) for rule in with_ids(await fs.folders.expiry(folder))]
     may = {name: user.may(Right[name.upper()], folder) for name in ("manage", "delete", "write")}
-    locking, cors = settings.locking, cors_of(settings.properties or Properties())
+    locking = settings.locking
+    cors = cors_of(settings.properties or Properties())
     return {
         "may": {"admin": user.admin, **may},
         "usage": usage and {"files": usage.files, "bytes": usage.bytes, "quota": usage.quota},
@@ -170,15 +175,19 @@ async def overview(call: Call) -> Document:
 
 async def set_redundancy(call: Call) -> Document | None:
     """Set a bucket's scheme, as `dfs redundancy` does.  An empty scheme follows the cluster's default."""
-    folder, word, folders = _bucket(call), call.text("scheme").strip(), call.fs.folders
-    chosen, machines = Scheme.parse(word) if word else None, (await folders.coding()).machines
+    folder = _bucket(call)
+    word = call.text("scheme").strip()
+    folders = call.fs.folders
+    chosen = Scheme.parse(word) if word else None
+    machines = (await folders.coding()).machines
     if chosen:
         policy_for(chosen, machines)
     former = _scheme_of((await folders.redundancy(folder)).policy)
     scheme = chosen or _scheme_of((await folders.redundancy("")).policy)
     if is_weaker(scheme, former, machines) and not _is_confirmed(call):
         layout = (await call.fs.monitor.health(counts=False)).layout
-        now, then = promise(former, machines, layout), promise(scheme, machines, layout)
+        now = promise(former, machines, layout)
+        then = promise(scheme, machines, layout)
         return {"ask": f"This lowers safety. The files survive {now} now. With {scheme} they survive {then}."}
     await folders.set_redundancy(folder, chosen)
     return None
@@ -186,7 +195,8 @@ async def set_redundancy(call: Call) -> Document | None:
 
 async def set_window(call: Call) -> Document | None:
     """Set a bucket's history window, as `dfs history set --keep` does."""
-    folder, keep = _bucket(call), _age(call, "keep")
+    folder = _bucket(call)
+    keep = _age(call, "keep")
     window = (await call.fs.folders.info(folder)).settings.history.window_ms / 1000
     if keep < window and not _is_confirmed(call):
         return {"ask": f"History is kept for {format_duration(window)} now. Less erases older files for good."}
@@ -195,14 +205,16 @@ async def set_window(call: Call) -> Document | None:
 
 
 async def create_snapshot(call: Call) -> None:
-    folder, label = _bucket(call), call.text("label").strip()
+    folder = _bucket(call)
+    label = call.text("label").strip()
     if not 0 < len(label.encode()) < 256:
         raise HttpError(400, "The name of a snapshot has 1 to 255 bytes.")
     await call.fs.history.create_snapshot(folder, label)
 
 
 async def delete_snapshot(call: Call) -> Document | None:
-    folder, label = _bucket(call), call.text("label")
+    folder = _bucket(call)
+    label = call.text("label")
     if not _is_confirmed(call):
         return {"ask": "The files that only this snapshot holds are erased for good."}
     await call.fs.history.delete_snapshot(folder, label)
@@ -211,7 +223,8 @@ async def delete_snapshot(call: Call) -> Document | None:
 
 async def set_schedule(call: Call) -> None:
     """Schedule snapshots, as `dfs snapshot schedule` does.  A count of 0 ends the schedule with this period."""
-    folder, every_ms = _bucket(call), milliseconds(parse_age(call.text("every")))
+    folder = _bucket(call)
+    every_ms = milliseconds(parse_age(call.text("every")))
     if not 0 <= (count := argument(call.arguments, "count", int)) <= MAX_SNAPSHOTS:
         raise HttpError(400, f"A bucket has at most {MAX_SNAPSHOTS:,} snapshots.")
     former = (await call.fs.folders.info(folder)).settings.history.schedules
@@ -229,7 +242,8 @@ async def set_versioning(call: Call) -> None:
 
 async def set_locking(call: Call) -> Document | None:
     """Enable object lock, as `dfs lock enable` does.  With the mode "none" new versions are locked only on request."""
-    folder, mode = _bucket(call), LockMode.__members__.get(call.text("mode").upper())
+    folder = _bucket(call)
+    mode = LockMode.__members__.get(call.text("mode").upper())
     if mode is None:
         raise HttpError(400, "The mode of a lock is governance, compliance or none.")
     length = parse_age(call.text("length")) if mode else 0.0
@@ -253,9 +267,12 @@ async def set_expiry(call: Call) -> Document | None:
     Set an expiry rule, as `dfs expire` does, or change the named ``rule`` and keep its filter.  Without an age the rule
     is removed.
     """
-    folder, prefix = _bucket(call), call.text("prefix")
-    after, versions_after = _age(call, "after"), _age(call, "versions_after")
-    name, only = call.optional("rule"), _filter(call)
+    folder = _bucket(call)
+    prefix = call.text("prefix")
+    after = _age(call, "after")
+    versions_after = _age(call, "versions_after")
+    name = call.optional("rule")
+    only = _filter(call)
     if name and only:
         raise HttpError(400, "A rule keeps its tags and sizes. Remove it, and add another.")
     former = await call.fs.folders.expiry(folder)
@@ -277,7 +294,8 @@ async def set_expiry(call: Call) -> Document | None:
 
 async def set_cors(call: Call) -> Document | None:
     """Set the allowed origins, as `dfs cors --allow` does.  No origins turns CORS off."""
-    folder, rules = _bucket(call), allowing(call.text("origins").replace(",", " ").split())
+    folder = _bucket(call)
+    rules = allowing(call.text("origins").replace(",", " ").split())
     if origins_of(await call.fs.folders.cors(folder)) is None and not _is_confirmed(call):
         return {"ask": "A program has set rules with their own methods or headers. This replaces all of them."}
     await call.fs.folders.set_cors(folder, rules)
@@ -286,14 +304,16 @@ async def set_cors(call: Call) -> Document | None:
 
 async def add_event_rule(call: Call) -> None:
     """Add a rule of bucket notifications, as `dfs notify events --to` does."""
-    folder, events = _bucket(call), events_from_words(call.text("events").replace(",", " ").split())
+    folder = _bucket(call)
+    events = events_from_words(call.text("events").replace(",", " ").split())
     rule = EventRule(call.text("target").strip(), events, call.text("prefix"), call.text("suffix"))
     await call.fs.notify.set_rules(folder, [*await call.fs.notify.rules(folder), rule])
 
 
 async def remove_event_rule(call: Call) -> Document | None:
     """The request names the rule by the fields that the page has shown."""
-    folder, given = _bucket(call), {key: call.text(key) for key in ("target", "events", "prefix", "suffix")}
+    folder = _bucket(call)
+    given = {key: call.text(key) for key in ("target", "events", "prefix", "suffix")}
     if not _is_confirmed(call):
         return {"ask": "Its events are no longer sent, not even those that still wait for the target."}
     rules = await call.fs.notify.rules(folder)
@@ -338,7 +358,8 @@ async def public(call: Call) -> Document:
 
 async def set_public(call: Call) -> Document | None:
     """Make a prefix public, as `dfs public --allow` does.  No rights makes it private."""
-    prefix, words = call.text("prefix"), call.text("rights")
+    prefix = call.text("prefix")
+    words = call.text("rights")
     rights = parse_rule(f":{words}").rights if words else 0
     if rights & (Right.WRITE | Right.DELETE) and not _is_confirmed(call):
         return {"ask": "Anyone who reaches the gateway can then change files here and fill the disks. Set a quota too."}

@@ -26,7 +26,8 @@ class SignOn:
     """
 
     def __init__(self, services: Services, directory: Directory) -> None:
-        self._services, self._directory = services, directory
+        self._services = services
+        self._directory = directory
         self.calls = {
             "POST sso-providers": self._providers,
             "POST sso-begin": self._begin,

@@ -68,8 +68,10 @@ class _Search:
     and ``is_cut`` if the older files of the trash were not."""
 
     def __init__(self, call: Call, folder: str) -> None:
-        self._call, self._folder = call, folder
-        self.stopped_at, self.is_cut = "", False
+        self._call = call
+        self._folder = folder
+        self.stopped_at = ""
+        self.is_cut = False
 
     async def newest(self, text: str = "", after: str = "") -> list[Gone]:
         """
@@ -111,7 +113,9 @@ class _Search:
 
     async def _behind_markers(self, after: str, limit: int | None) -> AsyncIterator[Gone]:
         """The last version of each name that is deleted now.  It stops only between two names."""
-        versions, seen, last = self._call.fs.versions, 0, after
+        versions = self._call.fs.versions
+        seen = 0
+        last = after
         for bucket in await self._buckets_with_versions():
             page = VersionPage((), (), bucket >= top_folder(after), after, None)
             marker: Version | None = None
@@ -127,10 +131,12 @@ class _Search:
                     elif marker and version.info:
                         yield Gone(version.info, marker.changed_ms, None)
                         marker = None
-                    seen, last = seen + 1, version.name
+                    seen = seen + 1
+                    last = version.name
 
     async def _buckets_with_versions(self) -> list[str]:
-        fs, top = self._call.fs, top_folder(self._folder)
+        fs = self._call.fs
+        top = top_folder(self._folder)
         found = {each.folder async for each in fs.folders.usage(top) if each.past and each.past.versions}
         for prefix in (await principal_of(fs.users)).visible.shown:
             bucket = top_folder(prefix)  # who may list only a part of it sees no usage
@@ -165,7 +171,8 @@ def _folders_above(name: str) -> list[str]:
 async def _rows(call: Call, gone: list[Gone], search: str) -> list[Row]:
     """The newest first, and one more than MAX_ROWS if there are more."""
     rows: list[Row] = []
-    folders, latest = _Folders(call.fs), dict[str, Row]()
+    folders = _Folders(call.fs)
+    latest = dict[str, Row]()
     for number, each in enumerate(gone):
         if number % 1000 == 999:
             await pause(call.services.runtime.reactor, 0.0)  # other requests get their turn
@@ -201,7 +208,8 @@ async def _row_document(fs: Client, row: Row) -> Document:
 
 async def deleted(call: Call) -> Document:
     """The rows whose names contain ``search``.  If it has ``stopped_at`` a name, it goes on ``after`` that one."""
-    text, search = call.text("search").casefold(), _Search(call, "")
+    text = call.text("search").casefold()
+    search = _Search(call, "")
     rows = await _rows(call, await search.newest(text, call.request.query.get("after", "")), text)
     shown = await gather(call.services.runtime.reactor, (_row_document(call.fs, row) for row in rows[:MAX_ROWS]))
     more = len(rows) > MAX_ROWS or search.is_cut or bool(search.stopped_at)

@@ -19,7 +19,9 @@ from dfs.gateway.services import Services
 from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.messages import Account
 
-NO_USER, NO_POLICY, NO_GROUP = "XMinioAdminNoSuchUser", "XMinioAdminNoSuchPolicy", "XMinioAdminNoSuchGroup"
+NO_USER = "XMinioAdminNoSuchUser"
+NO_POLICY = "XMinioAdminNoSuchPolicy"
+NO_GROUP = "XMinioAdminNoSuchGroup"
 
 
 class AdminError(S3Error):

@@ -30,7 +30,8 @@ def _drive(index: int, disk: Disk) -> dict[str, object]:
 async def info(call: AdminCall) -> Response:
     """The cluster as one pool with one set of drives, whose parity is the number of disks that files survive."""
     health = await call.services.health()
-    disks, machines = health.layout.disks, health.layout.machines
+    disks = health.layout.disks
+    machines = health.layout.machines
     states = {host: "online" if any(map(is_online, own)) else "offline" for host, own in machines.items()}
     servers = [
         {

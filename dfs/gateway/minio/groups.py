@@ -10,7 +10,9 @@ from dfs.gateway.minio.call import NO_GROUP, NO_USER, AdminCall, is_disabled, mi
 async def update_members(call: AdminCall) -> Response:
     """Adding creates the group.  Removing nobody removes it."""
     fields = Fields.parse(call.body, "the request").only("group", "members", "groupStatus", "isRemove")
-    name, members, users = fields.text("group"), fields.texts("members"), call.fs.users
+    name = fields.text("group")
+    members = fields.texts("members")
+    users = call.fs.users
     if not fields.flag("isRemove"):
         disabled = is_disabled(status) if (status := fields.text("groupStatus")) else None
         with missing_as(NO_USER):

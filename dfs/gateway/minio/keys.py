@@ -59,9 +59,11 @@ async def add(call: AdminCall) -> Response:
     fields = await call.unsealed(
         "targetUser", "accessKey", "secretKey", "policy", "name", "description", "comment", "expiration"
     )
-    account, entropy = await call.account(fields.text("targetUser")), call.services.runtime.entropy
+    account = await call.account(fields.text("targetUser"))
+    entropy = call.services.runtime.entropy
     access_key = fields.text("accessKey") or b32encode(entropy(15))[:20].decode()
-    secret, text = fields.text("secretKey") or entropy(20).hex(), fields.policy("policy")
+    secret = fields.text("secretKey") or entropy(20).hex()
+    text = fields.policy("policy")
     terms = KeyTerms(label=fields.text("name"), description=fields.text("description") or fields.text("comment"))
     settings = KeySettings(terms, _expiry(call, fields, "expiration"), exact_policy("", text) if text else None)
     await call.users.new_key(account.user.name, None, (access_key, secret), settings)
@@ -73,7 +75,8 @@ async def update(call: AdminCall) -> Response:
     """What the request does not name stays, and so does the policy."""
     fields = await call.unsealed("newPolicy", "newSecretKey", "newStatus", "newName", "newDescription", "newExpiration")
     account, key = await _named(call)
-    former, text = await call.users.key_settings(key), fields.policy("newPolicy")
+    former = await call.users.key_settings(key)
+    text = fields.policy("newPolicy")
     terms = KeyTerms(
         former.terms.policy if text is None else "",
         is_disabled(status) if (status := fields.text("newStatus")) else key.terms.disabled,

@@ -26,8 +26,10 @@ def is_scrape(request: Request) -> bool:
 
 def figures(health: Health) -> dict[str, int]:
     """By their names after ``minio_cluster_``.  What is not known is left out."""
-    disks, machines = health.layout.disks, health.layout.machines.values()
-    drives, nodes = sum(map(is_online, disks)), sum(any(map(is_online, own)) for own in machines)
+    disks = health.layout.disks
+    machines = health.layout.machines.values()
+    drives = sum(map(is_online, disks))
+    nodes = sum(any(map(is_online, own)) for own in machines)
     found = {
         "health_status": int(health.is_serving),
         "drive_online_total": drives,
@@ -60,11 +62,13 @@ class Metrics:
         return _page(figures(await self._services.health(counts=False)))
 
     async def respond(self, request: Request) -> Response:
-        status, text = 200, ""
+        status = 200
+        text = ""
         try:
             is_public = self._services.config.has_public_metrics
             if not (is_public or await within(self._services, WAIT, self._is_allowed(request))):
-                status, text = 403, f"{NO_TOKEN}\n"
+                status = 403
+                text = f"{NO_TOKEN}\n"
         except DFSError:  # no token can be checked, and that the cluster is down is no secret
             text = _page({"health_status": 0})
         headers = {"Content-Type": "text/plain; version=0.0.4; charset=utf-8", "Cache-Control": "no-store"}

@@ -65,7 +65,8 @@ async def _change(
     call: AdminCall, user: str, group: str, added: Collection[str], removed: Collection[str]
 ) -> tuple[str, ...]:
     """Attach and detach policies of a user, or else of a group.  Returns the former ones."""
-    users, former = call.fs.users, await _attached(call, user, group)
+    users = call.fs.users
+    former = await _attached(call, user, group)
     with missing_as(NO_POLICY):
         if user:
             name = (await call.account(user)).user.name
@@ -99,7 +100,8 @@ async def entities(call: AdminCall) -> Response:
     def of_groups(names: Collection[str]) -> list[dict[str, object]]:
         return [{"group": name, "policies": groups[name]} for name in groups if name in names and groups[name]]
 
-    policies, is_all = set(call.parameters("policy")), not any(map(call.parameters, ("user", "group", "policy")))
+    policies = set(call.parameters("policy"))
+    is_all = not any(map(call.parameters, ("user", "group", "policy")))
     holders: dict[str, dict[str, list[str]]] = {}
     found: dict[str, object] = {"timestamp": call.now, "groupMappings": of_groups(call.parameters("group"))}
     found["userMappings"] = [

@@ -24,7 +24,9 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 from dfs.protocol.errors import BadRequest
 
 ARGON2_AES, ARGON2_CHACHA, PBKDF2_AES = range(3)
-HEAD, FRAGMENT, TAG = 41, 16 << 10, 16
+HEAD = 41
+FRAGMENT = 16 << 10
+TAG = 16
 
 
 @frozen

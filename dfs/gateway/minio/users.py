@@ -28,9 +28,11 @@ def _other(call: AdminCall) -> str:
 async def add(call: AdminCall) -> Response:
     """A user who exists keeps the rights, and gets this secret and status."""
     is_own = call.parameter("accessKey") == call.user != ADMIN.name
-    name, users = call.user if is_own else _other(call), call.fs.users
+    name = call.user if is_own else _other(call)
+    users = call.fs.users
     fields = await call.unsealed("secretKey", "status")
-    secret, disabled = fields.text("secretKey"), is_disabled(fields.text("status") or "enabled")
+    secret = fields.text("secretKey")
+    disabled = is_disabled(fields.text("status") or "enabled")
     try:
         account = await users.get(name)
     except FileNotFound:

@@ -44,7 +44,9 @@ class AllClearFile:
     """
 
     def __init__(self, disk: IDisk, threads: IThreads, state_folder: str) -> None:
-        self._disk, self._threads, self._folder = disk, threads, f"{state_folder}/notices"
+        self._disk = disk
+        self._threads = threads
+        self._folder = f"{state_folder}/notices"
         self._path = ""
         self._saved: Sequence[Notice] = []
 

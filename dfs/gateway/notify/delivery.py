@@ -140,7 +140,8 @@ class Webhook:
         several times as much."""
         if self._connection.sock is None:
             self._connection.connect()
-        connection, end = self._connection.sock, time.monotonic() + TIMEOUT
+        connection = self._connection.sock
+        end = time.monotonic() + TIMEOUT
         connection.sendall(b"POST %s HTTP/1.1\r\n%s%d\r\n\r\n%s" % (path.encode(), self._head, len(body), body))
         if _is_whole_success(received := connection.recv(MAX_ANSWER)):
             return None
@@ -175,7 +176,9 @@ class _Answer(io.RawIOBase):
     """
 
     def __init__(self, received: bytes, connection: socket, end: float) -> None:
-        self._received, self._connection, self._end = io.BytesIO(received), connection, end
+        self._received = io.BytesIO(received)
+        self._connection = connection
+        self._end = end
 
     def makefile(self, mode: str) -> io.BufferedReader:
         return io.BufferedReader(self)
@@ -221,7 +224,8 @@ def _failure(send: Callable[[], str]) -> str:
 
 def _prepare(url: SplitResult) -> tuple[HTTPConnection, str, dict[str, str]]:
     """A connection that is not yet open, and the path and the headers of a request."""
-    path, headers = (url.path or "/") + (url.query and f"?{url.query}"), {"User-Agent": user_agent(url.hostname or "")}
+    path = (url.path or "/") + (url.query and f"?{url.query}")
+    headers = {"User-Agent": user_agent(url.hostname or "")}
     if url.username is not None:
         credentials = f"{unquote(url.username)}:{unquote(url.password or '')}"
         headers["Authorization"] = f"Basic {base64.b64encode(credentials.encode()).decode()}"

@@ -77,7 +77,8 @@ class _Watched:
             self.news_since = now
         is_due = self.news_since is not None and now - self.news_since >= SETTLE
         if is_due:
-            self.told, self.news_since = problem, None
+            self.told = problem
+            self.news_since = None
         if is_grave and self.news_since is None:
             self.worse_is_news = now + CALM
         return is_due
@@ -127,7 +128,8 @@ class Problems:
 
     def _end_inherited(self, now: float, evidence: Evidence) -> list[Notice]:
         """A problem that goes on is told again, and then gets its all-clear like any other."""
-        watched, ended = {(kind.value, subject): each for (kind, subject), each in self._watched.items()}, []
+        watched = {(kind.value, subject): each for (kind, subject), each in self._watched.items()}
+        ended = []
         for notice, absence in list(self._inherited.items()):
             again = watched.get((notice.kind, notice.subject))
             absent = Absent(notice.kind, notice.subject, None)

@@ -74,7 +74,9 @@ class Notifier:
         connect: Connect = lambda target: delivery.Webhook(target.text, target.token),
     ) -> None:
         self._all_clears = all_clears
-        self._services, self._reactor, self._deliver = services, services.runtime.reactor, deliver
+        self._services = services
+        self._reactor = services.runtime.reactor
+        self._deliver = deliver
         self._name = ""
         self._is_sender = self._tells_outage = self._has_heard_leader = False
         self._health: Health | None = None
@@ -91,7 +93,9 @@ class Notifier:
         self._name, self._running = name, Deferred.fromCoroutine(self._run())
 
     def stop(self) -> None:
-        running, self._running, self._outboxes = self._running, None, {}
+        running = self._running
+        self._running = None
+        self._outboxes = {}
         self._events.serve(())
         if running is not None:
             running.cancel()

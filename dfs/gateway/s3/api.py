@@ -87,7 +87,8 @@ class S3:
         return await website.visit(request, site, self._buckets, self.respond)
 
     async def respond(self, request: Request) -> Response:
-        bucket, key = self.hosted_bucket(request), request.path[1:]
+        bucket = self.hosted_bucket(request)
+        key = request.path[1:]
         if not bucket:
             bucket, _, key = key.partition("/")
         headers = {"x-amz-request-id": f"{self._services.runtime.random.getrandbits(64):016X}", "Vary": "Origin"}
@@ -111,7 +112,8 @@ class S3:
         return response
 
     async def _call(self, signed: Request, bucket: str, key: str) -> Response:
-        services, request = self._services, _with_hoisted_headers(signed)
+        services = self._services
+        request = _with_hoisted_headers(signed)
         route = route_of(request, bucket, key)
         operation = OPERATIONS.get(route)
         name = operation.name if operation else "Unknown"
@@ -120,7 +122,10 @@ class S3:
 
         if name == FORM:
             form = await read_form(services, request, bucket)
-            sender, request, key, handler = form.sender, form.request, form.key, form.store
+            sender = form.sender
+            request = form.request
+            key = form.key
+            handler = form.store
             _check_name(bucket, key)
         else:
             sender = await sender_of(services, signed, name, self.hosted_bucket(signed))
@@ -208,7 +213,8 @@ def _not_public() -> S3Error:
 
 
 def _refusal(request: Request, headers: dict[str, str], cause: S3Error | DFSError) -> Response:
-    error, request_id = translate(cause), headers["x-amz-request-id"]
+    error = translate(cause)
+    request_id = headers["x-amz-request-id"]
     request.exchange.error = error.code
     if error.status >= 500 and error.code != "NotImplemented":
         what = f"{request.exchange.operation} {request.raw_path}"  # never the query, which may hold a signature

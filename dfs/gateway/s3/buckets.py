@@ -36,8 +36,10 @@ async def _top_folders(client: Client, prefix: str) -> AsyncIterator[str]:
 async def list_buckets(call: Call) -> Response:
     """List the buckets in which the user has any right."""
     limit = number(call.query.get("max-buckets", str(MAX_BUCKETS)), "max-buckets", 1, MAX_BUCKETS)
-    prefix, after = call.query.get("prefix"), call.query.get("continuation-token", "")
-    visible, token = await call.visible(Action.SEE_BUCKET | Action.LIST), None
+    prefix = call.query.get("prefix")
+    after = call.query.get("continuation-token", "")
+    visible = await call.visible(Action.SEE_BUCKET | Action.LIST)
+    token = None
     found: list[dict[str, str]] = []
     async for folder in _top_folders(await call.services.client(), prefix or ""):
         name = folder.removesuffix("/")
@@ -59,7 +61,8 @@ async def create_bucket(call: Call) -> Response:
     location = document.findtext("LocationConstraint")
     tags = [(tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in document.iter("Tag")]
     properties = with_tags(Properties().changed({LOCATION: location or None}), tags, MAX_BUCKET_TAGS)
-    acl, is_locking = canned_acl(call), locks.is_wanted_for_bucket(call)
+    acl = canned_acl(call)
+    is_locking = locks.is_wanted_for_bucket(call)
     if (bucket := await call.buckets.find(call.bucket)) is None:
         if not is_bucket_name(call.bucket):
             raise S3Error("InvalidBucketName", BUCKET_NAMES)

@@ -55,7 +55,8 @@ class Buckets:
     """
 
     def __init__(self, services: Services) -> None:
-        self._services, self._changes = services, services.ledger.changes
+        self._services = services
+        self._changes = services.ledger.changes
         self._seen: dict[str, tuple[float, Bucket]] = {}
         self._rules: dict[str, tuple[float, list[ExpiryRule]]] = {}
 
@@ -99,7 +100,8 @@ class Buckets:
 
     async def rules(self, name: str) -> list[ExpiryRule]:
         """A bucket's expiry rules, cached for up to a second.  While one request asks again, others go on."""
-        now, known = self._services.runtime.reactor.seconds(), self._rules.get(name)
+        now = self._services.runtime.reactor.seconds()
+        known = self._rules.get(name)
         if known and now < known[0] + FRESH:
             return known[1]
         if len(self._rules) >= MAX_SEEN:
@@ -166,7 +168,8 @@ class Call:
     @property
     def location(self) -> str:
         """The object's URL.  It is only a path if the scheme that the client used is not known."""
-        config, host = self.services.config, self.headers.get("host", "")
+        config = self.services.config
+        host = self.headers.get("host", "")
         if config.external_url:
             return f"{config.external_url}/{quote(self.name)}"
         path = self.key if config.bucket_of(host) else self.name

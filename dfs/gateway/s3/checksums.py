@@ -16,7 +16,8 @@ from dfs.protocol.values import CHECKSUM, Properties
 CRCS = {"CRC32": ("CRC32", 4), "CRC32C": ("CRC32C", 4), "CRC64NVME": ("CRC64-NVME", 8)}
 ALGORITHMS = (*CRCS, "SHA1", "SHA256", "SHA512", "MD5")
 HEADER = "x-amz-checksum-"
-FULL_OBJECT, COMPOSITE = "FULL_OBJECT", "COMPOSITE"
+FULL_OBJECT = "FULL_OBJECT"
+COMPOSITE = "COMPOSITE"
 
 _model = cache(anycrc.Model)
 
@@ -69,7 +70,8 @@ class Crc:
 
     def __init__(self, algorithm: str) -> None:
         name, self._width = CRCS[algorithm]
-        self._model, self._value = _model(name), 0
+        self._model = _model(name)
+        self._value = 0
 
     def update(self, data: bytes) -> None:
         self._value = self._model.calc(data, self._value)

@@ -46,7 +46,8 @@ def is_wanted(headers: dict[str, str], info: FileInfo, prefix: str = "") -> bool
 
 async def replaceable(fs: Client, name: str, headers: dict[str, str]) -> int:
     """The ``if_version`` of a write.  The log entry that makes the name checks it, so one of several writers wins."""
-    wanted, unwanted = headers.get("if-match"), headers.get("if-none-match")
+    wanted = headers.get("if-match")
+    unwanted = headers.get("if-none-match")
     if wanted is None and unwanted in (None, "*"):
         return ANYTHING if unwanted is None else NOTHING
     try:
@@ -78,7 +79,8 @@ def wanted_range(headers: dict[str, str], info: FileInfo) -> tuple[int, int] | N
     if first is None:
         if last is None:
             return None
-        first, last = max(0, info.size - last), None
+        first = max(0, info.size - last)
+        last = None
     if first >= info.size:
         raise S3Error(
             "InvalidRange",

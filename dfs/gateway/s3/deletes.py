@@ -68,7 +68,8 @@ async def delete_objects(call: Call) -> Response:
         raise S3Error("MalformedXML", f"name 1 to {MAX_PAGE} objects, each with its Key")
 
     async def delete(entry: Element) -> dict[str, Any]:
-        key, text = entry.findtext("Key", ""), entry.findtext("VersionId")
+        key = entry.findtext("Key", "")
+        text = entry.findtext("VersionId")
         named: dict[str, Any] = {"Key": key, "VersionId": text}
         try:
             if unknown := {each.tag for each in entry} - {"Key", "VersionId", "ETag"}:
@@ -87,7 +88,8 @@ async def delete_objects(call: Call) -> Response:
     outcomes = []
     for first in range(0, len(objects), AT_ONCE):
         outcomes += await gather(call.services.runtime.reactor, map(delete, objects[first : first + AT_ONCE]))
-    deleted, errors = [each for each in outcomes if "Code" not in each], [each for each in outcomes if "Code" in each]
+    deleted = [each for each in outcomes if "Code" not in each]
+    errors = [each for each in outcomes if "Code" in each]
     if deleted:
         await _keep_bucket(call, bucket)
     is_quiet = document.findtext("Quiet", "").strip().lower() == "true"

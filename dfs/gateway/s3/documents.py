@@ -37,7 +37,8 @@ def element(tag: str, value: Any) -> str:
         return ""
     if isinstance(value, list):
         if {*map(type, value)} == {Markup}:  # the objects of a listing
-            start, end = f"<{tag}>", f"</{tag.partition(' ')[0]}>"
+            start = f"<{tag}>"
+            end = f"</{tag.partition(' ')[0]}>"
             return start + (end + start).join(value) + end
         return "".join([element(tag, each) for each in value])
     if isinstance(value, dict):

@@ -54,13 +54,15 @@ class Encryption:
 
     def __init__(self, services: Services) -> None:
         self._services = services
-        self._at_rest, self._until = False, float("-inf")
+        self._at_rest = False
+        self._until = float("-inf")
 
     async def headers_for(self, headers: dict[str, str], operation: str) -> dict[str, str]:
         """What to add to the answer.  Raises S3Error if the request asks for encryption and would not get it."""
         if operation not in REPORTED:
             return {}
-        now, is_asked = self._services.runtime.reactor.seconds(), bool(headers.get(HEADER))
+        now = self._services.runtime.reactor.seconds()
+        is_asked = bool(headers.get(HEADER))
         if now >= self._until or (is_asked and not self._at_rest):
             self._at_rest = (await (await self._services.client()).users.whoami()).at_rest
             self._until = now + FRESH

@@ -82,7 +82,10 @@ class S3Error(Exception):
 
     def __init__(self, code: str, sentence: str, headers: dict[str, str] | None = None, **details: str) -> None:
         super().__init__(sentence)
-        self.code, self.status, self.headers, self.details = code, STATUS.get(code, 400), headers or {}, details
+        self.code = code
+        self.status = STATUS.get(code, 400)
+        self.headers = headers or {}
+        self.details = details
 
 
 def translate(error: S3Error | dfs.DFSError) -> S3Error:

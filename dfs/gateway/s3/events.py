@@ -65,7 +65,8 @@ async def _as_listener(call: Call, rule: EventRule, has_feed: bool, write: Write
 
 async def _follow(call: Call, rule: EventRule, has_feed: bool, write: Write) -> None:
     """The cluster checks the user's rights for each page.  An error ends the answer, and the client connects anew."""
-    reactor, position = call.services.runtime.reactor, None
+    reactor = call.services.runtime.reactor
+    position = None
     renew_at = blank_at = reactor.seconds()
     while not call.services.http.stopping:
         if not has_feed and reactor.seconds() >= renew_at:

@@ -22,7 +22,8 @@ DEFAULTS = {"x-amz-transition-default-minimum-object-size": "all_storage_classes
 
 def _describe_filter(rule: ExpiryRule, folder: str) -> dict[str, Any]:
     """The Filter element of a rule.  S3 wants a single condition bare, and several inside an And."""
-    prefix, only = rule.prefix.removeprefix(folder), rule.filter
+    prefix = rule.prefix.removeprefix(folder)
+    only = rule.filter
     if only is None:
         return {"Prefix": prefix}
     tags = [{"Key": tag.key, "Value": tag.value} for tag in only.tags]

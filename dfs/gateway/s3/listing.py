@@ -61,7 +61,8 @@ async def _describer(call: Call) -> Callable[[FileInfo | None], str]:
     def describe(info: FileInfo | None) -> str:
         if info is None:
             return ""
-        headers, tags = to_headers(info), tags_of(properties_of(info))
+        headers = to_headers(info)
+        tags = tags_of(properties_of(info))
         own = {name.title(): value for name, value in headers.items() if _is_element(name) and name.startswith(META)}
         is_hidden = bool(own) and not user.allows(Action.GET.value, tagged(info))
         is_hidden |= bool(tags) and not may_see_tags(user, tagged(info))
@@ -81,7 +82,8 @@ def _modified(info: FileInfo) -> str:
 
 def _common(call: Call, folders: tuple[str, ...], is_truncated: bool) -> dict[str, Any]:
     """The elements that all listings have."""
-    encode, cut = encoder(call), len(call.folder)
+    encode = encoder(call)
+    cut = len(call.folder)
     return {
         "Name": call.bucket,
         "Prefix": encode(call.query.get("prefix", "")),
@@ -96,8 +98,11 @@ def _common(call: Call, folders: tuple[str, ...], is_truncated: bool) -> dict[st
 
 async def _page(call: Call, after: str, more: str) -> tuple[dict[str, Any], str | None]:
     """The elements of a listing, each object with the markup ``more``; and where the next page begins."""
-    prefix, delimiter = call.query.get("prefix", ""), call.query.get("delimiter", "")
-    limit, encode, cut = call.limit("max-keys"), encoder(call), len(call.folder)
+    prefix = call.query.get("prefix", "")
+    delimiter = call.query.get("delimiter", "")
+    limit = call.limit("max-keys")
+    encode = encoder(call)
+    cut = len(call.folder)
     after = call.folder + after  # at least the bucket's marker, which is so left out
     page = await call.fs.folders.page(call.folder + prefix, delimiter=delimiter, after=after, limit=limit or 1)
     if not page.files and not page.folders:
@@ -111,7 +116,8 @@ async def _page(call: Call, after: str, more: str) -> tuple[dict[str, Any], str 
 
 
 async def list_objects(call: Call) -> Response:
-    marker, encode = call.query.get("marker", ""), encoder(call)
+    marker = call.query.get("marker", "")
+    encode = encoder(call)
     elements, last = await _page(call, marker, OWNED)
     # some SDKs decode this one and boto3 does not: both read it right if only what must be is encoded
     elements["Prefix"] = re.sub("[%+\x00-\x08\x0b-\x1f]", lambda found: encode(found[0]), call.query.get("prefix", ""))
@@ -119,7 +125,8 @@ async def list_objects(call: Call) -> Response:
 
 
 async def list_objects_v2(call: Call) -> Response:
-    token, start = call.query.get("continuation-token"), call.query.get("start-after")
+    token = call.query.get("continuation-token")
+    start = call.query.get("start-after")
     try:
         after = b64decode(token, b"-_", validate=True).decode() if token else start or ""
     except ValueError:
@@ -136,12 +143,14 @@ async def list_objects_v2(call: Call) -> Response:
 
 async def list_versions(call: Call) -> Response:
     """Answer ListObjectVersions.  Without versioning each object is its only version."""
-    marker, id_marker = call.query.get("key-marker", ""), call.query.get("version-id-marker", "")
+    marker = call.query.get("key-marker", "")
+    id_marker = call.query.get("version-id-marker", "")
     if id_marker and not marker:
         raise S3Error("InvalidArgument", "a version-id-marker needs a key-marker")
     if id_marker and parse_id(id_marker) == FOREIGN:
         raise S3Error("InvalidArgument", "the version-id-marker is not one that a listing gave")
-    bucket, encode = await call.buckets.find(call.bucket), encoder(call)
+    bucket = await call.buckets.find(call.bucket)
+    encode = encoder(call)
     elements: dict[str, Any] = {}
     is_plain = not (bucket and bucket.settings.versioning)
     if is_plain and not (await principal_of(call.fs.users)).denials & Action.LIST_VERSIONS:  # the faster way
@@ -163,14 +172,18 @@ def _version(version_id: int, is_latest: bool) -> str:
 
 async def _versions(call: Call, after: str, after_id: int | None) -> tuple[dict[str, Any], str | None, int]:
     """As :func:`_page`.  Versions and markers stay in one order, and have milliseconds, since clients sort by time."""
-    prefix, delimiter = call.folder + call.query.get("prefix", ""), call.query.get("delimiter", "")
-    limit, encode, cut = call.limit("max-keys"), encoder(call), len(call.folder)
+    prefix = call.folder + call.query.get("prefix", "")
+    delimiter = call.query.get("delimiter", "")
+    limit = call.limit("max-keys")
+    encode = encoder(call)
+    cut = len(call.folder)
     page = await call.fs.versions.page(
         prefix, delimiter=delimiter, after=call.folder + after, after_id=after_id, limit=limit or 1
     )
     if not limit:
         page = VersionPage((), (), False, "", None)
-    entries, describe = [], await _describer(call)
+    entries = []
+    describe = await _describer(call)
     for each in page.versions:
         more = _version(each.version_id, each.is_latest) + describe(each.info)
         entry = _object(encode(each.name[cut:]), exact_timestamp(each.changed_ms), each.info, more)

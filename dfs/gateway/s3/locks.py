@@ -19,7 +19,9 @@ from dfs.protocol.messages.folders import Locking
 from dfs.protocol.messages.history import Retention
 from dfs.protocol.values import LAST_DATE_MS, Lock, LockMode
 
-MODE, UNTIL, HOLD = "x-amz-object-lock-mode", "x-amz-object-lock-retain-until-date", "x-amz-object-lock-legal-hold"
+MODE = "x-amz-object-lock-mode"
+UNTIL = "x-amz-object-lock-retain-until-date"
+HOLD = "x-amz-object-lock-legal-hold"
 MODES = {"GOVERNANCE": LockMode.GOVERNANCE, "COMPLIANCE": LockMode.COMPLIANCE}
 DAY_MS = 86_400_000
 YEAR_MS = DAY_MS * 1461 // 4  # 365.25 days, so that a default of 365 days is not read back as one year
@@ -82,7 +84,8 @@ async def get_configuration(call: Call) -> Response:
 
 
 async def put_configuration(call: Call) -> Response:
-    former, document = (await call.own_bucket()).settings.locking or Locking(), await call.document()
+    former = (await call.own_bucket()).settings.locking or Locking()
+    document = await call.document()
     if document.findtext("ObjectLockEnabled") != "Enabled":
         raise S3Error("MalformedXML", "ObjectLockEnabled must be Enabled; object lock cannot be turned off")
     rule = document.find("Rule")

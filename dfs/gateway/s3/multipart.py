@@ -67,7 +67,9 @@ def _describe(part: Part) -> dict[str, Any]:
 
 
 async def create(call: Call) -> Response:
-    properties, lock, headers = metadata.from_headers(call.headers), locks.from_headers(call), {}
+    properties = metadata.from_headers(call.headers)
+    lock = locks.from_headers(call)
+    headers = {}
     if algorithm := checksums.known(call.headers.get("x-amz-checksum-algorithm", "")):
         kind = call.headers.get("x-amz-checksum-type", FULL_OBJECT if algorithm == "CRC64NVME" else COMPOSITE).upper()
         if kind != COMPOSITE and (kind != FULL_OBJECT or algorithm not in checksums.CRCS):
@@ -85,7 +87,8 @@ async def create(call: Call) -> Response:
 
 
 async def upload_part(call: Call) -> Response:
-    place, upload = number(call.query.get("partNumber"), "partNumber", 1, MAX_PARTS), await _upload(call)
+    place = number(call.query.get("partNumber"), "partNumber", 1, MAX_PARTS)
+    upload = await _upload(call)
     payload = call.payload(_wanted_checksum(upload)[0])
     chosen = call.services.config.chunk_size
     source = payload.stream(chosen, is_part=True)
@@ -95,16 +98,19 @@ async def upload_part(call: Call) -> Response:
 
 
 async def copy_part(call: Call) -> Response:
-    place, upload = number(call.query.get("partNumber"), "partNumber", 1, MAX_PARTS), await _upload(call)
+    place = number(call.query.get("partNumber"), "partNumber", 1, MAX_PARTS)
+    upload = await _upload(call)
     info, whole = await copy_source(call)
-    offset, length = 0, info.size
+    offset = 0
+    length = info.size
     if (header := call.headers.get("x-amz-copy-source-range")) is not None:
         first, last = conditions.parse_range(header)
         if first is None or last is None:
             raise S3Error("InvalidArgument", "x-amz-copy-source-range must be bytes=FIRST-LAST")
         if last >= info.size:
             raise S3Error("InvalidRange", f"the source has {info.size} bytes")
-        offset, length = first, last + 1 - first
+        offset = first
+        length = last + 1 - first
     part = await call.fs.multipart.copy_part(upload, place, evolve(whole, offset=offset, length=length), Properties())
     return answer("CopyPartResult", _describe(part), source_header(info, whole))
 
@@ -122,7 +128,8 @@ async def complete(call: Call) -> Response:
         raise S3Error("InvalidPartOrder", "name the parts in ascending order")
     chosen = dict(zip(places, listed, strict=True))  # a part that was sent twice may be named twice: the last counts
     etag = _whole_etag(map(_named_etag, chosen.values()))
-    info, rules = upload.file, await lifecycle.rules_shown(call)
+    info = upload.file
+    rules = await lifecycle.rules_shown(call)
     if info is None:
         with suppress(UploadGone):  # the first try may be finishing just now
             info = await _assemble(call, upload, chosen, etag)
@@ -168,10 +175,8 @@ def _whole_checksum(call: Call, upload: MultipartUpload, parts: list[Part]) -> s
     (algorithm, kind), claimed = _wanted_checksum(upload), checksums.claimed(call.headers)
     named = call.headers.get("x-amz-checksum-type", "").upper()
     if claimed and not algorithm:
-        algorithm, kind = (
-            claimed.algorithm,
-            (named or claimed.kind) if claimed.algorithm in checksums.CRCS else COMPOSITE,
-        )
+        algorithm = claimed.algorithm
+        kind = (named or claimed.kind) if claimed.algorithm in checksums.CRCS else COMPOSITE
     if algorithm and named and (named != kind or named not in (COMPOSITE, FULL_OBJECT)):
         raise S3Error("BadDigest", f"the upload's checksum does not have the type {named}")
     if not algorithm:
@@ -188,7 +193,8 @@ async def abort(call: Call) -> Response:
 
 
 async def list_parts(call: Call) -> Response:
-    upload, limit = await _upload(call), call.limit("max-parts")
+    upload = await _upload(call)
+    limit = call.limit("max-parts")
     after = number(call.query.get("part-number-marker") or "0", "part-number-marker", 0, MAX_PARTS)
     parts: list[Part] = []
     more = False
@@ -216,11 +222,14 @@ async def list_uploads(call: Call) -> Response:
     await call.buckets.get(call.bucket)
     names = ("prefix", "delimiter", "key-marker", "upload-id-marker")
     prefix, delimiter, marker, id_marker = (call.query.get(name, "") for name in names)
-    limit, encode = call.limit("max-uploads"), encoder(call)
+    limit = call.limit("max-uploads")
+    encode = encoder(call)
     after = call.folder + marker, _parse_id(id_marker) if id_marker else LAST_ID
     uploads: list[dict[str, Any]] = []
     folders: list[dict[str, str]] = []
-    last, last_id, more = marker, "", False
+    last = marker
+    last_id = ""
+    more = False
     async for upload in call.fs.multipart.list(call.folder + prefix, after):
         key = upload.name.removeprefix(call.folder)
         cut = key.find(delimiter, len(prefix)) if delimiter else -1

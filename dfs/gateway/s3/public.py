@@ -89,7 +89,8 @@ async def get_ownership(call: Call) -> Response:
 
 
 async def put_ownership(call: Call) -> Response:
-    acl, ownership = await _acl(call), (await call.document()).findtext("Rule/ObjectOwnership")
+    acl = await _acl(call)
+    ownership = (await call.document()).findtext("Rule/ObjectOwnership")
     if ownership not in OWNERSHIPS:
         raise S3Error("MalformedXML", f"ObjectOwnership must be one of {', '.join(OWNERSHIPS)}")
     if acl and ownership == NO_ACL:
@@ -126,7 +127,8 @@ async def get_acl(call: Call) -> Response:
 
 async def put_acl(call: Call) -> Response:
     """Set an ACL.  This needs the right to manage only if it changes something."""
-    present, document = await _acl(call), await call.document()
+    present = await _acl(call)
+    document = await call.document()
     wanted = canned_acl(call)
     if wanted is None:
         wanted = _granted(document)

@@ -16,7 +16,8 @@ async def get(call: Call) -> Response:
     headers = {}
     if call.key:
         info = await call.viewed_file()
-        tags, headers = tags_of(properties_of(info)), id_header(info.version_id, call.version_id)
+        tags = tags_of(properties_of(info))
+        headers = id_header(info.version_id, call.version_id)
     elif not (tags := tags_of((await call.own_bucket()).properties)):
         raise S3Error("NoSuchTagSet", "the bucket has no tags")
     return answer("Tagging", {"TagSet": {"Tag": [{"Key": key, "Value": value} for key, value in tags]}}, headers)
@@ -30,7 +31,8 @@ def tags_in(document: Element) -> list[tuple[str, str]]:
 
 
 async def put(call: Call) -> Response:
-    tags, most = tags_in(await call.document()), MAX_TAGS if call.key else MAX_BUCKET_TAGS
+    tags = tags_in(await call.document())
+    most = MAX_TAGS if call.key else MAX_BUCKET_TAGS
     version_id = await call.change_properties(lambda former: with_tags(former, tags, most))
     return Response(200 if call.key else 204, id_header(version_id, call.version_id))
 

@@ -14,7 +14,8 @@ from dfs.protocol.errors import DeleteMarker, FileNotFound, Locked
 from dfs.protocol.messages.folders import Versioning
 from dfs.protocol.messages.history import Version
 
-VERSION_ID, DELETE_MARKER = "x-amz-version-id", "x-amz-delete-marker"
+VERSION_ID = "x-amz-version-id"
+DELETE_MARKER = "x-amz-delete-marker"
 STATUS = {Versioning.ENABLED: "Enabled", Versioning.SUSPENDED: "Suspended"}
 FOREIGN = 10**19  # no version has it; it stands for ids of another form, such as those that a program kept from MinIO
 
@@ -59,7 +60,8 @@ async def id_of_upload(call: Call, bucket: Bucket, file_id: int) -> int:
 
 async def not_found(call: Call, error: FileNotFound) -> S3Error:
     """The answer to a request whose object is missing.  It tells if a delete marker is the reason."""
-    bucket, asked = await call.buckets.get(call.bucket, cached=bool(call.key)), call.version_id
+    bucket = await call.buckets.get(call.bucket, cached=bool(call.key))
+    asked = call.version_id
     if isinstance(error, DeleteMarker) and asked is not None:
         headers = {VERSION_ID: show_id(asked), DELETE_MARKER: "true", "Allow": "DELETE"}
         if asked and (marker := await _marker(call, below=asked + 1)):

@@ -39,7 +39,8 @@ async def put(call: Call) -> Response:
         raise S3Error("InvalidRequest", "this gateway serves no websites; start it with --website-domain")
     if unknown := {each.tag for each in document} - {"IndexDocument", "ErrorDocument"}:
         raise S3Error("NotImplemented", f"dfs does not support {min(unknown)}; redirect in the pages, or in a proxy")
-    index, error = document.findtext("IndexDocument/Suffix", ""), document.findtext("ErrorDocument/Key")
+    index = document.findtext("IndexDocument/Suffix", "")
+    error = document.findtext("ErrorDocument/Key")
     if not index or "/" in index:
         raise S3Error("InvalidArgument", "give an index document without a slash, such as index.html")
     pages = {WEBSITE_INDEX: index, WEBSITE_ERROR: error or None}

@@ -62,13 +62,16 @@ class Balance:
     def plan(self, loads: Mapping[int, Load]) -> dict[int, int]:
         """Once a round: adjust the width, and say how many connections each row sheds in the next round."""
         used = [load for row, load in loads.items() if row < self.width]
-        work, active = sum(load.busy for load in used), sum(load.active for load in used)
+        work = sum(load.busy for load in used)
+        active = sum(load.active for load in used)
         self._calm = self._calm + 1 if work < EASY * (self.width - 1) or active < self.width else 0
         if self.width < min(self._most, active) and work >= BUSY * self.width:
             self.width += 1
         elif self.width > 1 and self._calm >= CALM_ROUNDS:
-            self.width, self._calm = self.width - 1, 0
-        fair, has_room = -(-active // len(used)), any(load.busy < BUSY for load in used)
+            self.width = self.width - 1
+            self._calm = 0
+        fair = -(-active // len(used))
+        has_room = any(load.busy < BUSY for load in used)
         return {
             row: ALL if row >= self.width else max(0, load.active - fair) if has_room and load.busy >= BUSY else 0
             for row, load in loads.items()

@@ -65,9 +65,13 @@ class First:
     """
 
     def __init__(self, http: HttpServer, certificate: Certificate | None, waited: Callable[[], float]) -> None:
-        self._http, self._certificate, self._ledger = http, certificate, http.memory.ledger
+        self._http = http
+        self._certificate = certificate
+        self._ledger = http.memory.ledger
         self._reactor = http.runtime.reactor
-        self._balance, self._gauge, self._load = Balance(self._ledger.rows), Gauge(http, waited), Load()
+        self._balance = Balance(self._ledger.rows)
+        self._gauge = Gauge(http, waited)
+        self._load = Load()
         self._further: dict[int, _Further] = {}  # those that are wanted, by row
         self._ticks = 0
         self._ticker = Ticker(self._reactor, TICK, self._tick)
@@ -153,7 +157,8 @@ class First:
         self._ledger.wanted[row] = 0
 
     def _part(self, row: int) -> None:
-        further, self._further[row] = self._further[row], _Further()
+        further = self._further[row]
+        self._further[row] = _Further()
         self._ledger.clear(row)
         if further.link is not None:
             transport: Any = further.link.transport
@@ -166,7 +171,8 @@ class First:
         if isinstance(message, Question):
             _ = Deferred.fromCoroutine(self._answer(further, message))
             return
-        further.load, further.silent_ticks = message.load, 0
+        further.load = message.load
+        further.silent_ticks = 0
         for exchange in message.exchanges:
             self._http.finished(exchange)
 

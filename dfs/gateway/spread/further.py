@@ -32,7 +32,9 @@ class Further:
     """
 
     def __init__(self, http: HttpServer, waited: Callable[[], float]) -> None:
-        self._http, self._reactor, self._gauge = http, http.runtime.reactor, Gauge(http, waited)
+        self._http = http
+        self._reactor = http.runtime.reactor
+        self._gauge = Gauge(http, waited)
         self._link = Link(self._receive, self._lose)
         self._is_linked = False
         self._certificate: Certificate | None = None
@@ -105,7 +107,8 @@ class Further:
 
     def _lose(self) -> None:
         """The first gateway has ended, or has dismissed this one.  `dfs serve` stops it soon."""
-        self._is_linked, self._http.shed = False, ALL
+        self._is_linked = False
+        self._http.shed = ALL
         self.stop_taking()
         for waiting in list(self._questions.values()):
             waiting.cancel()

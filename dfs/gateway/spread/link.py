@@ -27,7 +27,8 @@ from dfs.runtime.ledger import Column
 
 TICK = 0.25  # seconds between two turns
 ROUND = 4  # ticks between two plans
-PLAIN, SECURE = b"http", b"https"
+PLAIN = b"http"
+SECURE = b"https"
 
 
 @frozen
@@ -81,7 +82,8 @@ class Link(Int32StringReceiver):
     MAX_LENGTH = 16 << 20
 
     def __init__(self, receive: Callable[[Any], None], lose: Callable[[], None]) -> None:
-        self._receive, self._lose = receive, lose
+        self._receive = receive
+        self._lose = lose
 
     def adopt(self, reactor: Any, end: socket.socket) -> None:
         """Run on this socket, which is the link's from now on."""
@@ -135,12 +137,16 @@ class Gauge:
     """
 
     def __init__(self, http: HttpServer, waited: Callable[[], float]) -> None:
-        self._http, self._waited, self._seconds = http, waited, http.runtime.reactor.seconds
+        self._http = http
+        self._waited = waited
+        self._seconds = http.runtime.reactor.seconds
         self._looks = [(self._seconds(), waited())] * ROUND
 
     def read(self) -> Load:
         """Measure this process's load, once a tick.  It also brings this process's row of the ledger up to date."""
-        http, now, waited = self._http, self._seconds(), self._waited()
+        http = self._http
+        now = self._seconds()
+        waited = self._waited()
         (then, waited_then), self._looks = self._looks[0], [*self._looks[1:], (now, waited)]
         http.memory.ledger[Column.REQUESTS].set(http.in_flight)
         http.memory.ledger.publish()

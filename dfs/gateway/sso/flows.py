@@ -102,16 +102,19 @@ class Pending:
 
 async def begin_device_flow(issuer: Issuer, entropy: bytes) -> DeviceCode:
     """RFC 8628 has no PKCE, but Keycloak can demand it here too.  Other providers must ignore it (3.1)."""
-    provider, verifier = issuer.provider, _base64(entropy)
+    provider = issuer.provider
+    verifier = _base64(entropy)
     if not provider.endpoints.device:
         raise BadRequest(f"the provider {provider.name} has no device flow", "get temporary keys from the console")
     answer = await issuer.post(provider.endpoints.device, scope=provider.scope, **_challenge(verifier))
     fields = _granted(issuer, answer)
     url = fields.get("verification_uri_complete") or fields.get("verification_uri") or fields.get("verification_url")
-    code, shown = fields.get("device_code"), fields.get("user_code")
+    code = fields.get("device_code")
+    shown = fields.get("user_code")
     if not (isinstance(url, str) and isinstance(code, str) and isinstance(shown, str)):
         raise Unavailable(f"the provider {provider.name} answered without a code")
-    interval, expires_in = _seconds(fields.get("interval"), 5), _seconds(fields.get("expires_in"), 600)
+    interval = _seconds(fields.get("interval"), 5)
+    expires_in = _seconds(fields.get("expires_in"), 600)
     return DeviceCode(provider.name, code, shown, url, interval, expires_in, verifier)
 
 
@@ -127,7 +130,8 @@ async def poll(issuer: Issuer, device_code: str, verifier: str) -> Person | Pend
 
 
 async def _person(issuer: Issuer, answer: Answer, nonce: str | None) -> Person:
-    provider, tokens = issuer.provider, _granted(issuer, answer)
+    provider = issuer.provider
+    tokens = _granted(issuer, answer)
     if not isinstance(token := tokens.get("id_token"), str):
         raise BadToken(f"the provider {provider.name} gave no ID token", "allow this client the scope openid")
     claims = await issuer.claims_of(token)

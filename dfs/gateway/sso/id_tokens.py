@@ -37,7 +37,8 @@ class UnknownSigner(BadToken):
 def addressee(token: str, providers: Sequence[Provider]) -> Provider:
     """The provider by whose keys the token is to be checked.  Raises BadToken."""
     claims = _unverified(token)[1]
-    issuer, audience = claims.get("iss"), claims.get("aud")
+    issuer = claims.get("iss")
+    audience = claims.get("aud")
     if not (of_issuer := [each for each in providers if each.issuer == issuer]):
         raise BadToken(f"no provider has the token's issuer {issuer!r:.200}", "an admin adds one with `dfs sso add`")
     for provider in of_issuer:

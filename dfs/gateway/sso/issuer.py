@@ -35,10 +35,14 @@ class Issuer:
     """
 
     def __init__(self, runtime: Runtime, registration: Registration) -> None:
-        self.registration, self.provider = registration, registration.provider
-        self.failure, self.failures = "", 0
-        self._runtime, self._seconds = runtime, runtime.reactor.seconds
-        self._executor, self._fetching = runtime.threads.serial_executor(f"provider {self.provider.name}"), Lock()
+        self.registration = registration
+        self.provider = registration.provider
+        self.failure = ""
+        self.failures = 0
+        self._runtime = runtime
+        self._seconds = runtime.reactor.seconds
+        self._executor = runtime.threads.serial_executor(f"provider {self.provider.name}")
+        self._fetching = Lock()
         self._keys: list[PublicKey] = []
         self._tried = self._fetched = -math.inf
         self._fetches = 0  # that have begun
@@ -82,7 +86,8 @@ class Issuer:
                 self._fetches += 1
                 try:
                     self._keys, self._fetched = await self._published_keys(), self._seconds()
-                    self.failure, self.failures = "", 0
+                    self.failure = ""
+                    self.failures = 0
                 except Unavailable as error:
                     self.failure, self.failures = error.message, self.failures + 1
                 finally:

@@ -62,7 +62,8 @@ def is_for_sts(request: Request) -> bool:
 
 class Sts:
     def __init__(self, services: Services, directory: Directory) -> None:
-        self._services, self._directory = services, directory
+        self._services = services
+        self._directory = directory
 
     async def respond(self, request: Request) -> Response:
         request.exchange.operation = "Unknown"
@@ -135,7 +136,8 @@ def _parameters(request: Request, body: bytes) -> Parameters:
 
 def _wish(given: Parameters) -> tuple[int | None, bytes | None, str]:
     """The lifetime, the session policy and the label."""
-    label, duration = given.get("RoleSessionName", ""), given.get("DurationSeconds")
+    label = given.get("RoleSessionName", "")
+    duration = given.get("DurationSeconds")
     if not re.fullmatch(r"[\w+=,.@-]{0,64}", label, re.ASCII):
         raise S3Error("ValidationError", "RoleSessionName may have up to 64 letters, digits and _+=,.@-")
     lifetime = None if duration is None else number(duration, "DurationSeconds", MIN_DURATION, MAX_LIFETIME_MS // 1000)

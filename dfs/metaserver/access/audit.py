@@ -68,7 +68,8 @@ class AuditLog:
 
     def __init__(self, runtime: Runtime, disk: IDisk, folder: str, size: int, disk_rests: bool = False) -> None:
         self._disk_rests = disk_rests
-        self._runtime, self._disk = runtime, disk
+        self._runtime = runtime
+        self._disk = disk
         self._paths = {is_second: f"{folder}/{name}" for is_second, name in FILE_NAMES.items()}
         self._sizes = {False: size - size // REFUSED_SHARE, True: size // REFUSED_SHARE}
         self._waiting: dict[bool, Waiting] = {False: [], True: []}
@@ -162,7 +163,9 @@ class AuditLog:
     async def _flush(self) -> None:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
-        waiting, self._waiting, self._timer = self._waiting, {False: [], True: []}, None
+        waiting = self._waiting
+        self._waiting = {False: [], True: []}
+        self._timer = None
         self._length = self._strangers = 0
         self._unwritten[False] += self._left_out[False]  # the second file gets its count once a minute
         self._left_out[False] = 0

@@ -28,7 +28,8 @@ class BodyKeys:
     """Derives the keys of admin calls on a thread, one at a time."""
 
     def __init__(self, threads: IThreads) -> None:
-        self._threads, self._lock = threads, Lock()
+        self._threads = threads
+        self._lock = Lock()
 
     def derive(self, secret: bytes, salt: bytes, is_argon2: bool) -> Deferred[bytes]:
         """Queue a key derivation.  Raises Busy if too many are waiting."""

@@ -33,7 +33,8 @@ from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.rights.side_effects import SIDE_ACTIONS, actions_of_marker, side_effects, source_of
 from dfs.protocol.values import TAG, FileId, Properties, When
 
-CREATE_BUCKET, HISTORY = Action.CREATE_BUCKET.value, Action.HISTORY.value
+CREATE_BUCKET = Action.CREATE_BUCKET.value
+HISTORY = Action.HISTORY.value
 _OF_MIRRORS = (Action.HISTORY.value, Action.STAT_PAST.value)
 
 NamedNeed = tuple[int, Named]
@@ -63,7 +64,8 @@ async def decide(
     if is_direct:  # a gateway lets a listener hear only new changes, but the feed has the names of a week
         asked = asked + [(LIST, subject) for actions, subject in asked if actions == FEED]
 
-    read, unknown = services.database.read, set[int]()
+    read = services.database.read
+    unknown = set[int]()
     if _must_look(principal, asked):
         needs, unknown = await read(resolve, principal, asked, is_direct)
     else:

@@ -64,7 +64,8 @@ from dfs.raft.errors import RaftError
 
 LOG_IN = "run `dfs login` with the line from `dfs user add`, or `dfs login --key-file FILE` with the cluster's key"
 ASK_ADMIN = "`dfs login --show` shows your rights; an admin changes them with `dfs user change`"
-NOBODY, OPEN_GUEST = Principal(GUEST), Principal(evolve(GUEST, admin=True))
+NOBODY = Principal(GUEST)
+OPEN_GUEST = Principal(evolve(GUEST, admin=True))
 UNSIGNED = Principal(GUEST)  # whoever sends a gateway a request without a signature
 LOOKUPS = (m.GetSigningKey, m.GetChosenSigningKey, m.CheckSignature)
 """A gateway asks these for a client whom it does not know yet."""
@@ -102,8 +103,11 @@ class Guard:
     """
 
     def __init__(self, services: Services, audit: AuditLog, leading: Callable[[], object]) -> None:
-        self._services, self._audit, self._leading = services, audit, leading
-        self._keys, self._temporary = UserKeys(services), TemporaryKeys(services)
+        self._services = services
+        self._audit = audit
+        self._leading = leading
+        self._keys = UserKeys(services)
+        self._temporary = TemporaryKeys(services)
         self.guests = GuestList()
         self.auditor = ChangeAuditor(services, audit)
 
@@ -139,7 +143,8 @@ class Guard:
         """The handler's answer, as far as the peer may see it.  Raises PermissionDenied."""
         caller = Caller(peer.key if peer.user else None, _facts_of(peer.address, peer.sealed), None, peer.token)
         if isinstance(request, m.AsUser):
-            caller, request = Caller(request.key, request.facts, caller, request.token), table.unwrap(request)
+            caller = Caller(request.key, request.facts, caller, request.token)
+            request = table.unwrap(request)
         row = table.rights_of(type(request))
         if caller.key is None and row.rank is not Rank.GUEST:
             self.guests.came(peer.address.rpartition(":")[0], type(request).__name__, self._services.seconds())
@@ -213,7 +218,8 @@ class Guard:
             return user, own
         is_public = caller.gateway is not None and public.applies(request)
         _check_rank(NOBODY if user is UNSIGNED and not is_public else user, row.rank)
-        user, asked = user.in_request(caller.facts, self._services.wall_ms()), list(row.needs(request))
+        user = user.in_request(caller.facts, self._services.wall_ms())
+        asked = list(row.needs(request))
         outcome = await decide(self._services, user, asked, caller.facts, caller.gateway is None, is_public)
         if lacking := outcome.lacking or await denied_side_effect(self._services, user, request):
             named = {name_of(each) for _, each in asked if not isinstance(each, int | Chunks)}
@@ -245,7 +251,9 @@ class Guard:
 
     def _sender(self, peer: PeerInfo, caller: Caller, request: object) -> Line:
         """The fields of the audit log that say who has sent a request."""
-        name, owner, facts = peer.user or GUEST.name, self._keys.find(caller.key), caller.gateway and caller.facts
+        name = peer.user or GUEST.name
+        owner = self._keys.find(caller.key)
+        facts = caller.gateway and caller.facts
         line: Line = {
             "user": (owner or GUEST).name if caller.gateway else name,
             "key": caller.key is not None and caller.key != ANONYMOUS and access_key_id(caller.key),
@@ -329,7 +337,8 @@ def _check_rank(user: Principal, rank: Rank) -> None:
 
 def _refusal(user: Principal, need: NamedNeed, named: set[str]) -> DFSError:
     """:param named: the request has these names, so the sentence may tell them."""
-    actions, name = need[0], name_of(need[1])
+    actions = need[0]
+    name = name_of(need[1])
     if not actions:
         return PermissionDenied(f"permission denied: only an admin may do this, and {user.name} is none", ASK_ADMIN)
     is_named = name in named or name in map(top_folder, named)

@@ -31,7 +31,8 @@ class UserSealer:
     """Keeps the last result for each key, because a mirror fetches it in pieces and asks in each round."""
 
     def __init__(self, services: Services) -> None:
-        self._runtime, self._keys = services.runtime, UserKeys(services)
+        self._runtime = services.runtime
+        self._keys = UserKeys(services)
         self._sealed: dict[bytes, _Sealed] = {}
 
     async def piece(

@@ -32,7 +32,8 @@ class SessionGrants:
     """
 
     def __init__(self, services: Services, now_ms: Callable[[], int]) -> None:
-        self._services, self._now_ms = services, now_ms
+        self._services = services
+        self._now_ms = now_ms
 
     async def add(self, peer: PeerInfo, user: Principal, request: Any, answer: object) -> Any:
         """:param user: whose rights count; the peer may be a gateway."""

@@ -38,7 +38,8 @@ class TemporaryKeys:
     """The methods raise PermissionDenied."""
 
     def __init__(self, services: Services) -> None:
-        self._services, self._parents = services, UserKeys(services)
+        self._services = services
+        self._parents = UserKeys(services)
         self._accounts: Accounts | None = None
         self._remembered = lru_cache(MAX_REMEMBERED)(self._rights)
 
@@ -65,7 +66,8 @@ class TemporaryKeys:
         The user and rights that a token stands for.  Anyone with a user's secret can sign any token, so claims about a
         person are trusted only in a provider's token.
         """
-        key, accounts = session_tokens.read(token), self._services.machine.accounts
+        key = session_tokens.read(token)
+        accounts = self._services.machine.accounts
         session_tokens.secret_of(token, self._parents.login(key.parent).secret)
         user = self._parents.owner(key.parent)
         provider = accounts.by_name[user.name].provider if user.name in accounts.by_name else None

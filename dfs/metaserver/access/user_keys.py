@@ -24,7 +24,8 @@ class UserKeys:
     """Answers from this member's memory, which may lag behind the log."""
 
     def __init__(self, services: Services) -> None:
-        self._services, self._ring = services, services.keys
+        self._services = services
+        self._ring = services.keys
 
     def find(self, number: int | None) -> User | None:
         """The key's owner, if it has one."""
@@ -48,7 +49,8 @@ class UserKeys:
 
     def login(self, number: int) -> Login:
         """The login for a key number, with its secret.  Raises PermissionDenied."""
-        user, cluster = self.owner(number), self._services.config.cluster_id
+        user = self.owner(number)
+        cluster = self._services.config.cluster_id
         found = self._services.machine.accounts.by_key.get(number)
         if found is None:
             return admin_login(self._ring.ring.encode(), number)
@@ -65,7 +67,8 @@ class UserKeys:
         return key.info.number, self.unseal_chosen(key).decode(errors="replace")
 
     def new(self, lifetime_ms: int, chosen: ChosenKey | None, settings: KeySettings) -> KeyRecord:
-        entropy, now_ms = self._services.runtime.entropy, self._services.wall_ms()
+        entropy = self._services.runtime.entropy
+        now_ms = self._services.wall_ms()
         number = int.from_bytes(entropy(8)) | FIRST_USER_KEY
         expires_ms = now_ms + lifetime_ms if lifetime_ms else settings.expires_ms
         info = KeyInfo(number, now_ms, expires_ms, chosen.access_key if chosen else "", settings.terms)

@@ -86,7 +86,8 @@ def policy_changed(state: Transaction, folder: str) -> None:
         return
     is_routine = bool(folder) and not state.has(USAGE, folder)
     if former.stage is not Stage.RESTING:
-        folder, is_routine = folder if folder == former.folder else "", is_routine and former.is_routine
+        folder = folder if folder == former.folder else ""
+        is_routine = is_routine and former.is_routine
     walk = WalkRecord(state.index, former.due_ms, Stage.TRACING, b"", is_routine, folder)
     state.put(WALKS, Walker.CONVERSIONS, walk)
 
@@ -96,14 +97,16 @@ def sharing_changed(state: Transaction, content: int) -> None:
     tells which files still show it, so the next walk comes within a day."""
     if (followed := state.get(FOLLOWED, content)) is None or len(followed.folders) < 2:
         return
-    walk, due_ms = conversions_walk(state), state.head.time_ms + DAY_MS
+    walk = conversions_walk(state)
+    due_ms = state.head.time_ms + DAY_MS
     if walk is not None and due_ms < walk.due_ms:
         state.put(WALKS, Walker.CONVERSIONS, evolve(walk, due_ms=due_ms))
 
 
 def keep_place(state: Transaction, command: KeepPlace) -> Changed:
     """Changed(0) if the walk was asked to begin anew meanwhile.  A due time that was brought forward stays."""
-    former, walk = state.get(WALKS, command.walker) or WalkRecord(), command.walk
+    former = state.get(WALKS, command.walker) or WalkRecord()
+    walk = command.walk
     if former.asked != walk.asked:
         return Changed(0)
     if former.due_ms > state.head.time_ms:

@@ -27,7 +27,8 @@ async def advance_time(leader: Leader) -> bool:
 
 async def set_clock(leader: Leader) -> bool:
     """Tell the tables the wall time, when it is more than MAX_DRIFT_MS from what they reckon."""
-    head, command = await leader.head.look(), SetClock(leader.services.wall_ms())
+    head = await leader.head.look()
+    command = SetClock(leader.services.wall_ms())
     if head is not None and leader.active:
         offset_ms = max(1, command.wall_ms - leader.now_ms())
         if not head.wall_offset_ms or abs(offset_ms - head.wall_offset_ms) > MAX_DRIFT_MS:
@@ -38,7 +39,8 @@ async def set_clock(leader: Leader) -> bool:
 
 async def check_clock(leader: Leader) -> bool:
     services = leader.services
-    clocks, head = await services.database.look(clock.read), await leader.head.look()
+    clocks = await services.database.look(clock.read)
+    head = await leader.head.look()
     if head is not None and leader.active:
         found = clock.complaint(clocks, present_stamp(head), services.wall_ms())
         sentence = f"the cluster's clock, which is that of {services.config.node}, {found}"

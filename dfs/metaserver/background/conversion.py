@@ -89,7 +89,8 @@ class Blocked(Exception):
 
 async def round(leader: Leader) -> bool:
     """See dfs.metaserver.background.leadership."""
-    state, services = leader.conversions, leader.services
+    state = leader.conversions
+    services = leader.services
     if state.has_policies is None:
         state.has_policies = bool(await leader.policies()) or bool(state.has_policies)
     if state.running:
@@ -121,8 +122,10 @@ async def _settle_doubts(leader: Leader) -> None:
 
 async def _find(leader: Leader) -> bool:
     """Look at the files that are due in the queues, and at a page of the review.  Returns whether to go on at once."""
-    state, now = leader.conversions, leader.services.seconds()
-    moved, converted = list(islice(state.moved, FILES)), list(islice(state.converted, FILES))
+    state = leader.conversions
+    now = leader.services.seconds()
+    moved = list(islice(state.moved, FILES))
+    converted = list(islice(state.converted, FILES))
     new = list(takewhile(lambda each: state.new_files[each] <= now, islice(state.new_files, FILES)))
     for queue, file_ids in ((state.moved, moved), (state.converted, converted), (state.new_files, new)):
         for file_id in file_ids:
@@ -139,10 +142,12 @@ async def _find(leader: Leader) -> bool:
 
 async def _review(leader: Leader) -> bool:
     """Run one step of the review of files.  Returns whether the next step should follow at once."""
-    state, services = leader.conversions, leader.services
+    state = leader.conversions
+    services = leader.services
     if (review := state.review) is None or (state.is_crowded and not state.is_tracing):
         return False
-    began, look = services.seconds(), _trace if review.check is Check.SHARING else _check
+    began = services.seconds()
+    look = _trace if review.check is Check.SHARING else _check
     file_ids = await services.database.look(walks.marked, review.check, review.after, FILES)
     await _together(leader, (look(leader, each) for each in file_ids))
     review.seconds += (seconds := services.seconds() - began)
@@ -150,7 +155,8 @@ async def _review(leader: Leader) -> bool:
     if len(file_ids) == FILES:
         review.after = file_ids[-1]
     elif review.check is Check.SHARING:
-        review.check, review.after = Check.SCHEME, 0
+        review.check = Check.SCHEME
+        review.after = 0
     elif state.review is review:
         state.end_review(services.seconds())
     return seconds < SLICE
@@ -176,7 +182,8 @@ async def _trace(leader: Leader, file_id: int) -> Mark | None:
     while at is not None:
         found = await leader.services.database.look(conversions.trace, at, True, {})
         await follow_and_recount(leader, found)
-        at, marks = found.next, marks or [found.mark]
+        at = found.next
+        marks = marks or [found.mark]
     return Mark(Check.SHARING, file_id, marks[0]) if marks[0] else None
 
 
@@ -195,13 +202,15 @@ async def _check(leader: Leader, file_id: int, is_moved: bool = False) -> Mark |
         found = await leader.services.database.look(conversions.walk, at, True)
         is_done = await follow_and_recount(leader, found)
         _queue(leader, found, is_moved)
-        at, mark = found.next, 0 if found.due or not is_done else found.mark if mark is None else mark
+        at = found.next
+        mark = 0 if found.due or not is_done else found.mark if mark is None else mark
     return Mark(Check.SCHEME, file_id, mark) if mark else None
 
 
 async def follow_and_recount(leader: Leader, found: Walked) -> bool:
     """Record who shows shared bytes, and give files their number of copies.  Returns whether none had to wait."""
-    state, propose = leader.conversions, leader.services.database.propose
+    state = leader.conversions
+    propose = leader.services.database.propose
     for file_id, first_row in found.shared:
         await propose(FollowFolder(file_id, first_row), Changed)
     held = found.lowered if state.is_tracing or not found.is_traced else set()
@@ -236,7 +245,8 @@ def _queue(leader: Leader, found: Walked, is_moved: bool) -> None:
 
 
 def _begin(leader: Leader) -> None:
-    state, views = leader.conversions, leader.views()
+    state = leader.conversions
+    views = leader.views()
     is_short = sum(view.free for view in views) < SHORT_OF_SPACE * sum(view.total for view in views)
     share = len(views) / (YIELD if any(view.clients for view in views) and not is_short else 1)
     room = share * BYTES_A_NODE - sum(state.running.values())
@@ -254,7 +264,9 @@ def _begin(leader: Leader) -> None:
 
 
 async def _convert(leader: Leader, key: Key) -> None:
-    state, chunk, work = leader.conversions, None, Conversion(leader, key)
+    state = leader.conversions
+    chunk = None
+    work = Conversion(leader, key)
     try:
         await work.run()
         chunk = await leader.services.database.look(conversions.pieces, *key)
@@ -290,7 +302,9 @@ class Conversion:
     """Converts one chunk to its target scheme.  Raises Blocked, DFSError, RaftError."""
 
     def __init__(self, leader: Leader, key: Key) -> None:
-        self._leader, self._key, self._database = leader, key, leader.services.database
+        self._leader = leader
+        self._key = key
+        self._database = leader.services.database
         self._state = leader.conversions
         self._avoid: set[int] = set()  # nodes at which a write failed
         self._writer = 0
@@ -329,7 +343,8 @@ class Conversion:
 
     async def _write(self, chunk: Pieces) -> str:
         """Have the missing pieces written.  Returns why that failed, or ""."""
-        leader, nodes = self._leader, _nodes(self._leader)
+        leader = self._leader
+        nodes = _nodes(self._leader)
         targets = conversion.targets(chunk, chunk.goal, nodes, self._avoid, leader.services.runtime.random.random)
         if targets is None:
             if conversion.has_leftovers(chunk, leader.may_delete):  # they may be what takes the places
@@ -414,12 +429,15 @@ class Conversion:
             await self._switch(chunk, Policy(chunk.scheme, chunk.scheme.pieces))
 
     async def _remove_retired(self, scheme: Scheme, proven: Sequence[PlacedPiece]) -> None:
-        leader, chunk = self._leader, await self._read()
+        leader = self._leader
+        chunk = await self._read()
         if chunk is None or chunk.scheme != scheme:
             return
-        file_id, generation = FileId(chunk.file_id), Generation(chunk.chunk.generation)
+        file_id = FileId(chunk.file_id)
+        generation = Generation(chunk.chunk.generation)
         survivors = tuple(Survivor(NodeNumber(piece.node), piece.number) for piece in proven)
-        going, orders = [each for each in conversion.retired(chunk) if leader.may_delete(each[1])], []
+        going = [each for each in conversion.retired(chunk) if leader.may_delete(each[1])]
+        orders = []
         for index, node, record in going:
             replica = file_id, index, generation, NodeNumber(node), record.number
             proof = generation, survivors, leader.term, record.evidence
@@ -439,7 +457,9 @@ class Conversion:
 
     async def _wait_for_rate(self, writer: int, targets: Sequence[PlacedPiece], length: int) -> None:
         """Conversions share DFS_MOVE_RATE and DFS_NODE_MOVE_RATE with repair."""
-        leader, limit, seconds = self._leader, self._leader.rate_limit, self._leader.services.seconds
+        leader = self._leader
+        limit = self._leader.rate_limit
+        seconds = self._leader.services.seconds
         while not limit.is_open(seconds()) or limit.wait(writer, 0, seconds()):
             await self._state.next_round()
         leader.check()
@@ -456,7 +476,8 @@ class Conversion:
         return self._leader.pieces_to_read((index, node, chunk.by_index[index].record.sha256) for index, node in held)
 
     def _recode(self, node: int, chunk: Pieces, recode: Recode) -> Deferred[JobResult | None]:
-        record, now = chunk.chunk, self._leader.services.seconds()
+        record = chunk.chunk
+        now = self._leader.services.seconds()
         read = sorted(recode.sources, key=lambda each: each.target.node != node)
         for source in read[: chunk.scheme.data] if recode.outputs else read:
             if source.target.node != node:

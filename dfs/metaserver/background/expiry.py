@@ -71,7 +71,9 @@ async def _tend_folder(leader: Leader, folder: str) -> bool:
 
 async def _expire(leader: Leader, folder: str, names: list[str]) -> list[VersionLook]:
     """End what is too old of these names.  The files go first, because they may leave versions behind."""
-    services, database, now_ms = leader.services, leader.services.database, leader.now_ms()
+    services = leader.services
+    database = leader.services.database
+    now_ms = leader.now_ms()
     rules = await database.look(expiry.get_expiry, folder)
     if files := await database.look(expiry.expired_files, rules, names, now_ms):
         await database.propose(ExpireFiles(folder, services.wall_ms(), files), Changed)
@@ -97,7 +99,9 @@ async def _erase(leader: Leader, folder: str, rules: Expiry, looks: list[Version
 
 async def _look_at_folder(leader: Leader, folder: str, record: ExpiryRecord) -> None:
     """Apply a folder's expiry rules to its multipart uploads."""
-    services, database, now_ms = leader.services, leader.services.database, leader.now_ms()
+    services = leader.services
+    database = leader.services.database
+    now_ms = leader.now_ms()
     rules = [rule for rule in record.expiry.rules if rule.enabled]
     for rule in rules:
         if rule.uploads_after_ms:
@@ -107,7 +111,8 @@ async def _look_at_folder(leader: Leader, folder: str, record: ExpiryRecord) -> 
 
 async def _abort_uploads(leader: Leader, rule: ExpiryRule, now_ms: int) -> None:
     """Multipart uploads that were begun too long ago, whether they are still used or not."""
-    database, after = leader.services.database, ("", 0)
+    database = leader.services.database
+    after = ("", 0)
     while uploads := (await database.look(multipart.list_uploads, ListMultiparts(rule.prefix, *after))).uploads:
         for upload in uploads:
             if await database.look(expiry.is_upload_expired, upload.upload_id, rule.uploads_after_ms, now_ms):

@@ -19,7 +19,8 @@ IDLE_INTERVAL = 1.0  # of an idle leader, while no node can become suspect in be
 
 
 async def round(leader: Leader) -> bool:
-    services, liveness = leader.services, leader.liveness
+    services = leader.services
+    liveness = leader.liveness
     stood_still = liveness.look(services.seconds())
     if stood_still:
         _log.warn(

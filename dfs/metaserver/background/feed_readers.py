@@ -31,7 +31,9 @@ async def round(leader: Leader) -> bool:
 
 
 def _judge_targets(leader: Leader, targets: list[Progress]) -> None:
-    now_ms, late, lost = leader.now_ms(), {}, {}
+    now_ms = leader.now_ms()
+    late = {}
+    lost = {}
     for folder, target, oldest, missed_ms, skipped in targets:
         if oldest and age_ms(oldest, now_ms) > LATE_MS:
             late[target] = f"events have waited for the target '{target}' for more than {LATE_MS // 60_000} minutes"
@@ -46,7 +48,8 @@ def _judge_targets(leader: Leader, targets: list[Progress]) -> None:
 
 
 def _alarm(found: MirrorLag) -> str:
-    mirror, name = found.mirror, found.mirror.name
+    mirror = found.mirror
+    name = found.mirror.name
     if mirror.doubted == RESTORED:
         refusal = waiting(name)
         return f"{refusal.message}; {refusal.hint}"

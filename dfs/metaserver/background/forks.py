@@ -70,7 +70,8 @@ async def round(leader: Leader) -> bool:
 
 def sentence(served: Lineage, fork: Fork) -> str:
     """When the sides parted, and what each has."""
-    parted, witness = parting(served, fork.lineage), fork.where or "A machine's memory"
+    parted = parting(served, fork.lineage)
+    witness = fork.where or "A machine's memory"
     if not fork.lineage.has_runs:  # each of its entries counts as a change
         what = f"{witness} was last written by a release before 0.5.0, and may have changes that the cluster lacks"
         return f"the cluster's history may have forked: {what}"

@@ -28,8 +28,10 @@ AT_ONCE = 256
 
 
 async def round(leader: Leader) -> bool:
-    services, collector = leader.services, leader.garbage
-    request, numbers = collector.request(services.seconds()), services.roster.numbers()
+    services = leader.services
+    collector = leader.garbage
+    request = collector.request(services.seconds())
+    numbers = services.roster.numbers()
     if request is not None:
         reply = await services.database.look(answer, request)
         if not leader.active:

@@ -25,7 +25,8 @@ JUST_WRITTEN_MS = 5_000
 
 async def expire_uploads(leader: Leader) -> bool:
     """Expire abandoned uploads, long after their lease has ended."""
-    database, leases = leader.services.database, leader.leases
+    database = leader.services.database
+    leases = leader.leases
     head = await leader.head.look()
     if head is None or not leader.active:
         return False
@@ -41,7 +42,8 @@ async def expire_uploads(leader: Leader) -> bool:
 
 async def end_multiparts(leader: Leader) -> bool:
     """Release the parts of ended multipart uploads, and expire idle uploads."""
-    database, head = leader.services.database, await leader.head.look()
+    database = leader.services.database
+    head = await leader.head.look()
     if head is None or not leader.active:
         return False
     since_ms = max(0, head.time_ms - int(leader.services.config.upload_ttl * 1000))

@@ -155,7 +155,8 @@ class Leadership:
                 await deferLater(leader.services.runtime.reactor, LOAD_AGAIN)
 
     async def _load(self) -> None:
-        leader, services = self.leader, self.leader.services
+        leader = self.leader
+        services = self.leader.services
         database = services.database
         if services.config.is_read_only:
             await read_only.begin(services)

@@ -18,7 +18,8 @@ MAX_UNTRIMMED = 32  # chunks that were copied for the balance and wait until the
 
 
 async def round(leader: Leader) -> bool:
-    services, planner = leader.services, leader.copies
+    services = leader.services
+    planner = leader.copies
     care = await leader.care.look()
     is_balancing = care.balancing == Balancing.ON and leader.trims.busy() < MAX_UNTRIMMED
     planner.rebalance(leader.balance(care.threshold) if is_balancing else None, services.seconds())
@@ -60,7 +61,8 @@ async def _look_after(leader: Leader, number: int) -> bool:
 
 async def _remove(leader: Leader, number: int, incarnation: bytes, inspection: Inspection | None) -> bool:
     """Take a page of what is recorded at the node off the record, and with the last of it the node itself."""
-    database, removals = leader.services.database, leader.removals
+    database = leader.services.database
+    removals = leader.removals
     after = removals.next(number, leader.services.seconds())
     if after is None:
         return False

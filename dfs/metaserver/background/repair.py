@@ -29,10 +29,12 @@ MIN_SLICE = 0.001  # of them for planning, however long it took to judge what wa
 
 async def round(leader: Leader) -> bool:
     """See dfs.metaserver.background.leadership: read a page, then order what can be ordered."""
-    services, planner = leader.services, leader.copies
+    services = leader.services
+    planner = leader.copies
     if not leader.has_inventories():
         return False
-    began, request = services.seconds(), planner.request()
+    began = services.seconds()
+    request = planner.request()
     if request is not None:
         reply = await services.database.look(answer, request)
         # A page is judged by what the planner knows of the nodes: a drain is finished as of that entry.
@@ -68,8 +70,10 @@ def _probe(leader: Leader, source: int, node: int, now: float) -> None:
 
 
 def _order(leader: Leader, copy: Copy) -> None:
-    services, chunk = leader.services, copy.chunk
-    target, now = services.roster.target(copy.target), services.seconds()
+    services = leader.services
+    chunk = copy.chunk
+    target = services.roster.target(copy.target)
+    now = services.seconds()
     if target is None:
         leader.copies.result(copy.job, False, now)
         return
@@ -86,13 +90,15 @@ def _order(leader: Leader, copy: Copy) -> None:
 
 def _rebuild(leader: Leader, copy: Copy) -> Job:
     """The job that makes a lost shard from the others.  It must come out with the hash that is recorded."""
-    shard, siblings = copy.chunk, copy.chunk.siblings
+    shard = copy.chunk
+    siblings = copy.chunk.siblings
     assert shard.coded is not None
     held = [(index, node) for index, each in siblings.items() for node in each.nodes if node in leader.services.roster]
     ordered = by_health(held, {node: leader.view(node) for _, node in held})
     sources = leader.pieces_to_read((index, node, siblings[index].sha256) for index, node in ordered)
     evidence = REPLACES_LOST if copy.urgency < Need.LEAVING else 0
     output = leader.piece_to_write(shard.file_id, shard.generation, shard.index, copy.target, shard.sha256, evidence)
-    whole, recode = shard.coded.record, Recode(sources, (output,), shard.scheme.parity)
+    whole = shard.coded.record
+    recode = Recode(sources, (output,), shard.scheme.parity)
     where = shard.file_id, chunk_of(shard.index), shard.generation
     return make_job(copy.job, JobKind.RECODE, *where, whole.length, whole.sha256, recode=recode)

@@ -26,11 +26,14 @@ TIGHT_WAIT_TIMEOUT = 600.0
 
 
 async def round(leader: Leader) -> bool:
-    returning, now = leader.returning, leader.services.seconds()
+    returning = leader.returning
+    now = leader.services.seconds()
     if leader.is_freeing_space():
         returning.expect(now)
-    head, services = await leader.head.look(), leader.services
-    margins, need = Margins(services.roster, leader.views(), head), returning.needed(now)
+    head = await leader.head.look()
+    services = leader.services
+    margins = Margins(services.roster, leader.views(), head)
+    need = returning.needed(now)
     if head is None or not head.waiting + head.stand_ins or not (margins.is_any_short or need.disks):
         returning.trash_waits_since = None
         return False
@@ -48,7 +51,8 @@ async def round(leader: Leader) -> bool:
 
 
 async def _end_early(leader: Leader, missing: int) -> None:
-    database, count = leader.services.database, 0
+    database = leader.services.database
+    count = 0
     while missing > 0 and leader.active:
         ended: list[int] = []
         for file_id, file in await database.look(queries.next_in_trash, MAX_ENDED):
@@ -59,7 +63,8 @@ async def _end_early(leader: Leader, missing: int) -> None:
             break
         count += await trash.end_early(leader, tuple(ended), TrashCause.DISKS)
         now = leader.services.seconds()
-        leader.returning.trash_ended, leader.returning.trash_waits_since = now, None
+        leader.returning.trash_ended = now
+        leader.returning.trash_waits_since = None
         leader.returning.expect(now)
     if count:
         _log.warn("the disks are nearly full, so the trash ends early; deleted files ended: {count}", count=count)

@@ -18,8 +18,11 @@ from dfs.protocol.values import NodeState
 
 
 async def round(leader: Leader) -> bool:
-    sweeps, trims, services = leader.copies.sweeps, leader.trims, leader.services
-    sweeps.has_missed_surplus, trims.has_missed = sweeps.has_missed_surplus or trims.has_missed, False
+    sweeps = leader.copies.sweeps
+    trims = leader.trims
+    services = leader.services
+    sweeps.has_missed_surplus = sweeps.has_missed_surplus or trims.has_missed
+    trims.has_missed = False
     views = leader.views()
     knows_room = _knows_room(views)
     sweeps.is_held = trims.busy() > trimmer.MAX_WAITING // 2 or not knows_room
@@ -43,11 +46,13 @@ def _knows_room(views: tuple[NodeView, ...]) -> bool:
 
 def _advanced(leader: Leader, walk: WalkRecord) -> WalkRecord:
     """The walk's record with its position updated, which happens every KEEP_EVERY seconds and at its end."""
-    sweeps, now = leader.copies.sweeps, leader.services.seconds()
+    sweeps = leader.copies.sweeps
+    now = leader.services.seconds()
     is_over = SWEEP not in sweeps.after and not leader.copies.is_busy()
     if walk.stage is Stage.RESTING or not (is_over or now >= sweeps.kept_at + KEEP_EVERY):
         return walk
-    at, sweeps.kept_at = leader.copies.swept_to(walk.at), now
+    at = leader.copies.swept_to(walk.at)
+    sweeps.kept_at = now
     if at is not None:
         return evolve(walk, at=at)
     if sweeps.all_began is not None:
@@ -57,10 +62,12 @@ def _advanced(leader: Leader, walk: WalkRecord) -> WalkRecord:
 
 
 async def _begun(leader: Leader, walk: WalkRecord, views: tuple[NodeView, ...]) -> WalkRecord:
-    sweeps, head = leader.copies.sweeps, await leader.head.look()
+    sweeps = leader.copies.sweeps
+    head = await leader.head.look()
     if head is None or not head.chunks:
         return walk
-    first_unfinished, now = await leader.first_unfinished.look(), leader.services.seconds()
+    first_unfinished = await leader.first_unfinished.look()
+    now = leader.services.seconds()
     stored = head.generation, head.chunks
     wants_new = stored != sweeps.stored and now >= sweeps.new_at + AGAIN
     must_rest = sweeps.rest.left(now) > 0
@@ -68,6 +75,7 @@ async def _begun(leader: Leader, walk: WalkRecord, views: tuple[NodeView, ...]) 
     if begins:
         if not walk.at:
             sweeps.all_began = now
-        sweeps.stored, sweeps.new_at = stored, now
+        sweeps.stored = stored
+        sweeps.new_at = now
         sweeps.go_on_with(walk)
     return walk

@@ -41,7 +41,8 @@ async def round(leader: Leader) -> bool:
         leader.conversions.events_missed()
     for event in events:
         await _happened(leader, event)
-    leader.followed, leader.is_current = applied, True
+    leader.followed = applied
+    leader.is_current = True
     if events:
         leader.wake("repair")
     return False
@@ -52,7 +53,8 @@ async def _load_nodes(leader: Leader) -> None:
     Load the chunk servers from the tables.  Each node gets a full time-out from now.  A node that was removed meanwhile
     is forgotten.
     """
-    after, gone = 0, set(leader.services.roster.numbers())
+    after = 0
+    gone = set(leader.services.roster.numbers())
     while page := await leader.services.database.look(_nodes_page, after):
         for number, record, life in page:
             _recorded(leader, number, record, life)

@@ -20,7 +20,8 @@ from dfs.protocol.values import FileId, Generation, NodeNumber
 
 
 async def round(leader: Leader) -> bool:
-    database, trims = leader.services.database, leader.trims
+    database = leader.services.database
+    trims = leader.trims
     trims.expire(leader.services.seconds())
     if not leader.copies.is_short():
         await _read_surplus(leader)
@@ -79,7 +80,8 @@ def _verify(leader: Leader, verify: Verify) -> None:
 
 
 def _trim(leader: Leader, order: Order) -> None:
-    trim, chunk = order.trim, order.trim.copies
+    trim = order.trim
+    chunk = order.trim.copies
     removal = Removal(
         kind=RemovalKind.SURPLUS,
         file_id=FileId(chunk.file_id),

@@ -23,7 +23,8 @@ PAGES = 20  # of a round at most
 
 
 async def round(leader: Leader) -> bool:
-    state, services = leader.conversions, leader.services
+    state = leader.conversions
+    services = leader.services
     kept = await leader.kept_walk.look()
     if kept is None or not leader.has_inventories():
         return False
@@ -68,7 +69,8 @@ async def _read_page(leader: Leader, walk: Walk, folder: str) -> bool:
     if files:
         await database.propose(MarkFiles(tuple(sorted(files))), Changed)
         leader.conversions.review_soon()
-    walk.at, walk.traced = found.next or walk.at, traced
+    walk.at = found.next or walk.at
+    walk.traced = traced
     return found.next is not None
 
 

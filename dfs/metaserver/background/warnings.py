@@ -26,7 +26,8 @@ async def round(leader: Leader) -> bool:
 
 def _singles(leader: Leader) -> dict[str, str]:
     """The alarm for chunks that have a single copy and no server for another, once repair is idle."""
-    debt, work = leader.copies.debt(), leader.copies.work()
+    debt = leader.copies.debt()
+    work = leader.copies.work()
     if not debt.single or not work.unplaceable or work.backlog or work.copying:
         return {}
     return {"": f"chunks with a single copy and no server for another: {debt.single} ({work.reason})"}
@@ -34,7 +35,8 @@ def _singles(leader: Leader) -> dict[str, str]:
 
 def _drains(leader: Leader) -> dict[str, str]:
     """Drains that wait for a place, and for nothing else."""
-    planner, found = leader.copies, {}
+    planner = leader.copies
+    found = {}
     work = planner.work()
     if not work.unplaceable or work.backlog or work.copying:
         return {}
@@ -47,7 +49,8 @@ def _drains(leader: Leader) -> dict[str, str]:
 
 
 def _links(leader: Leader) -> dict[str, str]:
-    name, found = leader.services.roster.name, {}
+    name = leader.services.roster.name
+    found = {}
     for source, target in leader.copies.links.reported(leader.services.seconds(), leader.liveness.heard_last):
         found[f"{name(source)} to {name(target)}"] = (
             f"{name(source)} cannot reach {name(target)}, although both are running, so copies use other servers"

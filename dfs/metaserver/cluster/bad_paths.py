@@ -22,7 +22,8 @@ def review_paths(roster: Roster, alarms: Alarms, now: float) -> None:
         for node, rate in rates.items():
             if node not in roster or not lives(node) or not lives(reporter):
                 continue
-            here, there = roster.name(reporter), roster.name(node)
+            here = roster.name(reporter)
+            there = roster.name(node)
             if rate:
                 slow.add(node)
                 slow_links[there] = (

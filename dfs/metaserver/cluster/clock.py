@@ -34,7 +34,9 @@ class ClusterClock:
     """One member's estimate of cluster time.  Pure: ``now`` is always monotonic seconds."""
 
     def __init__(self, now: float) -> None:
-        self._base_ms, self._since, self._runs = 0.0, now, False
+        self._base_ms = 0.0
+        self._since = now
+        self._runs = False
         self._term = 0  # of the leader whose time it continues
         self._applied_ms = 0
 
@@ -50,11 +52,15 @@ class ClusterClock:
 
         :param runs: whether the time from now on counts.
         """
-        self._base_ms, self._since, self._runs = self._exact_ms(now), now, runs
+        self._base_ms = self._exact_ms(now)
+        self._since = now
+        self._runs = runs
 
     def told(self, time_ms: int, term: int, now: float) -> None:
         """The leader of the present term says so."""
-        self._base_ms, self._since, self._term = time_ms, now, term
+        self._base_ms = time_ms
+        self._since = now
+        self._term = term
 
     def applied(self, time_ms: int, term: int, now: float) -> None:
         """The tables have this time, and their last entry has this term.
@@ -83,10 +89,14 @@ class Timekeeper:
     def __init__(
         self, reactor: IReactorTime, machine: MetadataMachine, raft: Callable[[], RaftStatus], peers: Peers
     ) -> None:
-        self._seconds, self._machine, self._raft, self._peers = reactor.seconds, machine, raft, peers
+        self._seconds = reactor.seconds
+        self._machine = machine
+        self._raft = raft
+        self._peers = peers
         self._clock = ClusterClock(self._seconds())
         self.ticker = Ticker(reactor, INTERVAL, self._tick, "cluster time")
-        self._told_term, self._told_at = 0, 0.0
+        self._told_term = 0
+        self._told_at = 0.0
         self._asking: Deferred[None] | None = None
         self.is_held: Callable[[], bool] = lambda: False
 

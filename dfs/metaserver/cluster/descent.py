@@ -44,7 +44,9 @@ class Descent:
     """
 
     def __init__(self, raft: RaftNode, lineage: Callable[[], Lineage], last_run: Callable[[], Run | None]) -> None:
-        self._raft, self._lineage, self._last_run = raft, lineage, last_run
+        self._raft = raft
+        self._lineage = lineage
+        self._last_run = last_run
         self._told: WeakKeyDictionary[IConnection, object] = WeakKeyDictionary()
         self._heard: WeakKeyDictionary[IConnection, Lineage] = WeakKeyDictionary()
         self.parted: dict[str, Lineage] = {}
@@ -70,7 +72,8 @@ class Descent:
 
     def admits(self, connection: IConnection, payload: bytes) -> bool:
         """Whether Raft gets this message.  Raises BadRequest."""
-        name, is_announcement = connection.peer.name, payload.startswith(MARK)
+        name = connection.peer.name
+        is_announcement = payload.startswith(MARK)
         if is_announcement:
             self._hear(connection, payload)
         theirs = self._heard.get(connection)

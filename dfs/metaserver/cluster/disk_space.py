@@ -49,8 +49,13 @@ class DiskSpace:
     """
 
     def __init__(self, config: MetaConfig, runtime: Runtime, disk: IDisk, alarms: Alarms) -> None:
-        self.node, self.tables, self.is_short, self.is_tight = config.node, 0, False, False
-        self._disk, self._folder, self._alarms = disk, config.folder, alarms
+        self.node = config.node
+        self.tables = 0
+        self.is_short = False
+        self.is_tight = False
+        self._disk = disk
+        self._folder = config.folder
+        self._alarms = alarms
         self._marks: WatermarksOf = config.marks
         self.ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "disk space")
         self._looking: Deferred[None] | None = None
@@ -60,7 +65,10 @@ class DiskSpace:
 
     def start(self, executor: ISerialExecutor, machine: MetadataMachine, raft: RaftNode) -> None:
         """:param executor: that of the tables."""
-        self._executor, self._machine, self._raft, self._is_running = executor, machine, raft, True
+        self._executor = executor
+        self._machine = machine
+        self._raft = raft
+        self._is_running = True
         raft.allow_backlog(self._backlog)
         self.ticker.start(now=True)
 
@@ -81,7 +89,8 @@ class DiskSpace:
             return False
         if self._raft.is_full:
             return True
-        for_log, for_tables = self._raft.reserved, self._machine.reserved
+        for_log = self._raft.reserved
+        for_tables = self._machine.reserved
         free = self._space.writable + self._held if for_log + for_tables < MIB else 0
         return free + min(for_log, for_tables - self._marks(self._space.total, self.tables).log) < LAST_PART
 
@@ -93,7 +102,8 @@ class DiskSpace:
         return self._marks(self._space.total, self.tables).backlog(self._space.writable, LONGEST_BACKLOG)
 
     def _backlog(self) -> int:
-        space, tables = self._space, self.tables
+        space = self._space
+        tables = self.tables
         return 0 if space is None else self._marks(space.total, tables).backlog(space.writable, tables)
 
     def _tick(self, _ticks: int) -> None:
@@ -126,7 +136,8 @@ class DiskSpace:
 
     def _keep_reserve(self) -> tuple[Space, int]:
         """Returns the space of the disk, and how much the log should reserve now, or 0.  Blocks."""
-        before, space = self._space, self._disk.space(self._folder)
+        before = self._space
+        space = self._disk.space(self._folder)
         self._space, marks = space, self._marks(space.total, self.tables)
         if for_tables := to_reserve(marks, space, self._machine.reserved, marks.tables_reserve):
             self._machine.store.reserve(for_tables)
@@ -141,7 +152,8 @@ class DiskSpace:
             ballast.resize(self._disk, self._folder, length)
             if space.writable < marks.log:
                 _log.warn("the disk of {folder} is full, so the metadata member uses its reserve", folder=self._folder)
-        self._asked, self._held = length, held
+        self._asked = length
+        self._held = held
 
 
 def to_reserve(marks: Watermarks, space: Space, reserved: int, wanted: int) -> int:
@@ -150,7 +162,8 @@ def to_reserve(marks: Watermarks, space: Space, reserved: int, wanted: int) -> i
     They leave enough free for a new segment of the log, and for the disk not to look overfull.  Only for the least
     reserve, without which the member would soon be exhausted, they take any free space.  They take a third at a time,
     so that each gets some: Berkeley DB allocates twice as much as it reserves."""
-    free, least = space.writable, wanted - marks.step + min(marks.step // 2, MIN_SPARE)
+    free = space.writable
+    least = wanted - marks.step + min(marks.step // 2, MIN_SPARE)
     length = max(
         min(wanted + MIB, reserved + (free - marks.member // 2 - LOG_SEGMENT) // 3),
         min(least + MIB, reserved + free // 3),
@@ -168,14 +181,18 @@ class ClusterDiskSpace:
     """
 
     def __init__(self, own: DiskSpace, peers: Peers, members: Members, alarms: Alarms) -> None:
-        self._own, self._peers, self._members, self._alarms = own, peers, members, alarms
+        self._own = own
+        self._peers = peers
+        self._members = members
+        self._alarms = alarms
         self.short: list[str] = []
         self.disks: dict[str, DiskInfo | None] = {}
         self.is_read_only = False
         self._answers: dict[str, RoomFound | None] = {}  # None for a member that did not answer
         self._asking: set[str] = set()
         self._voters: tuple[str, ...] = ()
-        self._rounds, self._is_any_short = 0, False
+        self._rounds = 0
+        self._is_any_short = False
 
     def tend(self) -> None:
         """Poll the members if needed, and refuse changes if space is exhausted.  Called once in each interval."""

@@ -51,8 +51,10 @@ class FeatureLevel:
     """What a leader knows of the members' levels."""
 
     def __init__(self, identities: MemberIdentities, database: Database, peers: Peers, members: Members) -> None:
-        self._identities, self._database = identities, database
-        self._peers, self._members = peers, members
+        self._identities = identities
+        self._database = database
+        self._peers = peers
+        self._members = members
 
     def has(self, level: int) -> bool:
         """Whether all members understand the commands of this level, and so those of the levels below."""

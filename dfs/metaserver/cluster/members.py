@@ -15,7 +15,8 @@ class Members(Mapping[str, str]):
     """
 
     def __init__(self, known: Mapping[str, str], is_fixed: bool = False) -> None:
-        self._known, self._is_fixed = dict(known), is_fixed
+        self._known = dict(known)
+        self._is_fixed = is_fixed
         self._addresses = dict(sorted(known.items()))
         self._since: dict[str, float] = {}
         self._moved: dict[str, str] = {}

@@ -32,7 +32,10 @@ class OwnDisk:
     def __init__(
         self, config: MetaConfig, runtime: Runtime, alarms: Alarms, probed: Callable[[Condition], None]
     ) -> None:
-        self._config, self._runtime, self._alarms, self._probed = config, runtime, alarms, probed
+        self._config = config
+        self._runtime = runtime
+        self._alarms = alarms
+        self._probed = probed
         self._watch: DiskWatch | None = None
         self._ticker: Ticker | None = None
         self._executor: ISerialExecutor | None = None

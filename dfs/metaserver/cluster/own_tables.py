@@ -39,7 +39,8 @@ _log = Logger()
 INTERVAL = 1.0
 STALL_CPU, HANG_CPU = 3.0, 20.0
 """Seconds of the processor in one call."""
-STALL_TICKS, HANG_TICKS = 30, 600
+STALL_TICKS = 30
+HANG_TICKS = 600
 
 FIRST_SCRUB = 60.0
 """Seconds after a start in which the scrub leaves the disk to the requests."""
@@ -78,8 +79,13 @@ class OwnTables:
         stalled: Callable[[], None],
         failed: Callable[[Failure], None],
     ) -> None:
-        self._config, self._runtime, self._disk, self._alarms = config, runtime, disk, alarms
-        self._own_disk, self._stalled, self._failed = own_disk, stalled, failed
+        self._config = config
+        self._runtime = runtime
+        self._disk = disk
+        self._alarms = alarms
+        self._own_disk = own_disk
+        self._stalled = stalled
+        self._failed = failed
         self._ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "tables")
         self._call: object = None  # in which the thread was at the last tick
         self._cpu_before = 0.0
@@ -91,7 +97,8 @@ class OwnTables:
 
     async def prepare(self, executor: ISerialExecutor, machine: MetadataMachine) -> None:
         """Call this before any entry is applied.  Raises DiskError."""
-        self._executor, self._machine = executor, machine
+        self._executor = executor
+        self._machine = machine
         self._has_aside = await executor.run(self._load)
         if not machine.applied().index:  # new tables need no pass yet, and it would wake a disk that has come to rest
             machine.scrub.ended = int(self._runtime.wall_time())
@@ -124,7 +131,8 @@ class OwnTables:
             when(Deferred.fromCoroutine(self._scrub()), lambda _: None, self._failed)
 
     def _tell(self, is_stalled: bool = False) -> None:
-        node, folder = self._config.node, self._config.folder
+        node = self._config.node
+        folder = self._config.folder
         if is_stalled:
             sentence = f"{node} cannot lead, because the metadata in {folder} does not answer"
         else:
@@ -141,7 +149,10 @@ class OwnTables:
     def _watch(self) -> None:
         call, cpu = self._executor.busy_with()
         if call is None or call != self._call:
-            self._call, self._cpu_before, self._ticks, self._sound_ticks = call, cpu, 0, 0
+            self._call = call
+            self._cpu_before = cpu
+            self._ticks = 0
+            self._sound_ticks = 0
         else:
             self._ticks += 1
             self._sound_ticks += 1

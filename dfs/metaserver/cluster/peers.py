@@ -35,7 +35,9 @@ class Peers:
         self, runtime: Runtime, node: str, addresses: Mapping[str, str], admits: Callable[[str, bytes], bool]
     ) -> None:
         self._node = node
-        self._runtime, self._addresses, self._admits = runtime, addresses, admits
+        self._runtime = runtime
+        self._addresses = addresses
+        self._admits = admits
         self._connections: ControlConnections | None = None
 
     def start(self, identity: Identity) -> None:
@@ -49,7 +51,8 @@ class Peers:
 
     def stop(self) -> Deferred[None] | None:
         """Close all connections; fires when they are closed.  None where there are none."""
-        connections, self._connections = self._connections, None
+        connections = self._connections
+        self._connections = None
         return connections.stop() if connections is not None else None
 
     async def ask(self, member: str, request: object, answer: type[Answer]) -> Answer:

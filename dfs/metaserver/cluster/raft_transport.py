@@ -80,7 +80,10 @@ class RaftTransport:
         self, raft: RaftNode, descent: Descent, identity: Identity, service: IService, cluster_time: Callable[[], int]
     ) -> None:
         """Begin to dial; ``service`` hears what comes over the connections that we dialed."""
-        self._raft, self._identity, self._service, self._cluster_time = raft, identity, service, cluster_time
+        self._raft = raft
+        self._identity = identity
+        self._service = service
+        self._cluster_time = cluster_time
         self._descent = descent
         self._dial()
 

@@ -15,7 +15,8 @@ class Refusals:
     """The servers that this member has refused lately."""
 
     def __init__(self, alarms: Alarms, seconds: Callable[[], float]) -> None:
-        self._alarms, self._seconds = alarms, seconds
+        self._alarms = alarms
+        self._seconds = seconds
         self._latest: dict[str, tuple[ProblemKind, float]] = {}
 
     def refused(self, kind: ProblemKind, name: str, sentence: str) -> None:

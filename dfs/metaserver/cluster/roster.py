@@ -75,7 +75,8 @@ class Opinions:
     any thread."""
 
     def __init__(self, entries: Mapping[int, ChunkServerEntry], judge: Callable[[int], NodeState]) -> None:
-        self._entries, self._judge = entries, judge
+        self._entries = entries
+        self._judge = judge
 
     def get(self, number: int, default: NodeState) -> NodeState:
         """The state of a node, or ``default`` if the node is unknown."""
@@ -92,7 +93,8 @@ class Roster:
     """
 
     def __init__(self, suspect_after: float, marks: WatermarksOf = watermarks_of) -> None:
-        self._suspect_after, self._marks = suspect_after, marks
+        self._suspect_after = suspect_after
+        self._marks = marks
         self.tables = 0
         self._entries: dict[int, ChunkServerEntry] = {}
         self._machines: dict[str, set[int]] = {}  # host -> its nodes that are not dead
@@ -186,7 +188,9 @@ class Roster:
         entry = self._entries.get(number)
         if entry is not None:
             self.changed.add(number)
-            entry.heard, entry.total, entry.available = now, request.total, request.available or 0
+            entry.heard = now
+            entry.total = request.total
+            entry.available = request.available or 0
             entry.promised = entry.promised_bytes = 0
 
     def beat(self, beat: Heartbeat, now: float, pause: float = 0.0) -> None:
@@ -201,10 +205,15 @@ class Roster:
         entry.heard = now
         entry.pause = pause
         entry.promised = entry.promised_bytes = 0
-        entry.total, entry.available, entry.used = beat.total, beat.available or 0, beat.used
+        entry.total = beat.total
+        entry.available = beat.available or 0
+        entry.used = beat.used
         entry.is_freeing = beat.is_freeing
-        entry.chunks, entry.quarantined, entry.streams = beat.chunks, beat.quarantined, beat.streams
-        entry.clients, entry.client_rate = beat.clients, beat.client_rate
+        entry.chunks = beat.chunks
+        entry.quarantined = beat.quarantined
+        entry.streams = beat.streams
+        entry.clients = beat.clients
+        entry.client_rate = beat.client_rate
         entry.ring = beat.ring
 
     def ring_holders(self, now: float) -> list[RingHolder]:
@@ -220,8 +229,11 @@ class Roster:
         entry = self._entries.get(report.node)
         if entry is not None:
             self.changed.add(report.node)
-            entry.trouble, entry.quarantined_bytes = report.trouble, report.quarantined
-            entry.scrubbed, entry.to_scrub, entry.disk = report.scrubbed, report.to_scrub, report.disk
+            entry.trouble = report.trouble
+            entry.quarantined_bytes = report.quarantined
+            entry.scrubbed = report.scrubbed
+            entry.to_scrub = report.to_scrub
+            entry.disk = report.disk
             self.bad_paths[report.node] = {
                 node: path.rate for path in report.bad_paths if (node := self.find(path.node)) is not None
             }
@@ -283,7 +295,8 @@ class Roster:
         suspect even during a drain or maintenance."""
 
         def for_readers(number: int) -> NodeState:
-            state, entry = judge(number), self._entries.get(number)
+            state = judge(number)
+            entry = self._entries.get(number)
             has_failed = entry is not None and entry.disk_state is DiskState.FAILED
             return NodeState.SUSPECT if has_failed and state is not NodeState.DEAD else state
 
@@ -340,7 +353,8 @@ class Roster:
             state = NodeState.DRAINED
         elif entry.trouble and state is NodeState.ALIVE:
             state = NodeState.SUSPECT
-        marks, left = self.marks(entry), entry.available - entry.promised_bytes
+        marks = self.marks(entry)
+        left = entry.available - entry.promised_bytes
         # A chunk of any length needs room for a usual one, so less than that is promised without taking room away.
         for_uploads = left + entry.promised_bytes % CHUNK_SIZE
         return NodeView(

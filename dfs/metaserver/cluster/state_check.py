@@ -24,8 +24,12 @@ class StateCheck:
     def __init__(
         self, node: str, machine: MetadataMachine, database: Database, peers: Peers, members: Members, alarms: Alarms
     ) -> None:
-        self._node, self._machine, self._database = node, machine, database
-        self._peers, self._members, self._alarms = peers, members, alarms
+        self._node = node
+        self._machine = machine
+        self._database = database
+        self._peers = peers
+        self._members = members
+        self._alarms = alarms
         self._equal_at = -1  # the last applied entry when all members were found equal
         self._skipped = 0
 

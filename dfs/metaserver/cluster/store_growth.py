@@ -63,8 +63,12 @@ class StoreGrowth:
         alarms: Alarms,
         failed: Callable[[Failure], None],
     ) -> None:
-        self._config, self._members, self._peers = config, members, peers
-        self._space, self._alarms, self._failed = space, alarms, failed
+        self._config = config
+        self._members = members
+        self._peers = peers
+        self._space = space
+        self._alarms = alarms
+        self._failed = failed
         self.ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "store growth")
         self.has_turn = self._is_working = False
         self._rest = 0  # ticks
@@ -72,7 +76,8 @@ class StoreGrowth:
 
     def start(self, executor: ISerialExecutor, machine: MetadataMachine) -> None:
         """:param executor: that of the tables."""
-        self._executor, self._machine = executor, machine
+        self._executor = executor
+        self._machine = machine
         if machine.is_provisional:
             self.ticker.start()
 
@@ -103,7 +108,8 @@ class StoreGrowth:
                     pass
         except NotConverted as error:
             self._put_off(count, error)
-        self.has_turn, self._is_working = self._machine.is_converting, False
+        self.has_turn = self._machine.is_converting
+        self._is_working = False
 
     async def _take_turn(self) -> bool:
         self.has_turn = True

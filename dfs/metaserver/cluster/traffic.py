@@ -12,9 +12,11 @@ class Traffic:
 
     def add(self, before: Metrics, after: Metrics, wall_time: float) -> None:
         """Count what a gateway did between two reports.  Its counters begin at zero when it restarts."""
-        received, sent = after.received - before.received, after.sent - before.sent
+        received = after.received - before.received
+        sent = after.sent - before.sent
         if min(after.uptime_ms - before.uptime_ms, received, sent) < 0:
-            received, sent = after.received, after.sent
+            received = after.received
+            sent = after.sent
         minute = int(wall_time // 60)
         if minute not in self._minutes:
             self._minutes = {each.minute: each for each in self.samples(wall_time)}

@@ -129,7 +129,8 @@ class Backlog:
                 queues[entry.urgency].move_to_end(key)
 
     def _queues(self, entry: BacklogEntry) -> list[tuple[int, _Queues]]:
-        found, of_source = [(ALL, self._all)], self._of_source
+        found = [(ALL, self._all)]
+        of_source = self._of_source
         for node in dict.fromkeys(entry.holders + entry.chunk.retired):
             queues = of_source.get(node)
             if queues is None:
@@ -155,7 +156,8 @@ class Backlog:
             sources = self._sources[urgency]
             few, many = (idle, sources) if len(idle) <= len(sources) else (sources, idle)
             nodes = tuple(few)
-            first, left = int(draw() * len(nodes)), most
+            first = int(draw() * len(nodes))
+            left = most
             nodes = nodes[first:] + nodes[:first]
             for at in range(0, len(nodes), TOGETHER):
                 turns = deque((node, 0) for node in nodes[at : at + TOGETHER] if node in many)

@@ -42,7 +42,8 @@ class Fill:
 def fills(loads: Iterable[Load]) -> list[Fill]:
     """How full each node of known size is, and how far it is from its fair share."""
     known = [load for load in loads if load.total > 0]
-    total, held = sum(load.total for load in known), sum(load.bytes for load in known)
+    total = sum(load.total for load in known)
+    held = sum(load.bytes for load in known)
     found = []
     for load in known:
         fair = load.total * held // max(total, 1)

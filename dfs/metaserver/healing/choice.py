@@ -60,7 +60,9 @@ class CopyChoice:
     """
 
     def __init__(self, chunk: ChunkCopies, urgency: int, idle: IdleNodes, balance: Balance | None) -> None:
-        self._chunk, self._urgency, self._idle = chunk, urgency, idle
+        self._chunk = chunk
+        self._urgency = urgency
+        self._idle = idle
         living = idle.living
         stay = staying(chunk.nodes, living)
         self._others = chunk.others
@@ -80,7 +82,8 @@ class CopyChoice:
 
     def _avoid_full_machines(self) -> None:
         """A shard goes to a machine that already has as many as may be lost only if there is no other place."""
-        parity, counted = self._chunk.scheme.parity, counts(self._near)
+        parity = self._chunk.scheme.parity
+        counted = counts(self._near)
         full = (node for node, view in self._idle.living.items() if closeness_by(view.rack, counted)[-1] >= parity)
         excluded = {*self._excluded, *full}
         if self._idle.places[0].has_besides(excluded):
@@ -94,7 +97,8 @@ class CopyChoice:
         """A node that was told to remove its replica and may still have it: cheaper than any copy."""
         if self._urgency > Need.LEAVING:
             return None
-        idle, living = self._idle.nodes, self._idle.living
+        idle = self._idle.nodes
+        living = self._idle.living
         is_last = not counting(self._chunk.nodes, living)  # then also on a node that leaves: no other node has it
         may = [n for n in self._chunk.retired if n in idle and (is_last or living[n].state is NodeState.ALIVE)]
         return may[0] if may else None
@@ -127,7 +131,8 @@ class CopyChoice:
     def source(self, target: int, streams: Streams, links: BrokenLinks, now: float) -> int | None:
         """The most reliable one: no recent failures, alive, least busy.  A lost shard is rebuilt by a node that has
         another shard."""
-        living, idle = self._idle.living, self._idle.nodes
+        living = self._idle.living
+        idle = self._idle.nodes
         holders = counting(self._chunk.nodes, living) or counting(self._others, living)
         live = [node for node in holders if node in idle and node != target]
         if len(live) < 2:
@@ -150,7 +155,9 @@ def urgency_of(chunk: ChunkCopies, views: Mapping[int, NodeView], racks: placeme
     """How urgently a chunk or a shard needs another replica: a Need, or the number of its live copies."""
     if chunk.coded is None:
         return need(chunk.nodes, chunk.wanted, views, racks)
-    live, stay, parity = live_copies(chunk, views), staying(chunk.nodes, views), chunk.scheme.parity
+    live = live_copies(chunk, views)
+    stay = staying(chunk.nodes, views)
+    parity = chunk.scheme.parity
     if live <= parity or not stay:
         return live if live <= parity else Need.LEAVING
     return shard_need(stay[0], chunk.others, parity, views, racks) if len(stay) == 1 else Need.NOTHING
@@ -163,7 +170,8 @@ class ChunkNeeds:
     """
 
     def __init__(self, nodes: Mapping[int, NodeView], idle: IdleNodes) -> None:
-        self._nodes, self._idle = nodes, idle
+        self._nodes = nodes
+        self._idle = idle
         self._racks: placement.Racks | None = None
 
     def changed(self, former: NodeView | None, view: NodeView | None) -> None:
@@ -206,7 +214,8 @@ class ChunkNeeds:
 
     def is_whole_with(self, copy: Copy) -> bool:
         """Whether its chunk needs nothing more once the copy is made, neither a copy nor a removal."""
-        nodes, wanted = (*copy.chunk.nodes, copy.target), copy.chunk.wanted
+        nodes = (*copy.chunk.nodes, copy.target)
+        wanted = copy.chunk.wanted
         if copy.is_restore or copy.chunk.coded or len(nodes) > MAX_NODES_OF_A_CHUNK or self._racks is None:
             return False
         is_whole = need(nodes, wanted, self._nodes, self._racks) == Need.NOTHING

@@ -135,7 +135,8 @@ class Collector:
     def request(self, now: float) -> Request | None:
         """What to read next; None when nothing is due.  At most one request is out at a time."""
         if self._sweep is None and now >= self._swept + (SOON_SECONDS if self._missed else SWEEP_SECONDS):
-            self._sweep, self._missed = 0, False
+            self._sweep = 0
+            self._missed = False
         while self._waiting and len(self._work) < MAX_FILES:
             file_id, _ = self._waiting.popitem(last=False)
             self._work.setdefault(file_id, _Work())
@@ -164,7 +165,9 @@ class Collector:
             if page.evidence == 0:
                 del self._work[page.file_id]
                 continue
-            work.is_read, work.evidence, work.after = True, page.evidence, page.after
+            work.is_read = True
+            work.evidence = page.evidence
+            work.after = page.after
             work.bound = page.bound
             work.was_committed = page.was_committed
             work.to_order = [(index, node) for index, nodes in page.chunks for node in nodes]
@@ -253,11 +256,14 @@ class Collector:
     def keep_records(self, keeps: bool) -> None:
         """While records must stay, deleting goes on without commands.  The sweep that ends them follows soon after."""
         if not keeps:
-            self._missed, self._has_kept = self._missed or self._has_kept, False
+            self._missed = self._missed or self._has_kept
+            self._has_kept = False
             return
         for file_id, work in list(self._work.items()):
             if work.is_read and not work.to_order and not work.ordered:
-                work.freed, work.is_empty, self._has_kept = [], False, True
+                work.freed = []
+                work.is_empty = False
+                self._has_kept = True
                 self._advance(file_id, work)
 
     def collected(self, file_id: int, finished: bool) -> None:

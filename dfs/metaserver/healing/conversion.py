@@ -71,7 +71,8 @@ def targets(
     delete it is passed over.
     """
     found, missing = present(chunk, goal, nodes)
-    taken, chosen = [piece.node for piece in found], []
+    taken = [piece.node for piece in found]
+    chosen = []
     length = piece_length(missing[0], chunk.chunk.length)
     frees_space = goal.scheme.overhead < chunk.scheme.overhead
     roomy = [node for node in nodes.views if node not in avoid and nodes.has_room(node, length, frees_space)]

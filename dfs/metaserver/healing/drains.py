@@ -79,7 +79,10 @@ class Drains:
         if drain.began is None:
             drain.began = now
         if is_first:
-            drain.since, drain.chunks, drain.bytes, drain.started = index, 0, 0, now
+            drain.since = index
+            drain.chunks = 0
+            drain.bytes = 0
+            drain.started = now
         drain.chunks += len(left)
         drain.bytes += sum(left)
         if is_last:

@@ -76,7 +76,8 @@ class IdleNodes:
         changed.clear()
 
     def _look(self, number: int, now: float) -> None:
-        view, streams = self.living.get(number), self._streams
+        view = self.living.get(number)
+        streams = self._streams
         if view is None or not streams.has_free(view):
             is_idle = False
         else:

@@ -106,8 +106,11 @@ def _found(
     issued: Generation,
     is_forked: bool,
 ) -> tuple[tuple[ChunkCommit, ...], int]:
-    found, unknown, state = [], 0, Transaction.for_reading(store)
-    runs, rebuild = cache(partial(lineage.read, state)), cache(partial(state.get, schema.REBUILD))
+    found = []
+    unknown = 0
+    state = Transaction.for_reading(store)
+    runs = cache(partial(lineage.read, state))
+    rebuild = cache(partial(state.get, schema.REBUILD))
     for (file_id, index), replicas in held.items():
         chunk = queries.chunk(store, file_id, index)
         if chunk is None:

@@ -106,7 +106,8 @@ class Planner:
         self._max_backlog = max_backlog
         self._max_looks = max_looks
         self._nodes: dict[int, placement.NodeView] = {}
-        self._idle, self._scans = IdleNodes(self._streams), Scans()
+        self._idle = IdleNodes(self._streams)
+        self._scans = Scans()
         self._open_scans = self._scans.open
         self._needs = ChunkNeeds(self._nodes, self._idle)
         self._looks: OrderedDict[Key, None] = OrderedDict()
@@ -248,8 +249,10 @@ class Planner:
 
     def receive(self, reply: Reply, now: float) -> None:
         """The reply to the last request."""
-        self._request, self._now = None, now
-        request, scan = reply.request, reply.request.scan
+        self._request = None
+        self._now = now
+        request = reply.request
+        scan = reply.request.scan
         is_current = self._scans.turned(request, reply.after if scan not in SWEEPS else None)
         is_counted = scan is not None and scan not in SWEEPS and is_current and request.again is None
         if scan is not None and is_counted and not request.after:
@@ -279,7 +282,8 @@ class Planner:
             self._retries.forgive(key)
             self._unplaceable.forgive(key)
             return
-        holders, live = counting(copies.nodes, self._nodes), live_copies(copies, self._nodes)
+        holders = counting(copies.nodes, self._nodes)
+        live = live_copies(copies, self._nodes)
         crowd = -holders[0] if urgency == 1 and holders else urgency
         if scan is not None and not holders:  # the other lost shards of its chunk have become more urgent
             self._look_at_siblings(copies)
@@ -315,7 +319,8 @@ class Planner:
         return self._backlog.drop(key) | self._unplaceable.drop(key)
 
     def _put_unplaceable(self, copies: ChunkCopies, reason: str, now: float, scan: Request | None = None) -> None:
-        key, live = (copies.file_id, copies.index), live_copies(copies, self._nodes)
+        key = (copies.file_id, copies.index)
+        live = live_copies(copies, self._nodes)
         at = self._scans.home(copies, self._nodes)
         met_by = None if scan is None else scan.scan if scan.again is None else SWEEP
         self._unplaceable.put(key, copies, live, reason, at, met_by, now)
@@ -342,7 +347,8 @@ class Planner:
         return self._begin(now, is_over)
 
     def _begin(self, now: float, is_over: Callable[[], bool]) -> list[Copy]:
-        idle, copies = self._idle, list[Copy]()
+        idle = self._idle
+        copies = list[Copy]()
         self._streams.yield_to_clients(not self._backlog.has_last_copies, idle.living)
         idle.refresh(now)
         self.has_more = False
@@ -466,7 +472,8 @@ class Planner:
         if key in self._retries.times:
             failed = (f"{self._retries.failures.get(key, 0)} attempts in a row have failed",)
             return HealingState(Healing.BACKING_OFF, failed, self._retries.times[key] - now)
-        is_waiting, is_due = key in self._backlog, key in self._looks
+        is_waiting = key in self._backlog
+        is_due = key in self._looks
         held = self._unplaceable.held.get(key)
         reason = held.reason if held else "" if chunk is None or is_waiting or is_due else self._needs.reason(chunk)
         if reason:

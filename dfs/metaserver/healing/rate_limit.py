@@ -28,7 +28,8 @@ class RateLimit:
     """
 
     def __init__(self, node_rate: int = 0, cluster_rate: int = 0) -> None:
-        self.node_rate, self.cluster_rate = node_rate, cluster_rate
+        self.node_rate = node_rate
+        self.cluster_rate = cluster_rate
         self._buckets: dict[int, _Bucket] = {}
 
     def is_open(self, now: float) -> bool:

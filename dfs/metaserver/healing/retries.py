@@ -104,5 +104,6 @@ class Attempts:
     def tried(self, now: float, has_begun: bool) -> None:
         """A chunk was tried, and its copy began or did not."""
         if now >= self.until:
-            self.vain, self.until = 0, now + VAIN_SECONDS
+            self.vain = 0
+            self.until = now + VAIN_SECONDS
         self.vain = max(0, self.vain - WORTH) if has_begun else self.vain + 1

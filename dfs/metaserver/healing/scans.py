@@ -189,7 +189,8 @@ class Scans:
     def turned(self, request: Request, after: bytes | None) -> bool:
         """A page was read, and the next one is after ``after``, None: it was the last.  Whether the scan stands where
         it was asked for."""
-        scan, queue = request.scan, request.again
+        scan = request.scan
+        queue = request.again
         places = self.open if queue is None else self._again.get(queue, {})
         if scan is None or places.get(scan) != request.after:
             return False

@@ -34,7 +34,8 @@ class Streams:
         self._most_extra = extra
         self._extra: dict[int, int] = {}
         self._began: dict[int, float] = {}  # by job
-        self._most, self.rate_limit = most, rate_limit
+        self._most = most
+        self.rate_limit = rate_limit
         self.busy: dict[int, int] = {}
         self.changed: set[int] = set()
         self._yields = True

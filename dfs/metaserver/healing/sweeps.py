@@ -64,7 +64,8 @@ class Sweeps:
 
     def read(self, reply: Reply, now: float) -> None:
         """A page of a sweep that has begun anew meanwhile does not count."""
-        scan, self._when = reply.request.scan, now + PAUSE
+        scan = reply.request.scan
+        self._when = now + PAUSE
         if scan is not None and self.after.get(scan) == reply.request.after:
             del self.after[scan]
             if reply.after is not None:
@@ -104,11 +105,13 @@ def begin_if_due(
     """
     known = walk.sweep or SweepRecord()
     staying = [view for view in views if view.state not in (NodeState.DEAD, *LEAVING)]
-    racks, usable = {view.rack for view in staying}, Racks(staying)
+    racks = {view.rack for view in staying}
+    usable = Racks(staying)
     nodes = _checksums([f"{view.number} {view.rack}" for view in staying])
     with_room = _checksums([rack for rack in racks if usable.has(rack)])
     is_routine_due = walk.due_ms <= now_ms and not must_rest
-    start, owed = None, known.owed_from
+    start = None
+    owed = known.owed_from
     if not set(nodes) <= set(known.nodes) or (walk.stage is Stage.RESTING and is_routine_due):
         start = b""
     elif owed is not None and not set(with_room) <= set(known.racks):

@@ -197,7 +197,8 @@ class Trimmer:
         if not self._postponed:
             self._next_retry = now + RETRY_SECONDS
         elif now >= self._next_retry and not self._waiting:
-            self._waiting, self._postponed = OrderedDict(self._postponed), {}
+            self._waiting = OrderedDict(self._postponed)
+            self._postponed = {}
             self._next_retry = now + RETRY_SECONDS
         room = MAX_WORK - len(self._work)
         keys = [self._waiting.popitem(last=False)[0] for _ in range(min(room, len(self._waiting)))]
@@ -265,7 +266,8 @@ class Trimmer:
             if self._work.get(trim.key) is not trim:
                 continue
             if place in taken:
-                trim.evidence, trim.step = index, Step.ORDERED
+                trim.evidence = index
+                trim.step = Step.ORDERED
             else:
                 self._drop(trim.key)
 
@@ -299,7 +301,8 @@ class Trimmer:
 
     def reports(self) -> tuple[Trimmed, ...]:
         """What to record as removed; given once, a scan finds again what was not recorded."""
-        found, self._trimmed = tuple(self._trimmed[:MAX_MOVES]), self._trimmed[MAX_MOVES:]
+        found = tuple(self._trimmed[:MAX_MOVES])
+        self._trimmed = self._trimmed[MAX_MOVES:]
         return found
 
     def expire(self, now: float) -> None:

@@ -84,7 +84,9 @@ class Unplaceable:
             and may be counted already: the next round corrects the sum.
         """
         if self._began is None and not self.held and not len(self):
-            self._ended, self._took, self._may_help = now, 0.0, False
+            self._ended = now
+            self._took = 0.0
+            self._may_help = False
         if len(self.held) < self._most:
             self.held[key] = Held(chunk, live, reason, self._round)
             self.tally.count(chunk, live)

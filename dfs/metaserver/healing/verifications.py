@@ -28,7 +28,8 @@ class Verifications:
 
         :param is_hint: a client reported it.
         """
-        asked, most = self._asked.setdefault(node, {}), MAX_HINTS if is_hint else 2 * MAX_HINTS
+        asked = self._asked.setdefault(node, {})
+        most = MAX_HINTS if is_hint else 2 * MAX_HINTS
         if len(asked) >= most:
             for each in [each for each, until in asked.items() if until <= now]:
                 del asked[each]

@@ -43,7 +43,8 @@ class Activity:
     """
 
     def __init__(self) -> None:
-        self.healing, self.rebalancing = Meter(), Meter()
+        self.healing = Meter()
+        self.rebalancing = Meter()
         self._sums: dict[tuple[EventKind, int, str], tuple[int, int]] = {}
         self._routes: dict[tuple[int, int], float] = {}
 
@@ -75,7 +76,8 @@ class Activity:
 
     def take(self) -> list[NoteEvent]:
         """The events to record now; given once."""
-        sums, self._sums = self._sums, {}
+        sums = self._sums
+        self._sums = {}
         return [NoteEvent(int(kind), node, count, total, why) for (kind, node, why), (count, total) in sums.items()]
 
 
@@ -91,7 +93,8 @@ async def rebalanced(database: Database) -> Rebalanced:
     """
     The chunks and bytes moved since rebalancing was switched on, under any leader, as far as the event log reaches.
     """
-    found, before = Rebalanced(), 0
+    found = Rebalanced()
+    before = 0
     while before != 1:
         before, events = await database.look(_page_before, before)
         for event in reversed(events):

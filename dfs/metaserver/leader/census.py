@@ -68,7 +68,9 @@ class CensusTaker:
     """
 
     def __init__(self, services: Services, now_ms: Callable[[], int], may_write: Callable[[], bool]) -> None:
-        self._services, self._now_ms, self._may_write = services, now_ms, may_write
+        self._services = services
+        self._now_ms = now_ms
+        self._may_write = may_write
         self._kept: dict[Walker, WalkRecord] | None = None
         self._kept_at = 0.0
         self._running: _Count | None = None
@@ -84,7 +86,8 @@ class CensusTaker:
             self._kept = self._kept or {Walker(walker): row for walker, row in rows if row.census}
         if (last := self._running or self._finished) is None or last.places != places:
             self._resume(places, self._kept)
-        now, last = self._services.seconds(), self._running or self._finished
+        now = self._services.seconds()
+        last = self._running or self._finished
         if last is None or last.places != places or last.is_due(self._changes, recount and not self._rest.left(now)):
             self._running = _Count(places, self._changes, now)
         if recount and self._running is not None:
@@ -94,10 +97,12 @@ class CensusTaker:
     def _resume(self, places: Mapping[int, Place], kept: Mapping[Walker, WalkRecord]) -> None:
         """Take over the long counts that were made with these disks."""
         now = self._services.seconds()
-        counts, zero = {}, now - self._now_ms() / 1000
+        counts = {}
+        zero = now - self._now_ms() / 1000
         for walker, walk in kept.items():
             if (sums := walk.census) is not None and sums.places == digest(sorted(places.items())):
-                after, began = walk.at if walker is Walker.CENSUS else None, zero + sums.began_ms / 1000
+                after = walk.at if walker is Walker.CENSUS else None
+                began = zero + sums.began_ms / 1000
                 counts[walker] = _Count(places, sums.changes, began, after, steps=2, resumed=now, tally=Tally.of(sums))
                 self._rest.until = max(self._rest.until, zero + sums.rests_until_ms / 1000)
         if counts:
@@ -105,8 +110,10 @@ class CensusTaker:
 
     async def _keep(self, count: _Count) -> None:
         """Record a long count now and then, and at its end.  The end of any count outdates what was recorded."""
-        now, groups = self._services.seconds(), tuple(count.tally.groups())
-        walk, is_long = WalkRecord(), now - count.began >= KEEP_EVERY and len(groups) <= MAX_GROUPS
+        now = self._services.seconds()
+        groups = tuple(count.tally.groups())
+        walk = WalkRecord()
+        is_long = now - count.began >= KEEP_EVERY and len(groups) <= MAX_GROUPS
         if is_long:
             began_ms, rests_until_ms = (self._cluster_ms(each) for each in (count.began, max(now, self._rest.until)))
             sums = groups, count.tally.lost_files(), count.tally.last_lost
@@ -149,7 +156,9 @@ class CensusTaker:
 
         A count for which nobody waits slows down while the tables are busy.  It does so much more if it only renews a
         result that clients can be given meanwhile."""
-        count, database, began = self._running, self._services.database, self._services.seconds()
+        count = self._running
+        database = self._services.database
+        began = self._services.seconds()
         if count is None:
             return False
         gives_way = database.is_busy() and count.steps > 0 and began >= count.hurries_until
@@ -165,7 +174,8 @@ class CensusTaker:
                 if count.steps:
                     worked = max(0.0, now - (count.resumed or count.began) - count.rested)
                     self._rest.add(worked, now)
-                self._running, self._finished = None, count
+                self._running = None
+                self._finished = count
                 break
         count.steps += 1
         if gives_way and self._finished is not None and self._finished.places == count.places:

@@ -103,7 +103,8 @@ class Conversions:
         """The chunk may need work.  Returns whether it is queued."""
         queue = self.running if key in self.running else self.waiting
         if queue is self.waiting and key not in queue and len(queue) >= MAX_WAITING * (1 + is_first):
-            self.is_incomplete, self._rest = True, SOONEST
+            self.is_incomplete = True
+            self._rest = SOONEST
             return False
         queue[key] = max(length, queue.get(key, 0))
         if is_first and queue is self.waiting:
@@ -160,7 +161,8 @@ class Conversions:
 
     def review_soon(self) -> None:
         """Files are marked that are in no queue."""
-        self._has_missed_files, self._rest = True, SOONEST
+        self._has_missed_files = True
+        self._rest = SOONEST
 
     def events_missed(self) -> None:
         """Moved files may be among them, so a review that is under way begins anew."""
@@ -180,7 +182,8 @@ class Conversions:
     def failed(self, key: Key, length: int, obstacle: str) -> None:
         """A chunk could not be converted.  A later review finds it again."""
         review = self.review or self.last_review
-        review.obstacle, self.is_incomplete = obstacle or review.obstacle, True
+        review.obstacle = obstacle or review.obstacle
+        self.is_incomplete = True
         if len(review.left) < MAX_WAITING:
             review.left[key] = length
         else:
@@ -212,11 +215,16 @@ class Conversions:
         is_retry = is_wanted and rest >= max(self._rest, REST * self.last_review.seconds)
         if is_retry or (self.has_marks and rest >= REVIEW_EVERY):
             self._rest = min(2 * self._rest, LATEST) if self.is_incomplete else SOONEST
-            self.review, self.is_incomplete, self._has_missed_files, self.has_marks = Review(), False, False, False
+            self.review = Review()
+            self.is_incomplete = False
+            self._has_missed_files = False
+            self.has_marks = False
 
     def end_review(self, now: float) -> None:
         assert self.review is not None
-        self.last_review, self.review, self._reviewed = self.review, None, now
+        self.last_review = self.review
+        self.review = None
+        self._reviewed = now
 
     def waiting_bytes(self, marked_bytes: int) -> tuple[int, int]:
         """
@@ -224,7 +232,8 @@ class Conversions:
 
         :param marked_bytes: of all marked files.  It stands for those that do not fit into the queue.
         """
-        last, review = self.last_review, self.review or self.last_review
+        last = self.last_review
+        review = self.review or self.last_review
         known = last.left | review.left | self.waiting | self.running
         waiting = sum(known.values()) + max(last.more, review.more)
         exposed = sum(map(known.__getitem__, self.exposed & known.keys()))
@@ -277,6 +286,7 @@ class Conversions:
         """Give up the jobs that are late or whose node is dead, and wake those who wait for the rate limit."""
         for job in [job for job, (node, until, _) in self._jobs.items() if until <= now or node not in living]:
             self.ended(job, None)
-        sleeping, self._sleeping = self._sleeping, []
+        sleeping = self._sleeping
+        self._sleeping = []
         for each in sleeping:
             each.callback(None)

@@ -67,9 +67,11 @@ class Grants:
 
         def signed(each: Placement) -> Placement:
             spread = Spread(each.targets, each.quorum)
-            kind, index = GrantKind.PUT, each.index
+            kind = GrantKind.PUT
+            index = each.index
             if each.scheme is not None:
-                kind, index = GrantKind.SHARDS, each.scheme.indexes(index)[0]
+                kind = GrantKind.SHARDS
+                index = each.scheme.indexes(index)[0]
             return evolve(each, grant=self.sign(kind, file_id, index, each.generation, evidence, spread), note=note)
 
         return tuple(signed(each) if each.targets else each for each in placements)

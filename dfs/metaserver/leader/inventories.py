@@ -44,7 +44,8 @@ class Turn:
 
     def begin(self) -> None:
         """The node begins again."""
-        self.unknown, self.covered = 0, FIRST_PLACE
+        self.unknown = 0
+        self.covered = FIRST_PLACE
         self.spans.clear()
 
     def cover(self, after: bytes, upto: bytes) -> None:
@@ -122,7 +123,8 @@ class InventoryTurns:
             self._due[other] = now
         turn = self._turns.get(node)
         if turn is not None and turn.cut:
-            turn.cut, turn.heard = False, now
+            turn.cut = False
+            turn.heard = now
             return True
         if self._all_are_due:
             if now < self._quiet_at or self._turns:

@@ -83,7 +83,8 @@ class Jobs:
 
     def heard(self, node: int, running: Collection[int], done: Collection[int] = (), now: float = 0.0) -> None:
         """A heartbeat names the jobs that the node has taken."""
-        waiting, taken = self._waiting.get(node, OrderedDict()), self._running.pop(node, {})
+        waiting = self._waiting.get(node, OrderedDict())
+        taken = self._running.pop(node, {})
         taken.update((number, waiting.pop(number)) for number in running if number in waiting)
         for number in done:
             waiting.pop(number, None)

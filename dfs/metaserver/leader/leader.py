@@ -75,7 +75,8 @@ class PresentHead:
     be due on an idle cluster too."""
 
     def __init__(self, services: Services) -> None:
-        self._clock, self._cached = services.clock, Cached(services.database, queries.head)
+        self._clock = services.clock
+        self._cached = Cached(services.database, queries.head)
 
     async def look(self) -> Head | None:
         head = await self._cached.look()
@@ -101,11 +102,17 @@ class Leader:
     """
 
     def __init__(self, services: Services, term: int) -> None:
-        self.services, self.term = services, term
-        self.active, self.loaded = True, False
-        self.began, self.is_backing_up = services.seconds(), False
-        self.followed, self.is_current = 0, True
-        config, roster, random = services.config, services.roster, services.runtime.random.random
+        self.services = services
+        self.term = term
+        self.active = True
+        self.loaded = False
+        self.began = services.seconds()
+        self.is_backing_up = False
+        self.followed = 0
+        self.is_current = True
+        config = services.config
+        roster = services.roster
+        random = services.runtime.random.random
         services.clock.lead(term)
         self.liveness = Liveness(config.suspect_after, config.dead_after)
         self.leases = LeaseTable(int(config.upload_ttl * 1000), int(config.lease * 1000))
@@ -117,7 +124,8 @@ class Leader:
         self.inventories = InventoryTurns()
         self.rate_limit = RateLimit(config.node_move_rate, config.move_rate)
         streams = first_streams(config.repair_streams)
-        first, extra = first_job(term, JobKind.COPY), max(0, MAX_COPY_STREAMS - streams)
+        first = first_job(term, JobKind.COPY)
+        extra = max(0, MAX_COPY_STREAMS - streams)
         self.copies = Planner(random, first, streams, rate_limit=self.rate_limit, extra_streams=extra)
         self.trims = Trimmer(first_job(term, JobKind.TRIM))
         self.stale = StaleReplicas(first_job(term, JobKind.TRIM) + (1 << 29))  # the upper half of these numbers
@@ -145,10 +153,13 @@ class Leader:
         self.half_moved = Cached(services.database, import_notes.half_moved)
         self.head = PresentHead(services)
         self.care = Cached(services.database, eventlog.care)
-        database, peers, members = services.database, services.peers, services.members
+        database = services.database
+        peers = services.peers
+        members = services.members
         self.feature_level = FeatureLevel(services.identities, database, peers, members)
         self.disk_space = space = ClusterDiskSpace(services.disk_space, peers, members, services.alarms)
-        database.check_level, database.check_space = self.feature_level.check, self.disk_space.check
+        database.check_level = self.feature_level.check
+        database.check_space = self.disk_space.check
         services.clock.is_held = lambda: space.is_read_only  # it outlives the leader, so it must not hold `self`
         self.state_check = StateCheck(config.node, services.machine, database, peers, members, services.alarms)
         self.periodic: dict[str, Periodic] = {}
@@ -180,7 +191,8 @@ class Leader:
 
     async def note_evidence(self, witness: Fork) -> None:
         """Open a fork if it has changes that the tables lack.  Raises DFSError."""
-        machine, witness = self.services.machine, evolve(witness, lineage=witness.lineage.tail())
+        machine = self.services.machine
+        witness = evolve(witness, lineage=witness.lineage.tail())
         if not self.feature_level.has(TALLY_LEVEL):
             witness = witness.without_tallies()
         if with_evidence(forks := machine.lineage_record.forks, machine.lineage, witness) != forks:
@@ -216,7 +228,8 @@ class Leader:
 
     def states(self) -> Opinions:
         """The current states of all chunk servers."""
-        now, roster = self.services.seconds(), self.services.roster
+        now = self.services.seconds()
+        roster = self.services.roster
         return roster.states(lambda number: roster.shown(number, self.liveness.state(number, now)))
 
     def is_alive(self, number: int) -> bool:
@@ -327,7 +340,8 @@ class Leader:
         entry = self.services.roster.entry(number)
         if entry is None:
             return
-        state, former = self.state(number), self._states.get(number)
+        state = self.state(number)
+        former = self._states.get(number)
         self._states[number] = state
         self.services.roster.changed.add(number)
         for each in (number, *self.services.roster.neighbours(number)):  # whose place it may have changed

@@ -75,7 +75,10 @@ class Liveness:
             node.former = [*node.former, node.boot][-_FORMER_BOOTS:]
         if boot in node.former:
             node.former.remove(boot)
-        node.boot, node.heard, node.dead, node.claim = boot, now, False, (b"", 0.0)
+        node.boot = boot
+        node.heard = now
+        node.dead = False
+        node.claim = (b"", 0.0)
 
     def boot(self, number: int) -> bytes:
         """The process that registered last; b"" for none."""

@@ -47,14 +47,16 @@ class Periodic:
     def stop(self) -> None:
         """Stop the loop, and cancel the round in progress.  Idempotent."""
         self._running = False
-        loop, self._loop = self._loop, None
+        loop = self._loop
+        self._loop = None
         if loop is not None:
             loop.cancel()
 
     def wake(self) -> None:
         """Something is due: do not wait for the interval to end."""
         self._is_woken = True
-        pause, self._pause = self._pause, None
+        pause = self._pause
+        self._pause = None
         if pause is not None:
             pause.callback(None)
 

@@ -48,7 +48,8 @@ class ReservedIds:
         if not self._ranges:
             return []
         current = self._ranges[-1]
-        first, generation = current.reserved.first, current.reserved.generation
+        first = current.reserved.first
+        generation = current.reserved.generation
         start = max(current.next, (above - first + 1) // 2)
         if start + count > RANGE_IDS or now_ms >= current.until_ms:
             return []

@@ -52,7 +52,8 @@ class Margins:
         alive = (roster.entry(view.number) for view in views if view.state is NodeState.ALIVE)
         entries = [entry for entry in alive if entry and entry.total]
         trash = 0 if head is None else head.waiting_bytes + PADDING * head.waiting
-        total, copies = sum(entry.total for entry in entries), DEFAULT_COPIES * trash
+        total = sum(entry.total for entry in entries)
+        copies = DEFAULT_COPIES * trash
         self._disks = [
             _Disk(each.available, roster.marks(each), min(trash, copies * each.total // total), each.used)
             for each in entries

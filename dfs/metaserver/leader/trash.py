@@ -30,7 +30,8 @@ class Limit(NamedTuple):
 
 def limit(leader: Leader, head: Head) -> Limit | None:
     """The most files that the trash may hold now.  The first call that finds the tables tight notes their size."""
-    config, limits = leader.services.config, []
+    config = leader.services.config
+    limits = []
     if config.trash_files is not None:
         limits.append(Limit(config.trash_files, TrashCause.SETTING))
     is_in_memory = config.store == SEMIDBM or leader.services.machine.is_provisional
@@ -51,7 +52,8 @@ async def end_early(leader: Leader, files: tuple[int, ...], cause: TrashCause) -
 
 async def state(leader: Leader, head: Head) -> TrashState:
     """Raises DFSError."""
-    look, files = leader.services.database.look, head.waiting + head.stand_ins
+    look = leader.services.database.look
+    files = head.waiting + head.stand_ins
     most = limit(leader, head) if head.keep_ms > SPARED_MS else None
     threat = None
     if await _lacks_disks(leader):

@@ -128,7 +128,8 @@ class Candidates:
         if groups is None:
             if len(self._known) >= _MAX_KNOWN:
                 self._known.clear()
-            counted, found = counts(used), dict[Close, list[_Rack]]()
+            counted = counts(used)
+            found = dict[Close, list[_Rack]]()
             for name in sorted(self._racks):
                 found.setdefault(closeness_by(name, counted), []).append(self._racks[name])
             groups = self._known[key] = sorted(found.items(), key=lambda item: item[0])

@@ -95,7 +95,8 @@ class NodePool:
     """Nodes that have room, for one choice after the other: only nodes that changed are put again."""
 
     def __init__(self, nodes: Iterable[NodeView] = ()) -> None:
-        self._alive, self._suspect = Candidates(), Candidates()
+        self._alive = Candidates()
+        self._suspect = Candidates()
         self._racks: dict[int, str] = {}
         self._slow: set[int] = set()
         for node in nodes:
@@ -103,7 +104,8 @@ class NodePool:
 
     def put(self, view: NodeView) -> None:
         """Add or update a node, which must be alive or suspect, and have room."""
-        here, there = self._alive, self._suspect
+        here = self._alive
+        there = self._suspect
         if view.state is not NodeState.ALIVE:
             here, there = there, here
         there.drop(view.number)
@@ -132,7 +134,9 @@ class NodePool:
         :param racks: racks of replicas that exist already.
         :param slow: more nodes that count as slow.
         """
-        used, chosen, slow = list(racks), list[int](), (*slow, *self._slow)
+        used = list(racks)
+        chosen = list[int]()
+        slow = (*slow, *self._slow)
         while len(chosen) < count:
             taken = (*exclude, *chosen)
             if slow and self._alive.least(used, (*taken, *slow)) == self._alive.least(used, taken):

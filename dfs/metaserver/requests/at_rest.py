@@ -24,14 +24,16 @@ class AtRestRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._leading = services, leading
+        self._services = services
+        self._leading = leading
 
     async def require(self, request: m.RequireEncryption) -> m.Done:
         """
         Turn the requirement of encrypted disks on or off.  Raises BadRequest, which names the servers that are in the
         way.
         """
-        leader, database = self._leading(), self._services.database
+        leader = self._leading()
+        database = self._services.database
         if not request.on:
             return m.Done() if request.dry_run else await database.propose(request, m.Done)
         await leader.run("table changes")

@@ -53,15 +53,20 @@ class BackupRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader], reach: Callable[[], tuple[int, int]]) -> None:
-        self._services, self._database, self._leading = services, services.database, leading
+        self._services = services
+        self._database = services.database
+        self._leading = leading
         self._reach = reach
         self._reading: _Reading | None = None
         self._due: tuple[ref[Leader], float] | None = None  # who first said so, and when
         self._progress: _Progress | None = None
 
     async def backups(self, request: m.GetBackups) -> m.Backups:
-        leader, services = self._leading(), self._services
-        wall_ms, key_number, time_ms = services.wall_ms(), services.keys.current, leader.now_ms()
+        leader = self._leading()
+        services = self._services
+        wall_ms = services.wall_ms()
+        key_number = services.keys.current
+        time_ms = leader.now_ms()
         reach = self._reach()
 
         def look(store: IKeyValueStore) -> tuple[m.Backups, bool]:
@@ -89,13 +94,15 @@ class BackupRequests:
         services = self._services
         lineage, time_ms, state_hash = await self._database.read(self._open, request.reader, services.seconds())
         self._progress = _Progress(services.seconds(), services.seconds() + STALLED_AFTER)
-        number, salt = services.keys.current, services.runtime.entropy(16)
+        number = services.keys.current
+        salt = services.runtime.entropy(16)
         moment = m.TablesMoment(lineage.index, time_ms, services.wall_ms(), number)
         position = lineage.position() if peer.level >= LINEAGE_LEVEL and lineage.has_runs else None
         return m.TablesOpened(moment, state_hash, salt, backup_key(services.keys.secrets[number], salt), position)
 
     def _open(self, store: IKeyValueStore, reader: bytes, now: float) -> tuple[Lineage, int, bytes]:
-        machine, other = self._services.machine, self._reading
+        machine = self._services.machine
+        other = self._reading
         if other is not None and other.reader != reader and other.source.is_open and now - other.heard < GIVE_UP:
             raise Busy("another backup of the metadata is under way")
         self._reading = _Reading(reader, machine.open_backup(), now)
@@ -132,7 +139,8 @@ class BackupRequests:
         """Uploads of older backups end first.  Their writers were killed, or have been overtaken.  While a fork is open
         they stay, and expire after it."""
         self._leading().is_backing_up = False
-        database, start = self._database, 0
+        database = self._database
+        start = 0
         while start < request.file_id and (rows := await database.read(space.uploads, start)):
             for file_id, upload in rows:
                 if upload.part == m.BACKUP_PART and file_id < request.file_id and not database.is_forked:

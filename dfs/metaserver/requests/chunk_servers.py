@@ -68,7 +68,9 @@ class ChunkServerRequests:
         cluster_time_ms: Callable[[], int],
         is_quiescent: Callable[[], bool],
     ) -> None:
-        self._services, self._leading, self._leader = services, leading, leader
+        self._services = services
+        self._leading = leading
+        self._leader = leader
         self._cluster_time_ms = cluster_time_ms
         self._is_quiescent = is_quiescent
 
@@ -76,7 +78,8 @@ class ChunkServerRequests:
 
     async def register(self, peer: PeerInfo, request: Register) -> Registered:
         """Register a chunk server.  Raises Forbidden, Unavailable."""
-        leader, services = self._leading(), self._services
+        leader = self._leading()
+        services = self._services
         if (peer.name, peer.incarnation) != (request.name, request.incarnation):
             raise Forbidden("a node must register with the name and folder that it gave in Hello")
         check_admitted(services, request)
@@ -119,7 +122,8 @@ class ChunkServerRequests:
         Refuse a second process with a live node's identity.  Raises Unavailable while the node may merely have moved,
         and Forbidden once the clone is proven.
         """
-        number, services = known.number, self._services
+        number = known.number
+        services = self._services
         has_moved = request.address != known.record.address
         is_same_process = leader.liveness.boot(number) == request.boot
         if not has_moved or is_same_process or leader.state(number) is not NodeState.ALIVE:
@@ -138,7 +142,8 @@ class ChunkServerRequests:
         raise Forbidden(sentence, hint="stop one of the two, and give each node a folder of its own")
 
     async def _record(self, leader: Leader, request: Register) -> int:
-        roster, database = self._services.roster, self._services.database
+        roster = self._services.roster
+        database = self._services.database
         if len(roster.numbers()) >= MAX_CHUNK_SERVERS:
             raise Forbidden(f"the limit of {MAX_CHUNK_SERVERS} chunk servers is reached")
         command = RegisterNode(request.name, request.incarnation, request.address, request.rack)
@@ -210,7 +215,8 @@ class ChunkServerRequests:
         )
 
     async def _lead(self, leader: Leader, peer: PeerInfo, beat: Heartbeat) -> HeartbeatAnswer:
-        services, node = self._services, beat.node
+        services = self._services
+        node = beat.node
         heard = leader.liveness.heard(node, beat.boot, services.seconds())
         if heard is Beat.REGISTER or node not in services.roster:
             return self._answer(leader, register=True)
@@ -242,7 +248,8 @@ class ChunkServerRequests:
         return self._services.seconds() - leader.copies.planned >= nodes / MAX_LOOKS
 
     def _answer(self, leader: Leader, beat: Heartbeat | None = None, register: bool = False) -> HeartbeatAnswer:
-        now, most = self._services.seconds(), self._services.config.jobs_per_answer
+        now = self._services.seconds()
+        most = self._services.config.jobs_per_answer
         jobs = () if beat is None else leader.jobs.due(beat.node, most, now, leader.is_forked)
         return HeartbeatAnswer(
             leads=True,

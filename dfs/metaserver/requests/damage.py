@@ -56,12 +56,15 @@ class DamageRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader], leader: Callable[[], Leader | None]) -> None:
-        self._services, self._database = services, services.database
-        self._leading, self._leader = leading, leader
+        self._services = services
+        self._database = services.database
+        self._leading = leading
+        self._leader = leader
 
     async def report_damage(self, peer: PeerInfo, report: m.ReportDamage) -> Done:
         """Handle a chunk server's report of a damaged replica.  Raises DFSError."""
-        leader, name = self._leading(), self._services.roster.name(report.node)
+        leader = self._leading()
+        name = self._services.roster.name(report.node)
         self._services.roster.check_speaker(peer, report.node, report.incarnation)
         found = await self._database.look(find, report)
         leader.check()
@@ -86,7 +89,8 @@ class DamageRequests:
 
     async def report_corrupt(self, request: m.ReportCorrupt) -> Done:
         """See ReportCorrupt; only what is recorded at the node is worth reading again."""
-        leader, node = self._leading(), self._services.roster.find(request.node)
+        leader = self._leading()
+        node = self._services.roster.find(request.node)
         if node is None:
             raise BadRequest(f"there is no chunk server {request.node!r}")
         chunk = await self._database.read(queries.copies, request.file_id, request.index)
@@ -96,7 +100,8 @@ class DamageRequests:
         return Done()
 
     async def report_health(self, peer: PeerInfo, report: m.ReportHealth) -> Done:
-        roster, alarms = self._services.roster, self._services.alarms
+        roster = self._services.roster
+        alarms = self._services.alarms
         roster.check_speaker(peer, report.node, report.incarnation)
         roster.health(report)
         roster.note_version(report)
@@ -112,7 +117,8 @@ class DamageRequests:
 
     async def judge_quarantined(self, peer: PeerInfo, request: m.JudgeQuarantined) -> m.QuarantineJudged:
         """See JudgeQuarantined: on a state that is confirmed to be the newest.  Raises DFSError."""
-        leader, roster = self._leading(), self._services.roster
+        leader = self._leading()
+        roster = self._services.roster
         roster.check_speaker(peer, request.node, request.incarnation)
         alive = frozenset(number for number in roster.numbers() if leader.state(number) is NodeState.ALIVE)
         proven = frozenset(filter(leader.may_delete, alive))

@@ -50,18 +50,22 @@ class ExplainRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._leading = services, leading
+        self._services = services
+        self._leading = leading
 
     async def explain(self, request: Explain) -> Explanation:
         """Explain the placement of a chunk.  Raises FileNotFound."""
-        leader, services = self._leading(), self._services
+        leader = self._leading()
+        services = self._services
         info = await services.database.read(queries.readable_file, request.file_id)
         chunk = await services.database.read(queries.in_force, request.file_id, request.index)
         leader.check()
         if chunk is None or is_shard(request.index):
             raise FileNotFound(f"{info.name!r} has no chunk {request.index}", hint="`dfs stat` lists its chunks")
-        views, name = {view.number: view for view in leader.views()}, services.roster.name
-        whole, live = chunk.coded.record if chunk.coded else chunk, len(counting(chunk.nodes, views))
+        views = {view.number: view for view in leader.views()}
+        name = services.roster.name
+        whole = chunk.coded.record if chunk.coded else chunk
+        live = len(counting(chunk.nodes, views))
         if chunk.coded is not None:
             live = sum(bool(counting(shard.nodes, views)) for shard in chunk.coded.shards)
             chunk = await self._most_urgent(chunk, views)
@@ -87,7 +91,8 @@ class ExplainRequests:
 
     async def _most_urgent(self, first: ChunkCopies, views: Mapping[int, NodeView]) -> ChunkCopies:
         """The shard of a coded chunk that the planner will turn to first."""
-        racks, look = placement.Racks(views.values()), self._services.database.look
+        racks = placement.Racks(views.values())
+        look = self._services.database.look
         others = [await look(queries.copies, first.file_id, index) for index in first.siblings]
         return min([first, *filter(None, others)], key=lambda shard: urgency_of(shard, views, racks))
 
@@ -119,9 +124,11 @@ def judge(chunk: ChunkCopies, views: Mapping[int, NodeView], name: Callable[[int
     for number, view in views.items():
         if number in holders:
             which = f"shard {position_of(holders[number])}: " if chunk.coded else ""
-            rank, sentence = 0, which + HOLDS[view.state]
+            rank = 0
+            sentence = which + HOLDS[view.state]
         elif number in chunk.former:
-            rank, sentence = 0, FORMER
+            rank = 0
+            sentence = FORMER
         else:
             rank, sentence = _candidate(view, chunk, near, best)
         held = number in holders

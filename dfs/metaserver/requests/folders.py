@@ -27,7 +27,9 @@ class FolderRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._database, self._leading = services, services.database, leading
+        self._services = services
+        self._database = services.database
+        self._leading = leading
 
     async def get(self, request: m.GetFolder, user: Principal) -> m.FolderInfo:
         """

@@ -30,12 +30,18 @@ class ForkRequests:
         leader: Callable[[], Leader | None],
         raft: Callable[[], RaftStatus],
     ) -> None:
-        self._services, self._leading, self._leader, self._raft = services, leading, leader, raft
+        self._services = services
+        self._leading = leading
+        self._leader = leader
+        self._raft = raft
         self._rivals: tuple[float, tuple[str, ...]] = 0.0, ()
 
     async def lineage(self, request: m.GetLineage, user: Principal) -> m.LineageReport:
-        services, leader = self._services, self._leading() if request.of_leader else self._leader()
-        now, machine, members = services.seconds(), services.machine, services.members
+        services = self._services
+        leader = self._leading() if request.of_leader else self._leader()
+        now = services.seconds()
+        machine = services.machine
+        members = services.members
         led_ms = int(1000 * (now - leader.began)) if leader is not None and leader.loaded else None
         report = m.LineageReport(services.config.node, self._raft().term, machine.lineage, led_ms)
         if not user.admin:

@@ -34,7 +34,8 @@ MAX_ENDED = 256  # uploads in one request
 
 async def refusal(leader: Leader, replication: int, length: int) -> DFSError | None:
     """Why a chunk of this length got too few nodes.  None unless enough disks work for the write quorum."""
-    quorum, rooms = leader.write_quorum(replication), _rooms(leader)
+    quorum = leader.write_quorum(replication)
+    rooms = _rooms(leader)
     if len(rooms) < quorum:
         return None
     if sum(room >= size_for(length) for room in rooms) >= quorum:
@@ -130,7 +131,9 @@ class SpaceRequests:
 
     async def space(self, request: m.GetSpace, user: Principal) -> m.SpaceUse:
         leader = self._leading()
-        use, now, ended = await self._count.of(leader), leader.services.seconds(), leader.returning.trash_ended
+        use = await self._count.of(leader)
+        now = leader.services.seconds()
+        ended = leader.returning.trash_ended
         is_for_admins = use.remedy in (Remedy.END_UPLOADS, Remedy.DROP_HISTORY, Remedy.DROP_VERSIONS)
         if is_for_admins and not (user.admin or user.gateway):
             use = evolve(use, remedy=Remedy.ASK_ADMIN, place="")
@@ -162,11 +165,14 @@ class SpaceRequests:
 
     async def check_room(self, request: m.CheckRoom) -> m.Done:
         """Refuse an upload that would not fit even if the quarantine and the trash were emptied."""
-        leader, copies = self._leading(), request.replication
+        leader = self._leading()
+        copies = request.replication
         if not 1 <= copies <= MAX_REPLICATION:
             raise BadRequest(f"replication {copies} is not from 1 to {MAX_REPLICATION}")
-        services, scheme = leader.services, await leader.services.database.look(space.scheme_for, request.name)
-        roster, quorum = services.roster, leader.write_quorum(copies)
+        services = leader.services
+        scheme = await leader.services.database.look(space.scheme_for, request.name)
+        roster = services.roster
+        quorum = leader.write_quorum(copies)
         usable = [view.number for view in leader.views() if view.state in (NodeState.ALIVE, NodeState.SUSPECT)]
         rooms = [roster.room(entry) + entry.quarantined_bytes for entry in map(roster.entry, usable) if entry]
         schemes = (scheme, Scheme.copies(copies)) if scheme.is_coded else (Scheme.copies(copies),)
@@ -179,8 +185,11 @@ class SpaceRequests:
         raise _Shortfall(request.length, fits)
 
     async def end_idle_uploads(self, request: m.EndIdleUploads) -> m.UploadsEnded:
-        leader, count, length = self._leading(), 0, 0
-        propose, idle_since_ms = leader.services.database.propose, max(0, leader.now_ms() - leader.leases.lease_ms)
+        leader = self._leading()
+        count = 0
+        length = 0
+        propose = leader.services.database.propose
+        idle_since_ms = max(0, leader.now_ms() - leader.leases.lease_ms)
         async for each in unfinished(leader):
             if each.is_idle and count == MAX_ENDED:
                 return m.UploadsEnded(count, length, True)
@@ -190,6 +199,7 @@ class SpaceRequests:
                     leader.wake("multipart uploads")
                 else:
                     await propose(ExpireUpload(each.id, each.epoch), Changed)
-                count, length = count + 1, length + each.bytes
+                count = count + 1
+                length = length + each.bytes
                 leader.returning.expect(leader.services.seconds())
         return m.UploadsEnded(count, length, False)

@@ -25,7 +25,9 @@ class HistoryRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._database, self._leading = services, services.database, leading
+        self._services = services
+        self._database = services.database
+        self._leading = leading
 
     async def moment(self, request: m.GetMoment) -> m.Moment:
         leader = self._leading()

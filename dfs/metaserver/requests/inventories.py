@@ -52,7 +52,9 @@ class InventoryRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._database, self._leading = services, services.database, leading
+        self._services = services
+        self._database = services.database
+        self._leading = leading
 
     async def compare(self, peer: PeerInfo, request: CompareInventory) -> InventoryDiffers:
         """See CompareInventory: which ranges the node has to list.  Each range that must be read is one question, and
@@ -152,7 +154,9 @@ class InventoryRequests:
         return InventoryTaken(unknown, missing, added)
 
     def _begin(self, peer: PeerInfo, request: Inventory | CompareInventory) -> tuple[Leader, Turn]:
-        leader, roster, now = self._leading(), self._services.roster, self._services.seconds()
+        leader = self._leading()
+        roster = self._services.roster
+        now = self._services.seconds()
         roster.check_speaker(peer, request.node, request.incarnation)
         if request.node not in roster:
             raise Forbidden(f"{peer.name} is not registered")

@@ -35,8 +35,11 @@ class KeyRequests:
     """
 
     def __init__(self, services: Services, rings: RingStore, refusals: Refusals, leading: Callable[[], Leader]) -> None:
-        self._services, self._rings, self._leading = services, rings, leading
-        self._keys, self._refusals = rings.keys, refusals
+        self._services = services
+        self._rings = rings
+        self._leading = leading
+        self._keys = rings.keys
+        self._refusals = refusals
         self.exchange = Periodic(services.runtime.reactor, "key ring", INTERVAL, self._round)
 
     async def ticket(self, peer: PeerInfo, request: m.GetTicket) -> m.Ticket:

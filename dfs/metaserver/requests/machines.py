@@ -30,7 +30,8 @@ class MachineRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], object]) -> None:
-        self._services, self._leading = services, leading
+        self._services = services
+        self._leading = leading
         self._given: deque[str] = deque(maxlen=64)  # names of machines whose disks may not have registered yet
         self._authority: tuple[Ring, bytes] | None = None
 

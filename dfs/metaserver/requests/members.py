@@ -54,7 +54,8 @@ class MemberRequests:
     """Handles the requests about Raft's members.  Any member lists them; only the leader changes them."""
 
     def __init__(self, services: Services, raft: RaftNode) -> None:
-        self._services, self._raft = services, raft
+        self._services = services
+        self._raft = raft
 
     async def members(self, request: GetMembers) -> Members:
         """List the members.  Raises NotLeader."""
@@ -110,7 +111,8 @@ class MemberRequests:
     def _check_told(self, name: str) -> None:
         """Chunk servers and clients ask now and then who the members are.  If the last one that they know is removed
         before that, nobody can tell them.  Raises Unavailable."""
-        members, now = self._services.members, self._services.seconds()
+        members = self._services.members
+        now = self._services.seconds()
         others = [each for each in members if each != name]
         if name in members and others and all(now - members.since(each) < TOLD for each in others):
             raise NotReady(
@@ -125,7 +127,8 @@ class MemberRequests:
             raise BadRequest(f"{holder} is at {address}", hint=f"give {name} an address of its own")
 
     def _members(self) -> Members:
-        status, configuration = self._raft.status(), self._raft.configuration()
+        status = self._raft.status()
+        configuration = self._raft.configuration()
         known = {each.name: each for each in status.progress}
         found = []
         for name in sorted(configuration.members):

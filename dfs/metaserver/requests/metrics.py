@@ -59,7 +59,9 @@ class MetricsRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader], leader: Callable[[], Leader | None]) -> None:
-        self._services, self._leading, self._leader = services, leading, leader
+        self._services = services
+        self._leading = leading
+        self._leader = leader
         self._heard_by: Leader | None = None
         self.counters = RequestCounters(services.runtime.reactor.seconds)
         self._gateways: dict[str, tuple[float, ReportGateway]] = {}
@@ -94,7 +96,8 @@ class MetricsRequests:
 
     def _has_disks(self, gateway: str) -> bool:
         """Whether its machine has a chunk server.  A gateway's name has no brackets around an IPv6 address."""
-        roster, host = self._services.roster, gateway.rpartition(":")[0]
+        roster = self._services.roster
+        host = gateway.rpartition(":")[0]
         return any(entry and entry.record.machine.strip("[]") == host for entry in map(roster.entry, roster.numbers()))
 
     def _is_gone(self, gateway: str, silence: float) -> bool:
@@ -104,9 +107,11 @@ class MetricsRequests:
 
     def gateways(self) -> tuple[GatewayInfo, ...]:
         """The gateways that have reported during this leadership.  It also brings their alarms up to date."""
-        now, leader = self._services.seconds(), self._leader()
+        now = self._services.seconds()
+        leader = self._leader()
         if leader is not self._heard_by:
-            self._heard_by, self._gateways = leader, {}
+            self._heard_by = leader
+            self._gateways = {}
         self._gateways = {name: each for name, each in self._gateways.items() if not self._is_gone(name, now - each[0])}
         self._beside_disks &= self._gateways.keys()
         found = tuple(
@@ -154,11 +159,13 @@ class MetricsRequests:
         return Trends(tuple(space), self._traffic.samples(self._services.runtime.wall_time()))
 
     async def overview(self, _: GetOverview) -> Overview:
-        leader, services = self._leading(), self._services
+        leader = self._leading()
+        services = self._services
         head = await services.database.look(lambda _: services.machine.head)
         trash_state = await trash.state(leader, head)
         leader.check()
-        roster, now = services.roster, services.seconds()
+        roster = services.roster
+        now = services.seconds()
         nodes = {number: entry.record for number in roster.numbers() if (entry := roster.entry(number))}
         heard = [leader.liveness.heard_last(number) for number in nodes if leader.state(number) is NodeState.SUSPECT]
         return Overview(

@@ -25,7 +25,9 @@ class MirrorRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._database, self._leading = services, services.database, leading
+        self._services = services
+        self._database = services.database
+        self._leading = leading
         self._sealer = UserSealer(services)
 
     async def mirrors(self, request: m.ListMirrors, user: Principal) -> m.MirrorList:

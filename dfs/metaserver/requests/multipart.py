@@ -30,7 +30,8 @@ class MultipartRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._database = services, services.database
+        self._services = services
+        self._database = services.database
         self._leading = leading
 
     async def begin(self, request: m.BeginMultipart) -> m.MultipartUpload:

@@ -53,7 +53,8 @@ class NodeRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._leading = services, leading
+        self._services = services
+        self._leading = leading
 
     # ---- nodes
 
@@ -165,7 +166,8 @@ class NodeRequests:
     def _drain_consequences(self, leader: Leader, number: int, entry: ChunkServerEntry, wanted: int) -> tuple[str, ...]:
         """:param wanted: copies of some chunk that it holds."""
         views = {view.number: view for view in leader.views() if view.number != number}
-        record, places = entry.record, len(staying(list(views), views))
+        record = entry.record
+        places = len(staying(list(views), views))
         free = sum(view.free for view in views.values() if view.state is NodeState.ALIVE)
         if places < wanted:
             lacking = f"some chunks need {wanted} disks, but there are only {places} other chunk servers"
@@ -208,7 +210,8 @@ class NodeRequests:
 
     async def redundancy(self, request: GetRedundancy) -> Redundancy:
         leader = self._leading()
-        planner, now = leader.copies, self._services.seconds()
+        planner = leader.copies
+        now = self._services.seconds()
         limits = allowed(leader.rate_limit, leader.views())
         meter = leader.activity.healing
         care = await leader.care.look()
@@ -223,7 +226,8 @@ class NodeRequests:
             found.append("rebalancing is paused: dfs rebalance --resume")
         waits = 0
         for number in self._services.roster.numbers():
-            entry, state = self._services.roster.entry(number), leader.state(number)
+            entry = self._services.roster.entry(number)
+            state = leader.state(number)
             if entry is not None and state is NodeState.MAINTENANCE and len(found) < MAX_PAUSED - 3:
                 seconds = max(0, entry.life.until_ms - leader.now_ms()) // 1000
                 found.append(f"{entry.record.name} is in maintenance for {seconds} s more, so nothing is copied for it")

@@ -70,7 +70,8 @@ class NotifyRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._leading = services, leading
+        self._services = services
+        self._leading = leading
         self._sender = _Sender(m.PollNotifications("", 0, ()), EVENTS_LEVEL, float("-inf"))
         self._test = self._tested = 0
         self._progress = Cached(services.database, services.machine.feed_progress)

@@ -42,7 +42,9 @@ class PolicyRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._database, self._leading = services, services.database, leading
+        self._services = services
+        self._database = services.database
+        self._leading = leading
 
     async def get(self, peer: PeerInfo, request: m.GetPolicy) -> m.FolderPolicy:
         """Every writer asks this, so a cluster without policies answers without a read."""
@@ -99,13 +101,16 @@ class PolicyRequests:
         return scheme, min(size, int(sum(view.held for view in leader.views()) / scheme.overhead))
 
     async def coding(self, request: m.GetCoding) -> m.Coding:
-        leader, excess = self._leading(), 0
+        leader = self._leading()
+        excess = 0
         if (scheme := request.scheme) is not None:
             scheme.check()
             former, size = await self._stored(leader, request.folder)
             excess = _excess(leader, former, size, scheme)
-        policies, state = await leader.policies(), leader.conversions
-        walk, head = await leader.kept_walk.look(), await leader.head.look()
+        policies = await leader.policies()
+        state = leader.conversions
+        walk = await leader.kept_walk.look()
+        head = await leader.head.look()
         is_walking = bool(state.has_policies and walk and walk.stage is not Stage.RESTING and not walk.is_routine)
         await leader.run("table changes")  # so that files which were just stored or moved are counted
         review = state.review if state.review and state.review.left else state.last_review
@@ -123,7 +128,8 @@ class PolicyRequests:
 def _large_chunk(leader: Leader, scheme: Scheme) -> int:
     """The chunk size for long files, or 0.  A disk takes large chunks only while it has 64 MiB of room, so they are not
     advised where the disks are small or nearly full."""
-    roster, size = leader.services.roster, leader.services.config.large_chunk
+    roster = leader.services.roster
+    size = leader.services.config.large_chunk
     serving = (number for number in roster.numbers() if leader.state(number) is not NodeState.DEAD)
     entries = [entry for entry in map(roster.entry, serving) if entry is not None]
     if not scheme.is_coded:
@@ -135,7 +141,8 @@ def _large_chunk(leader: Leader, scheme: Scheme) -> int:
 
 
 def _healing(leader: Leader) -> m.HealingLeft:
-    copies, trims = leader.copies, leader.trims
+    copies = leader.copies
+    trims = leader.trims
     chunks = copies.debt().chunks + trims.unfinished()
     is_stuck = chunks and not (copies.is_busy() or trims.busy())
     obstacle = (copies.work().reason or "a disk that they need does not answer") if is_stuck else ""
@@ -145,7 +152,8 @@ def _healing(leader: Leader) -> m.HealingLeft:
 def _excess(leader: Leader, former: Scheme, size: int, scheme: Scheme, usable: float = 1.0) -> int:
     """How many of ``size`` bytes would find no room in this share of each disk, if they gave up the space that they
     take now.  Raises NotReady if that depends on disks that have not yet reported to this leader."""
-    roster, views = leader.services.roster, leader.views()
+    roster = leader.services.roster
+    views = leader.views()
     share = size * former.overhead / max(1, sum(view.held for view in views))
     free: dict[str, list[int]] = {}
     for view in views:

@@ -20,7 +20,9 @@ from dfs.protocol.rights.evaluation import Principal
 
 class RightsRequests:
     def __init__(self, services: Services, audit: AuditLog) -> None:
-        self._services, self._audit, self._keys = services, audit, UserKeys(services)
+        self._services = services
+        self._audit = audit
+        self._keys = UserKeys(services)
 
     async def check(self, request: m.CheckAccess, user: Principal) -> m.Decision:
         """The guard's decision for a request through a gateway."""
@@ -33,7 +35,8 @@ class RightsRequests:
             return m.Decision(False, error.message.removeprefix("permission denied: "))
         if principal.admin:
             return m.Decision(True, f"{principal.name} is an admin")
-        actions, services = request.actions & ALL_ACTIONS, self._services
+        actions = request.actions & ALL_ACTIONS
+        services = self._services
         asked: list[Need] = every(actions, request.name)
         if actions & LISTINGS or not asked:
             asked = [(actions & LISTINGS, Listing(request.name, request.delimiter))]

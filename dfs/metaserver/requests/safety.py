@@ -25,10 +25,13 @@ class SafetyRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._database, self._leading = services, services.database, leading
+        self._services = services
+        self._database = services.database
+        self._leading = leading
 
     async def safety(self, request: m.GetSafety) -> m.Safety:
-        leader, asked = self._leading(), self._services.seconds()
+        leader = self._leading()
+        asked = self._services.seconds()
         policy = (await self._database.look(conversions.policy_of, "")).policy
         labels = await self._database.look(queries.labels)
         await _count(leader, labels, request.recount, asked + census.WAIT)
@@ -41,7 +44,8 @@ class SafetyRequests:
 
     async def report_disks(self, report: m.ReportDisks) -> m.Done:
         """Record a machine's report on its disks.  Only labels that are new become a command."""
-        leader, roster = self._leading(), self._services.roster
+        leader = self._leading()
+        roster = self._services.roster
         entries = (roster.entry(number) for number in roster.numbers())
         own = {entry.record.name for entry in entries if entry is not None and entry.record.machine == report.host}
         _, former = leader.machine_reports.get(report.host, (0.0, None))
@@ -69,7 +73,8 @@ def _give_up_missing(leader: Leader, report: m.ReportDisks) -> None:
     """A recovery has decided that the missing disks are lost.  So its first leader does not wait for them again."""
     if leader.term < EPOCH or leader.term % EPOCH > 1 or len(report.present) == m.MAX_LABELS:
         return
-    roster, present = leader.services.roster, {label.name for label in report.present}
+    roster = leader.services.roster
+    present = {label.name for label in report.present}
     for number in roster.numbers():
         entry = roster.entry(number)
         if entry and entry.heard is None and entry.record.machine == report.host and entry.record.name not in present:
@@ -89,11 +94,15 @@ async def _count(leader: Leader, labels: Mapping[str, m.DiskLabel], recount: boo
 
 def _places(leader: Leader, labels: Mapping[str, m.DiskLabel]) -> dict[int, Place]:
     """The chunk servers that are not lost.  Those of one machine that have not told their drive may share one."""
-    roster, now, places = leader.services.roster, leader.services.seconds(), {}
+    roster = leader.services.roster
+    now = leader.services.seconds()
+    places = {}
     for number in roster.numbers():
-        entry, heard = roster.entry(number), leader.liveness.state(number, now)
+        entry = roster.entry(number)
+        heard = leader.liveness.state(number, now)
         if entry is not None and heard is not NodeState.DEAD and entry.disk_state is not DiskState.FAILED:
-            machine, drive = entry.record.machine, m.drive_of(labels.get(entry.record.name), entry.disk)
+            machine = entry.record.machine
+            drive = m.drive_of(labels.get(entry.record.name), entry.disk)
             has_spoken = heard is NodeState.ALIVE and entry.heard is not None
             is_sure = has_spoken and leader.state(number) is not NodeState.MAINTENANCE
             places[number] = Place((machine, drive), machine, is_sure)

@@ -47,8 +47,12 @@ class ShortCircuitRequests:
 
     def __init__(self, services: Services, leading: Callable[[], Leader], reserved: ReservedRequests) -> None:
         runtime = services.runtime
-        self._reactor, self._servers, self._cluster = runtime.reactor, runtime.chunk_servers, services.config.cluster_id
-        self._services, self._leading, self._reserved = services, leading, reserved
+        self._reactor = runtime.reactor
+        self._servers = runtime.chunk_servers
+        self._cluster = services.config.cluster_id
+        self._services = services
+        self._leading = leading
+        self._reserved = reserved
 
     def offer(self, request: object, answer: object) -> object:
         """The answer for a client on this machine that knows the short circuits."""
@@ -66,7 +70,8 @@ class ShortCircuitRequests:
         return bool(targets) and all((self._cluster, target.name) in self._servers for target in targets)
 
     def _located(self, file: m.OpenedFile) -> m.OpenedFile:
-        info, chunk = file.info, file.chunk
+        info = file.info
+        chunk = file.chunk
         if info is None or chunk is None or chunk.length > MAX_MEDIUM:
             return file
         pieces = [(chunk.index, chunk.replicas)]
@@ -89,15 +94,19 @@ class ShortCircuitRequests:
 
     async def store_files(self, peer: PeerInfo, request: m.StoreFiles) -> m.FilesStored:
         """The answer always comes from the log, which may remember that of an earlier try.  Raises BadRequest."""
-        leader, scheme = self._leading(), request.scheme
+        leader = self._leading()
+        scheme = request.scheme
         sizes = [upload.size for upload in request.uploads]
         if sizes != [chunk.length for chunk in request.chunks] or sum(sizes) > MAX_MEDIUM:
             raise BadRequest(f"a batch must have a chunk of its size for each file, and at most {MAX_MEDIUM} bytes")
         for chunk in request.chunks:
             _check(chunk, scheme)
-        batch, ids, chunks = await self._reserved.grant(leader, request), [0] * len(sizes), []
+        batch = await self._reserved.grant(leader, request)
+        ids = [0] * len(sizes)
+        chunks = []
         for at, (reserved, generation) in batch.files.items():
-            ids[at], upload = reserved.file_id, reserved.upload
+            ids[at] = reserved.file_id
+            upload = reserved.upload
             label = Label(note_for(peer, upload) + upload.name, upload.size, request.chunk_size, request.replication)
             if upload.size:
                 ref = ChunkRef(FileId(reserved.file_id), 0, generation)
@@ -107,7 +116,8 @@ class ShortCircuitRequests:
         if chunks and batch.scheme == scheme:
             copies, shards = await self._store(request.memory, batch.targets, scheme, chunks, is_batch=True)
             leader.check()
-        files, services = tuple([each for each, _ in batch.files.values()]), self._services
+        files = tuple([each for each, _ in batch.files.values()])
+        services = self._services
         command = CreateStoredFiles(request.operation, services.wall_ms(), tuple(ids), files, (*copies,), (*shards,))
         stored = await services.database.propose(command, m.FilesStored)
         for file_id in stored.ids:
@@ -116,7 +126,9 @@ class ShortCircuitRequests:
 
     async def store_chunk(self, peer: PeerInfo, request: m.StoreChunk) -> m.CommitOutcomes:
         """Targets, scheme and label come from the upload's records.  Raises BadRequest."""
-        leader, database, roster = self._leading(), self._services.database, self._services.roster
+        leader = self._leading()
+        database = self._services.database
+        roster = self._services.roster
         ref = ChunkRef(request.file_id, request.index, request.generation)
         upload, chunk = await database.look(
             lambda store: (queries.upload(store, ref.file_id), queries.chunk(store, ref.file_id, ref.index))
@@ -166,7 +178,8 @@ class ShortCircuitRequests:
         if not outcome or isinstance(numbers := outcome[0], Failure):
             _log.debug("a put is left to the sockets: {why}", why=outcome or "a disk is slow")
             return (), ()
-        copies, shards = [], []
+        copies = []
+        shards = []
         for (ref, chunk, _), *own in zip(chunks, *numbers, strict=True):
             whole = ref.file_id, ref.index, ref.generation, chunk.length, chunk.sha256
             held = zip(targets, own, strict=True)
@@ -183,7 +196,8 @@ def _check(chunk: m.SharedChunk, scheme: Scheme | None) -> None:
     """Raises BadRequest unless the checksums fit the length and the scheme."""
     if scheme is not None:
         scheme.check()
-    hashes, length = [piece.sha256 for piece in chunk.pieces], -(-chunk.length // (scheme.data if scheme else 1))
+    hashes = [piece.sha256 for piece in chunk.pieces]
+    length = -(-chunk.length // (scheme.data if scheme else 1))
     is_whole = len(hashes) == scheme.pieces if scheme else hashes == [chunk.sha256][: chunk.length]
     if not is_whole or any(len(piece.crcs) != -(-length // PIECE) for piece in chunk.pieces):
         raise BadRequest("the checksums of a chunk do not fit its length or its scheme")
@@ -194,7 +208,8 @@ def _replicas(
 ) -> list[SharedReplica]:
     """What each of ``count`` targets is to store."""
     if scheme is None:
-        piece, is_long = chunk.pieces[0], chunk.length > MAX_SMALL
+        piece = chunk.pieces[0]
+        is_long = chunk.length > MAX_SMALL
         return [SharedReplica(ref, chunk.length, piece, said, is_long and at > 0) for at in range(count)]
     length = -(-chunk.length // scheme.data)
     label = ShardLabel(scheme.parity, chunk.length, chunk.sha256, said).encode()

@@ -28,15 +28,19 @@ class SignOnRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._leading = services, leading
-        self._keys, self._temporary = UserKeys(services), TemporaryKeys(services)
+        self._services = services
+        self._leading = leading
+        self._keys = UserKeys(services)
+        self._temporary = TemporaryKeys(services)
 
     async def list_providers(self, request: m.ListProviders) -> m.Registrations:
         found = (await self._accounts()).providers().values()
         return m.Registrations(tuple(m.Registration(each, self._keys.unseal_chosen(key)) for each, key in found))
 
     async def set_provider(self, request: m.SetProvider) -> m.Done:
-        provider, secret, kept = request.registration.provider, request.registration.secret, 0
+        provider = request.registration.provider
+        secret = request.registration.secret
+        kept = 0
         if (known := (await self._accounts()).providers().get(provider.name)) and not request.revoke:
             former, key = known
             is_same = (former.issuer, former.client_id) == (provider.issuer, provider.client_id)
@@ -66,7 +70,8 @@ class SignOnRequests:
             asking = session_tokens.read(request.token)
             if asking.reach is Reach.FILES:
                 raise PermissionDenied("permission denied: a temporary key cannot create keys", "use a lasting key")
-            key, end_ms = evolve(key, parent=asking.parent, person=asking.person), asking.expires_ms
+            key = evolve(key, parent=asking.parent, person=asking.person)
+            end_ms = asking.expires_ms
         else:
             end_ms = accounts.by_key[request.key][1].info.expires_ms if request.key in accounts.by_key else 0
         return self._issue(evolve(key, expires_ms=min(key.expires_ms, end_ms or key.expires_ms)))

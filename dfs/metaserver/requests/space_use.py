@@ -35,7 +35,9 @@ class Unfinished:
 
 async def unfinished(leader: Leader) -> AsyncIterator[Unfinished]:
     """Yield all unfinished uploads.  An upload is idle if nobody has written to it for the length of a lease."""
-    look, leases, start = leader.services.database.look, leader.leases, 0
+    look = leader.services.database.look
+    leases = leader.leases
+    start = 0
     busy: set[int] = set()  # multipart uploads of which a part is being written
     while rows := await look(space.uploads, start):
         for file_id, upload in rows:
@@ -66,7 +68,8 @@ class SpaceCount:
 
     def __init__(self) -> None:
         self._lock = Lock()
-        self._found, self._good_until = SpaceUse(), 0.0
+        self._found = SpaceUse()
+        self._good_until = 0.0
 
     async def of(self, leader: Leader) -> SpaceUse:
         """What uses the cluster's space, from a count that is cached for a while.  Raises DFSError."""
@@ -92,12 +95,14 @@ async def _count(leader: Leader) -> SpaceUse:
     while folder is not None:
         pasts, folder = await leader.services.database.look(space.folder_pasts, folder)
         for past in pasts:
-            versions, snapshots = versions + past.usage.version_bytes, snapshots + past.usage.held_bytes
+            versions = versions + past.usage.version_bytes
+            snapshots = snapshots + past.usage.held_bytes
             trash -= past.usage.trashed_bytes if past.outlives_trash else 0
             drop = max(drop, _drop(past), key=lambda each: each[0])
             locked_drop = max(locked_drop, _drop(past, with_locked=True), key=lambda each: each[0])
     async for each in unfinished(leader):
-        uploads, idle = uploads + each.bytes, idle + each.bytes * each.is_idle
+        uploads = uploads + each.bytes
+        idle = idle + each.bytes * each.is_idle
     use = SpaceUse(head.file_bytes, head.waiting_bytes, versions, snapshots, uploads)
     least = (use.files + use.trash + versions + snapshots + uploads) // WORTH
     # Of steps that free the same, the one that gives up the least comes first.
@@ -141,12 +146,14 @@ def _path(leader: Leader, folder: str) -> str:
 def _full_members(leader: Leader) -> tuple[FilledDisk, ...]:
     """The members for whose sake new files are refused, and which deleting in dfs cannot help: no chunk server shares
     their disks, or the metadata is read-only."""
-    services, members = leader.services, leader.disk_space
+    services = leader.services
+    members = leader.disk_space
     shared = {entry.device for entry in map(services.roster.entry, services.roster.numbers()) if entry and entry.disk}
     disks = {**members.disks, services.config.node: services.own_disk.info}
     found = []
     for name in members.short:
-        disk, host = disks.get(name), services.members.get(name, "").rpartition(":")[0]
+        disk = disks.get(name)
+        host = services.members.get(name, "").rpartition(":")[0]
         if disk and (members.is_read_only or (host, disk.device) not in shared):
             found.append(FilledDisk(name, f"{_path(leader, disk.folder)} at {host}"))
     return tuple(found)
@@ -173,7 +180,8 @@ def _other_files(leader: Leader, numbers: list[int]) -> Counter[FilledDisk]:
     ours = Counter[tuple[str, int]]()
     for entry in entries:
         ours[entry.device] += entry.used + entry.quarantined_bytes + PADDING * entry.chunks
-    found, machines = Counter[FilledDisk](), {entry.record.machine for entry in entries}
+    found = Counter[FilledDisk]()
+    machines = {entry.record.machine for entry in entries}
     for device, entry in {entry.device: entry for entry in entries}.items():
         rest = entry.total - entry.available - ours[device]
         unsure = entry.total // 8 + 2 * roster.marks(entry).member + roster.tables

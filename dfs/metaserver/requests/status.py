@@ -94,7 +94,9 @@ class StatusRequests:
         gateways: Callable[[], tuple[GatewayInfo, ...]],
     ) -> None:
         self._gateways = gateways
-        self._services, self._raft, self._leader = services, raft, leader
+        self._services = services
+        self._raft = raft
+        self._leader = leader
         self._view: View | None = None
         self._read_at = self._looked_at = 0.0
         self._as_of = -1
@@ -192,18 +194,21 @@ class StatusRequests:
 
     def _end_reading(self) -> None:
         self._reading = None
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for waiter in waiting:
             if not waiter.called:
                 waiter.callback(None)
 
     async def _read(self) -> None:
-        applied, now = self._services.database.applied, self._services.seconds()
+        applied = self._services.database.applied
+        now = self._services.seconds()
         with Afterwards(self._end_reading):
             try:
                 if self._view is None or applied != self._as_of or now - self._looked_at >= LOOK_AGAIN:
                     self._view = await self._services.database.look(self._look)
-                    self._as_of, self._looked_at = applied, now
+                    self._as_of = applied
+                    self._looked_at = now
             except (RaftError, StoreError):
                 return  # starting or stopping: the last view counts
         self._read_at = self._services.seconds()
@@ -216,7 +221,8 @@ class StatusRequests:
 
     def _look(self, store: IKeyValueStore) -> View:
         """Read what the status needs from the tables.  Runs on their thread."""
-        machine, length = self._services.machine, store.length() // MIB * MIB
+        machine = self._services.machine
+        length = store.length() // MIB * MIB
         nodes = queries.nodes_page(store, 0, MAX_CHUNK_SERVERS)
         labels = tuple(queries.labels(store).values())
         return View(machine.head, machine.state_hash(), tuple(nodes), members(store), length, labels)
@@ -225,8 +231,11 @@ class StatusRequests:
         """A gateway gets all alarms, because it sends the notifications."""
         if self._view is None or self._services.seconds() - self._read_at > FRESH:
             await self._moment()
-        raft, view, services = self._raft(), self._view, self._services
-        config, head = services.config, view.head if view is not None else None
+        raft = self._raft()
+        view = self._view
+        services = self._services
+        config = services.config
+        head = view.head if view is not None else None
         alarms = services.alarms.present(services.roster, lambda top: user.gateway or user.may(Right.LIST, top))
         return Status(
             cluster_id=config.cluster_id,
@@ -265,7 +274,9 @@ class StatusRequests:
         return Checkpoints(tuple(Checkpoint(index, state_hash) for index, state_hash in found.items()))
 
     def _chunk_servers(self) -> tuple[ChunkServerInfo, ...]:
-        leader, roster, now = self._leader(), self._services.roster, self._services.seconds()
+        leader = self._leader()
+        roster = self._services.roster
+        now = self._services.seconds()
         opinion = leader.state if leader is not None and leader.loaded else (lambda number: roster.opinion(number, now))
         return tuple(roster.info(number, opinion(number)) for number in sorted(roster.numbers()))
 

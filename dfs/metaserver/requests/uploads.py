@@ -61,7 +61,8 @@ class UploadRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._database = services, services.database
+        self._services = services
+        self._database = services.database
         self._leading = leading
 
     async def create(self, peer: PeerInfo, request: m.CreateUpload) -> UploadGranted:
@@ -78,7 +79,8 @@ class UploadRequests:
         reservation = leader.allocation.reserve()
         placements, striped = reservation.chunks(0, count, command, policy)
         if len(placements) == 1 < count and request.size is not None:  # writers take that for the whole file
-            placements, striped = (), None
+            placements = ()
+            striped = None
         command = evolve(command, placements=placements, striped=striped)
         granted = await self._placed(leader, reservation, command, UploadGranted, request)
         return _granted(leader, peer, request, granted)

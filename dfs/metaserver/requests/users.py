@@ -50,8 +50,11 @@ class UserRequests:
     """
 
     def __init__(self, services: Services, leading: Callable[[], Leader], guests: GuestList) -> None:
-        self._services, self._database, self._leading = services, services.database, leading
-        self._keys, self._guests = UserKeys(services), guests
+        self._services = services
+        self._database = services.database
+        self._leading = leading
+        self._keys = UserKeys(services)
+        self._guests = guests
         self._temporary = TemporaryKeys(services)
         self._body_keys = BodyKeys(services.runtime.threads)
 
@@ -64,7 +67,8 @@ class UserRequests:
 
     async def list_users(self, peer: PeerInfo, request: m.ListUsers) -> m.AccountPage:
         """A page ends early where it has many keys, so that it fits a message."""
-        accounts, count = await self._accounts(), 0
+        accounts = await self._accounts()
+        count = 0
         by_name = {request.only: accounts.by_name[request.only]} if request.only in accounts.by_name else {}
         by_name = by_name if request.only else dict(accounts.by_name)
         page: list[m.Account] = []
@@ -79,7 +83,8 @@ class UserRequests:
         return m.AccountPage(tuple(page))
 
     async def list_policies(self, request: m.ListNamedPolicies) -> m.NamedPolicyPage:
-        accounts, user = await self._accounts(), request.of_user
+        accounts = await self._accounts()
+        user = request.of_user
         known = {*accounts.policies_of(user), *accounts.by_name[user].policies} if user in accounts.by_name else ()
         names = sorted(name for name in (known if user else accounts.policies) if name > request.after)[:POLICY_PAGE]
         page = [accounts.policies[name] for name in names]

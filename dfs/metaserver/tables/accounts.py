@@ -78,7 +78,8 @@ class Accounts:
         """The user of a known key, with the rights that the key has.  Raises PermissionDenied."""
         if number not in self._holders:
             owner, key = self.by_key[number]
-            user, terms = self.enabled_user(owner.name), key.info.terms
+            user = self.enabled_user(owner.name)
+            terms = key.info.terms
             shown = key.info.access_key or access_key_id(number)
             if terms.disabled:
                 hint = f"an admin can enable it with `dfs user enable {owner.name} --key {shown}`"

@@ -57,7 +57,8 @@ class Changes:
 
 
 def _has_new_policy(overlay: Overlay, key: bytes) -> bool:
-    raw, after = overlay.originals[key], overlay.read(key, schema.FOLDERS.codec) or FolderRecord()
+    raw = overlay.originals[key]
+    after = overlay.read(key, schema.FOLDERS.codec) or FolderRecord()
     return after.settings.policy != (schema.FOLDERS.codec.decode(raw) if raw else FolderRecord()).settings.policy
 
 
@@ -121,12 +122,14 @@ def describe(
     :param time_ms: cluster time, if it is later than that of the tables.
     :param reach: see RaftNode.reach.
     """
-    head, rows = queries.head(store), schema.BACKUPS.page(store, MAX_ROWS)
+    head = queries.head(store)
+    rows = schema.BACKUPS.page(store, MAX_ROWS)
     assert head is not None
     time_ms = max(time_ms, head.time_ms)
     files = {file_id: queries.readable_file(store, file_id) for file_id, _ in rows}
     has_files = head.chunks > sum(file.count for file in files.values())
-    count, checked = sum(row.counts for _, row in rows), [row.checked for _, row in rows if row.checked]
+    count = sum(row.counts for _, row in rows)
+    checked = [row.checked for _, row in rows if row.checked]
     outrun, stale = reach
     if not checked:
         is_time = time_ms >= HOUR_MS or schema.REBUILD.get(store) is not None

@@ -113,20 +113,25 @@ def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Place])
 
     Chunks of uploads in progress and of files that have ended are left out.
     """
-    page, left = Page(), PAGE
+    page = Page()
+    left = PAGE
     pairs = schema.CHUNKS.scan(store, PAGE, after=after)
-    known_id, file = -1, None
+    known_id = -1
+    file = None
     margin_of = cache(lambda scheme, holders: margin(scheme, holders, places))  # a few disks have few combinations
     for key, raw in pairs:
         if left <= 0:
             return page, after
         file_id, index = schema.place_of(key)
         if file_id != known_id:
-            known_id, file, left = file_id, schema.FILES.get(store, file_id), left - 1
+            known_id = file_id
+            file = schema.FILES.get(store, file_id)
+            left = left - 1
         if file is None or is_shard(index):  # the shards of a file lie behind its chunks, and were read with them
             after = schema.place(file_id, LAST_INDEX)
             continue
-        after, chunk = schema.place(file_id, index), schema.CHUNKS.codec.decode(raw)
+        after = schema.place(file_id, index)
+        chunk = schema.CHUNKS.codec.decode(raw)
         if not chunk.committed:
             continue
         holders: list[tuple[int, ...]] = [(node,) for node in chunk.nodes]

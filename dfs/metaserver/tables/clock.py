@@ -124,7 +124,8 @@ def _without_corrected(spans: list[Span]) -> list[Span]:
     sums = [0, *accumulate(span.length_ms for span in by_offset)]
 
     def run_ms(span: Span) -> int:
-        low, high = span.offset_ms - MINUTE_MS, span.offset_ms + MINUTE_MS
+        low = span.offset_ms - MINUTE_MS
+        high = span.offset_ms + MINUTE_MS
         return sums[bisect_right(offsets, high)] - sums[bisect_left(offsets, low)]
 
     kept = []

@@ -95,7 +95,8 @@ class Pieces:
 
 def pieces(store: IKeyValueStore, file_id: int, index: int) -> Pieces | None:
     """The recorded pieces of a chunk, or None unless it belongs to a committed file."""
-    file, chunk = schema.FILES.get(store, file_id), queries.chunk(store, file_id, index)
+    file = schema.FILES.get(store, file_id)
+    chunk = queries.chunk(store, file_id, index)
     if file is None or chunk is None or not chunk.committed:
         return None
     found = {}
@@ -171,7 +172,9 @@ def trace(store: IKeyValueStore, start: Key, is_one_file: bool, traced: dict[tup
     :param traced: by list and folder, the rows that earlier calls have seen.  All versions of a file that was appended
         to share one list.
     """
-    found, rows, state = Walked(), ROWS, Transaction.for_reading(store)
+    found = Walked()
+    rows = ROWS
+    state = Transaction.for_reading(store)
     found.mark = _mark(state, Check.SHARING, start[0]) if is_one_file else 0
     if state.first(schema.EXTENT_LISTS) is None and state.first(schema.FOLLOWED) is None:
         return found
@@ -204,8 +207,10 @@ def walk(store: IKeyValueStore, start: Key, is_one_file: bool, folder: str = "")
 
     :param folder: pass over the files that the policy of this top folder cannot affect.
     """
-    state, rows = Transaction.for_reading(store), ROWS
-    found, policies = Walked(is_traced=walks.is_traced(state)), Policies(state)
+    state = Transaction.for_reading(store)
+    rows = ROWS
+    found = Walked(is_traced=walks.is_traced(state))
+    policies = Policies(state)
     found.mark = _mark(state, Check.SCHEME, start[0]) if is_one_file else 0
     for file_id, file in _files(state, store, start[0], is_one_file):
         first = start[1] if file_id == start[0] else 0
@@ -225,7 +230,8 @@ def walk(store: IKeyValueStore, start: Key, is_one_file: bool, folder: str = "")
         last = min(file.count, first + ROWS) if min(file.size, file.chunk_size) > PIECE else 0
         for index, chunk in queries.chunks_page(store, file_id, first, last - first) if first < last else ():
             rows -= 1
-            goal, scheme = goal_of(file, index, chunk, policy), chunk.scheme or Scheme.copies(file.replication)
+            goal = goal_of(file, index, chunk, policy)
+            scheme = chunk.scheme or Scheme.copies(file.replication)
             length = chunk.length if goal.scheme != scheme else 0
             if (has_spare := _has_spare_pieces(store, file_id, index, chunk)) or length:
                 found.due.append(Due((file_id, index), length, goal, has_spare, scheme.parity < goal.scheme.parity))

@@ -146,7 +146,8 @@ class VersionLook:
         goes at the age of files."""
         if self.index is None:
             self.index = Transaction.for_reading(store).head.index
-        below, self.old = self.newer[1] if self.newer else NEVER, []
+        below = self.newer[1] if self.newer else NEVER
+        self.old = []
         page = list(islice(history.versions_of(store, self.name, below, PAGE), PAGE)) if rules else []
         for version, stamp in page:
             if self.newer is not None:
@@ -164,7 +165,8 @@ class VersionLook:
 
     def _judge(self, store: IKeyValueStore, version: Version, since_ms: int, age_ms: int) -> int:
         """Note and return when a version expires.  One under a legal hold is checked again when its lock changes."""
-        due_ms, lock = max(0, since_ms + age_ms), version.info and version.info.spec and version.info.spec.lock
+        due_ms = max(0, since_ms + age_ms)
+        lock = version.info and version.info.spec and version.info.spec.lock
         if lock and version.info:
             if lock.legal_hold:
                 return NEVER

@@ -68,7 +68,9 @@ def get_moment(store: IKeyValueStore, request: m.GetMoment, latest_ms: int = NEV
     :param latest_ms: a later time lies in the future, unless the clock has shown it before.
     :param time_ms: cluster time, if it is later than that of the tables.  It only names the present moment.
     """
-    folder, head, clocks = request.folder, queries.head(store), clock.read(store)
+    folder = request.folder
+    head = queries.head(store)
+    clocks = clock.read(store)
     if folder != top_folder(folder):
         raise BadRequest(f"{folder!r} is not a top folder")
     if head is None or not clocks:
@@ -107,7 +109,8 @@ def list_snapshots(store: IKeyValueStore, folder: str) -> m.Snapshots:
 
 def _last_file(store: IKeyValueStore, name: str) -> tuple[int, FileRecord] | None:
     """The last former file of a name.  The store cannot scan backwards, so a long history is bisected."""
-    rows, end = schema.FORMER.page(store, FEW, name + "\0"), NEVER
+    rows = schema.FORMER.page(store, FEW, name + "\0")
+    end = NEVER
     if not rows:
         return None
     until, last = rows[-1]
@@ -121,7 +124,8 @@ def _last_file(store: IKeyValueStore, name: str) -> tuple[int, FileRecord] | Non
 
 
 def _file_at(store: IKeyValueStore, name: str, when: When) -> tuple[int, FileRecord] | None:
-    present, stamp = queries.named_file(store, name), when.stamp
+    present = queries.named_file(store, name)
+    stamp = when.stamp
     if when.is_deleted:
         return _last_file(store, name) if present is None else None
     if present is not None and present[1].since <= stamp:
@@ -134,7 +138,9 @@ def _file_at(store: IKeyValueStore, name: str, when: When) -> tuple[int, FileRec
 
 def get_file(store: IKeyValueStore, request: m.GetFile) -> m.FileInfo:
     """See GetFile.  Raises FileNotFound, HistoryGone, BadRequest."""
-    name, file_id, when = request.name, request.file_id, request.when
+    name = request.name
+    file_id = request.file_id
+    when = request.when
     if when is None or (name is None) == (file_id is None):
         return queries.get_file(store, name, file_id, request.properties)
     if name is None:
@@ -155,7 +161,8 @@ class Names:
     """Walks through the names of NAMES and of another table whose keys begin with a name, together and in order."""
 
     def __init__(self, store: IKeyValueStore, other: Table[Any], prefix: str) -> None:
-        self._store, self._prefix = store, prefix
+        self._store = store
+        self._prefix = prefix
         self._next: dict[Table[Any], bytes | None] = {schema.NAMES: b"", other: b""}
 
     def after(self, token: bytes) -> str | None:
@@ -177,7 +184,9 @@ def _folder_of(name: str, prefix: str, delimiter: str) -> str:
 
 def list_files(store: IKeyValueStore, request: m.ListFiles, time: TimeLimit = NO_LIMIT) -> m.FilePage:
     """See ListFiles.  Raises HistoryGone, BadRequest."""
-    prefix, token, when = request.prefix, request.token, request.when
+    prefix = request.prefix
+    token = request.token
+    when = request.when
     if when is None:
         return queries.list_files(store, prefix, token, request.limit, request.delimiter, request.properties, time)
     if when.version_id is not None:
@@ -186,7 +195,8 @@ def list_files(store: IKeyValueStore, request: m.ListFiles, time: TimeLimit = NO
     _check_exact(store, when)
     files: list[m.FileInfo] = []
     folders: list[str] = []
-    names, room = Names(store, schema.FORMER, prefix), PageBudget(request.limit, time)
+    names = Names(store, schema.FORMER, prefix)
+    room = PageBudget(request.limit, time)
     for looked in range(MAX_NAMES):
         if (name := names.after(token)) is None:
             return m.FilePage(tuple(files), b"", tuple(folders))
@@ -205,7 +215,9 @@ def list_files(store: IKeyValueStore, request: m.ListFiles, time: TimeLimit = NO
 
 
 def list_former(store: IKeyValueStore, request: m.ListFormer) -> m.FormerPage:
-    name, clocks, limit = request.name, clock.read(store), PAGE_BYTES // (MAX_NAME + MAX_PROPERTIES)
+    name = request.name
+    clocks = clock.read(store)
+    limit = PAGE_BYTES // (MAX_NAME + MAX_PROPERTIES)
     check_name(name)
     rows = schema.FORMER.page(store, limit, name + "\0", start=(name, min(request.after + 1, NEVER)))
     files = [(describe(row.number, queries.readable_file(store, row.number), True), until) for until, row in rows]
@@ -264,7 +276,8 @@ def list_versions(store: IKeyValueStore, request: m.ListVersions, time: TimeLimi
     queries.check_limit(request.limit)
     versions: list[m.Version] = []
     folders: list[str] = []
-    last, room = (request.after, request.after_id), PageBudget(request.limit, time)
+    last = (request.after, request.after_id)
+    room = PageBudget(request.limit, time)
     for entry, order in _entries(store, request):
         if room.is_full:
             return m.VersionPage(tuple(versions), tuple(folders), True, *last)
@@ -282,8 +295,10 @@ def list_versions(store: IKeyValueStore, request: m.ListVersions, time: TimeLimi
 
 def _entries(store: IKeyValueStore, request: m.ListVersions) -> Iterator[tuple[m.Version | str, int]]:
     """Versions with their order, and folders, in the order of the listing."""
-    prefix, after = request.prefix, request.after
-    names, token = Names(store, schema.VERSIONS, prefix), after.encode()
+    prefix = request.prefix
+    after = request.after
+    names = Names(store, schema.VERSIONS, prefix)
+    token = after.encode()
     if after.startswith(prefix) and (folder := _folder_of(after, prefix, request.delimiter)):
         token = folder.encode() + AFTER_ALL
     elif request.after_id is not None and _is_listed(store, after, prefix):
@@ -312,7 +327,9 @@ def _is_listed(store: IKeyValueStore, name: str, prefix: str) -> bool:
 
 def list_changes(store: IKeyValueStore, request: m.ListChanges) -> m.ChangePage:
     """A page never ends between two changes of one stamp.  Raises HistoryGone, BadRequest."""
-    folder, after, head = request.folder, request.after, queries.head(store)
+    folder = request.folder
+    after = request.after
+    head = queries.head(store)
     record = schema.FOLDERS.get(store, folder) or FolderRecord()
     if head is None or not record.has_feed(head.time_ms):
         raise BadRequest(f"{folder!r} has no feed of changes", hint="an admin turns it on with `dfs history set`")

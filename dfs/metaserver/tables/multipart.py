@@ -41,11 +41,13 @@ def describe_part(number: int, part: PartRecord) -> m.Part:
 
 def list_parts(store: IKeyValueStore, request: m.ListParts) -> m.PartPage:
     """A page of the parts of a multipart upload.  Raises UploadGone."""
-    upload_id, limit = request.upload_id, min(request.limit, MAX_PAGE)
+    upload_id = request.upload_id
+    limit = min(request.limit, MAX_PAGE)
     record = known(schema.MULTIPARTS.get(store, upload_id), request.name)
     start = schema.PARTS.key(upload_id, request.after + 1)
     pairs = store.scan(start, prefix_end(schema.PARTS.prefix(upload_id)), limit + 1) if record.is_open else []
-    parts, size = [], 0
+    parts = []
+    size = 0
     for key, value in pairs[:limit]:
         parts.append(describe_part(schema.place_of(key)[1], schema.PARTS.codec.decode(value)))
         size += len(value)
@@ -59,7 +61,8 @@ def list_uploads(store: IKeyValueStore, request: m.ListMultiparts) -> m.Multipar
     begin = schema.OPEN_MULTIPARTS.letter + request.prefix.encode()
     start = max(begin, schema.OPEN_MULTIPARTS.key(request.after, request.after_id) + b"\x00")
     pairs = store.scan(start, prefix_end(begin), MAX_PAGE + 1)
-    uploads, size = [], 0
+    uploads = []
+    size = 0
     for key, _ in pairs[:MAX_PAGE]:
         record = schema.MULTIPARTS.get(store, schema.file_id_of(key))
         assert record is not None
@@ -92,7 +95,8 @@ def locate_part(store: IKeyValueStore, request: m.LocatePart) -> m.PartRange:
 
     if end_of(extents.parts) != file.size:
         return m.PartRange(0, 0, 0)
-    start, checksums = end_of(request.place - 1), None
+    start = end_of(request.place - 1)
+    checksums = None
     if length := end_of(request.place) - start:
         (first,) = queries.list_extents(store, request.file_id, start, 1).extents
         if first.length == first.content.size == length:
@@ -103,7 +107,8 @@ def locate_part(store: IKeyValueStore, request: m.LocatePart) -> m.PartRange:
 def next_recipe(store: IKeyValueStore, name: str) -> m.Recipe | m.Done:
     """See GetRecipe.  Raises FileNotFound."""
     file_id = queries.get_file(store, name, None).file_id
-    recipe, stored = _recipe(store, file_id, None), store.get(schema.PARTS.key(file_id, 0))
+    recipe = _recipe(store, file_id, None)
+    stored = store.get(schema.PARTS.key(file_id, 0))
     is_named = stored and queries.readable_file(store, schema.PARTS.codec.decode(stored).content).name == name
     return m.Done() if recipe is None or (is_named and not recipe.rows) else recipe
 

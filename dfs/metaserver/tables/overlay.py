@@ -33,7 +33,10 @@ class _Walk:
     """
 
     def __init__(self, store: IKeyValueStore, changes: dict[bytes, object], prefix: bytes, fresh: list[bytes]) -> None:
-        self._store, self._changes, self._prefix, self._fresh = store, changes, prefix, fresh
+        self._store = store
+        self._changes = changes
+        self._prefix = prefix
+        self._fresh = fresh
         heapify(self._fresh)
         self._position = prefix
         self._page: list[bytes] = []
@@ -45,7 +48,8 @@ class _Walk:
     def forgotten(self, key: bytes) -> None:
         """The change was undone: the store speaks for the key again."""
         if key < self._position:
-            self._position, self._page = key, []
+            self._position = key
+            self._page = []
 
     def first(self) -> bytes | None:
         while self._fresh and self._changes.get(self._fresh[0]) is None:
@@ -191,7 +195,8 @@ class Overlay:
     def batch(self) -> Batch:
         """The net changes (a key set back to what the store holds is none), in key order: the same batch whatever
         the order of the puts was."""
-        originals, codecs = self.originals, self._codecs
+        originals = self.originals
+        codecs = self._codecs
         changes: dict[bytes, bytes | None] = {}
         stored: dict[bytes, bool] = {}
         for key, value in sorted(self.changes.items(), key=itemgetter(0)):

@@ -32,7 +32,9 @@ class PageBudget:
 
     def __init__(self, limit: int, time: TimeLimit) -> None:
         self.count = self.size = 0
-        self._limit, self._now, self._end = limit, time.now, time.now() + time.seconds
+        self._limit = limit
+        self._now = time.now
+        self._end = time.now() + time.seconds
 
     def add(self, size: int) -> None:
         self.count += 1

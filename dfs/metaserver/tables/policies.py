@@ -57,7 +57,8 @@ class Policies:
 
     def of_file(self, file_id: int, file: FileRecord) -> Policy | None:
         """The policy that applies to a file, or None if its chunks stay as they are."""
-        policy, rebuild = self._followed(file_id, file), self._state.get(schema.REBUILD)
+        policy = self._followed(file_id, file)
+        rebuild = self._state.get(schema.REBUILD)
         if policy is None or rebuild is None or not rebuild.keeps_redundancy or file_id > rebuild.file_id:
             return policy
         return None if policy.scheme.parity < scheme_of(self._state, file_id, file).parity else policy
@@ -81,10 +82,12 @@ class Policies:
 
         :param file: a composed file, or the content's own record.
         """
-        state, folder = self._state, top_folder(file.name)
+        state = self._state
+        folder = top_folder(file.name)
         if (content := state.file(content_id)) is None or self.is_fleeting(file):
             return None
-        record, own = state.get(schema.FOLLOWED, content_id), top_folder(content.name)
+        record = state.get(schema.FOLLOWED, content_id)
+        own = top_folder(content.name)
         if record is None and self.of_folder(folder) == self.of_folder(own):
             return None
         folders = (own,) if record is None else record.folders
@@ -134,6 +137,7 @@ def contents(state: Transaction, file: FileRecord, first_row: int, limit: int) -
 def scheme_of(state: Transaction, file_id: int, file: FileRecord) -> Scheme:
     """How the first bytes of a file are stored."""
     for content_id in contents(state, file, 0, 1) if file.extents else ():
-        file_id, file = content_id, state.file(content_id) or file
+        file_id = content_id
+        file = state.file(content_id) or file
     chunk = state.chunk(file_id, 0)
     return (chunk and chunk.scheme) or Scheme.copies(file.replication)

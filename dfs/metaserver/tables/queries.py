@@ -227,13 +227,18 @@ def list_files(
     A folder costs one scan at most, however many names lie below it.
     """
     check_limit(limit)
-    begin, mark, room = schema.NAMES.prefix(prefix), delimiter.encode(), PageBudget(limit, time)
-    end, ahead = prefix_end(begin), LEVEL_SCAN if mark else SCAN
+    begin = schema.NAMES.prefix(prefix)
+    mark = delimiter.encode()
+    room = PageBudget(limit, time)
+    end = prefix_end(begin)
+    ahead = LEVEL_SCAN if mark else SCAN
     files: list[FileInfo] = []
     folders: list[str] = []
     while True:
-        at, wanted = max(begin, schema.NAMES.letter + token + b"\0") if token else begin, min(ahead, room.left + 1)
-        pairs, ahead = store.scan(at, end, wanted), min(2 * ahead, SCAN)
+        at = max(begin, schema.NAMES.letter + token + b"\0") if token else begin
+        wanted = min(ahead, room.left + 1)
+        pairs = store.scan(at, end, wanted)
+        ahead = min(2 * ahead, SCAN)
         for key, value in pairs:
             if (name := key[1:]) <= token:  # it lies in the last folder
                 continue
@@ -243,7 +248,8 @@ def list_files(
                 folder = key[1 : cut + len(mark)]
                 folders.append(folder.decode())
                 room.add(len(folder))
-                token, ahead = folder + AFTER_ALL, LEVEL_SCAN
+                token = folder + AFTER_ALL
+                ahead = LEVEL_SCAN
                 continue
             token, (file_id, file) = name, file_in_row(store, name, value)
             if file is not None:
@@ -272,7 +278,8 @@ def list_extents(store: IKeyValueStore, file_id: int, offset: int, limit: int) -
         length = min(row.length - skip, file.size - offset)
         found.append(Extent(offset, length, row.offset + skip, describe(row.content, content)))
         size += len(content.name.encode()) + ROW_BYTES
-        offset, low = offset + length, low + 1
+        offset = offset + length
+        low = low + 1
     return ExtentPage(tuple(found))
 
 
@@ -367,7 +374,8 @@ def _chunk_info(
 ) -> ChunkInfo:
     replicas = tuple([known.get(number) or _replica(store, number, states, known) for number in record.nodes])
     identity = chunk_id(cluster_id, FileId(file_id), index)
-    stripe, fast = None, record.fast_hashes if record.scheme and len(record.fast_hashes) == record.scheme.data else ()
+    stripe = None
+    fast = record.fast_hashes if record.scheme and len(record.fast_hashes) == record.scheme.data else ()
     if record.scheme is not None:
         each = shards(store, file_id, index, record.scheme)
         held = [Shard(one.sha256, tuple(_replica(store, node, states, known) for node in one.nodes)) for one in each]

@@ -61,7 +61,9 @@ class _Summed:
     """A view that raises StoreCorrupt in the place of its end, unless its records have the expected sum."""
 
     def __init__(self, view: IStoreSnapshot, expected: bytes) -> None:
-        self._view, self._expected, self._total = view, expected, EMPTY
+        self._view = view
+        self._expected = expected
+        self._total = EMPTY
 
     @property
     def is_too_old(self) -> bool:
@@ -100,7 +102,8 @@ class Source:
     ) -> None:
         self.mark = SnapshotMark(head.index, head.term)
         self.is_open = True
-        self._snapshot, self._damaged = _Summed(snapshot, head.hash), damaged
+        self._snapshot = _Summed(snapshot, head.hash)
+        self._damaged = damaged
         header = stream_head_codec.encode(StreamHead(cluster_id, head.index, head.term, state_hash))
         self._writer = SnapshotWriter(self._snapshot, header)
 
@@ -149,10 +152,12 @@ class Sink:
         if self._beginning is not None:
             self._beginning += piece
             if len(self._beginning) > LARGE:
-                piece, self._beginning = bytes(self._beginning), None
+                piece = bytes(self._beginning)
+                self._beginning = None
                 self._loader.abort()
                 self._loader = SnapshotLoader(lambda: self._folder.begin(self._folder.successor()))
-                self._position, self._total = b"", EMPTY
+                self._position = b""
+                self._total = EMPTY
         self._loader.receive(piece)
         while (store := self._loader.store) is not None and (pairs := store.scan(self._position)):
             self._position, self._total = pairs[-1][0] + b"\0", with_records(self._total, pairs)

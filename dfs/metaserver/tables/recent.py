@@ -34,7 +34,8 @@ class Recent:
         self._young.update(records)
         self._size += ENTRY * len(records) + sum(map(len, records)) + sum(map(len, filter(None, records.values())))
         if self._size > GENERATION:
-            self._old, self._young = self._young if self._size <= 2 * GENERATION else {}, {}
+            self._old = self._young if self._size <= 2 * GENERATION else {}
+            self._young = {}
             self._size = 0
 
     def get(self, key: bytes) -> bytes | None:
@@ -52,7 +53,9 @@ class Noting:
     """A store whose answers by key are noted as recent."""
 
     def __init__(self, store: IKeyValueStore, recent: Recent) -> None:
-        self._store, self._recent, self.scan = store, recent, store.scan
+        self._store = store
+        self._recent = recent
+        self.scan = store.scan
 
     def get(self, key: bytes) -> bytes | None:
         value = self._store.get(key)

@@ -67,7 +67,8 @@ class Scrub:
     """
 
     def __init__(self) -> None:
-        self.position, self.ended = b"", 0
+        self.position = b""
+        self.ended = 0
         self._total = EMPTY
         self._file: tuple[IDisk, str] | None = None
         self._is_saved = True
@@ -87,7 +88,8 @@ class Scrub:
         if len(content) >= 4 + _SAVED.size and content[:4] == _checksum(content[4:]) and content[4] == VERSION:
             _, self.ended, saved_hash, total = _SAVED.unpack_from(content, 4)
             if saved_hash == state_hash:
-                self.position, self._total = content[4 + _SAVED.size :], total
+                self.position = content[4 + _SAVED.size :]
+                self._total = total
 
     def read(self, store: IKeyValueStore, expected: bytes, limit: int) -> bool:
         """Read the next records.  Returns whether the pass is complete.  Raises StoreError.
@@ -95,7 +97,8 @@ class Scrub:
         :param expected: the hash in the head now.
         """
         pairs = store.scan(self.position, None, limit)
-        self._total, self._is_saved = with_records(self._total, pairs), False
+        self._total = with_records(self._total, pairs)
+        self._is_saved = False
         if len(pairs) == limit:
             self.position = pairs[-1][0] + b"\x00"
             return False
@@ -105,13 +108,15 @@ class Scrub:
         return True
 
     def begin_again(self) -> None:
-        self.position, self._total = b"", EMPTY
+        self.position = b""
+        self._total = EMPTY
 
     def follow(self, originals: Mapping[bytes, bytes | None], changes: Mapping[bytes, bytes | None]) -> None:
         """Update the running sum for changes to keys that the scrub has already passed."""
         if position := self.position:
             passed = {key: value for key, value in changes.items() if key < position and key != schema.HEAD.letter}
-            self._total, self._is_saved = updated(self._total, originals, passed), False
+            self._total = updated(self._total, originals, passed)
+            self._is_saved = False
 
     def save(self, state_hash: bytes) -> None:
         """Save the scrub's position.  Between two passes it writes nothing."""

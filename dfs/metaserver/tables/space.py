@@ -32,7 +32,8 @@ class FolderPast:
 
 def folder_pasts(store: IKeyValueStore, start: str) -> tuple[list[FolderPast], str | None]:
     """A page of the history usage of folders from ``start`` on, and the folder at which the next page begins."""
-    rows, found = schema.USAGE.page(store, PAGE + 1, start=(start,)), []
+    rows = schema.USAGE.page(store, PAGE + 1, start=(start,))
+    found = []
     for folder, usage in rows[:PAGE]:
         if usage.past is not None:
             record = schema.FOLDERS.get(store, folder) or FolderRecord()

@@ -41,7 +41,9 @@ class _Page:
     """
 
     def __init__(self, store: IKeyValueStore, states: queries.States, limit: int) -> None:
-        self._store, self._states, self._left = store, states, limit
+        self._store = store
+        self._states = states
+        self._left = limit
         self._bytes = queries.PAGE_BYTES
         self._nodes: dict[int, SurveyedNode] = {}
         self._files: list[SurveyedFile] = []
@@ -61,7 +63,8 @@ class _Page:
         info = describe(file_id, record)
         self._bytes -= len(info.name.encode()) + 2 * ROW_BYTES
         # a stream was given places beyond its end, which stay on record as long as the file
-        start, end = schema.CHUNKS.key(file_id, first_index), schema.CHUNKS.key(file_id, info.count)
+        start = schema.CHUNKS.key(file_id, first_index)
+        end = schema.CHUNKS.key(file_id, info.count)
         pairs = self._store.scan(start, end, self._left + 1)
         chunks: list[SurveyedChunk] = []
         for key, value in pairs:
@@ -147,7 +150,8 @@ def _by_name(store: IKeyValueStore, page: _Page, prefix: str, within: bytes) -> 
     for file_id, is_named, following in _under(store, prefix, within):
         if page.full:
             return page.finish(False, within)
-        raw, within = store.get(schema.FILES.key(file_id)), following
+        raw = store.get(schema.FILES.key(file_id))
+        within = following
         if raw is None or (not is_named and _is_listed(schema.FILES.codec.decode(raw), prefix)):
             page.pass_over()
         elif not page.take(file_id, raw, 0):

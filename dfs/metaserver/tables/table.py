@@ -37,7 +37,8 @@ class Table(Generic[Record]):
     """
 
     def __init__(self, letter: bytes, parts: str, record: type[Record], codec: object = None) -> None:
-        self.letter, self.parts = letter, parts
+        self.letter = letter
+        self.parts = parts
         self.codec = cast("Codec[Record]", codec or (_Plain if record is bytes else Codec(record, version=1)))
         self.key: Callable[..., bytes] = self.prefix
         if parts == "n":
@@ -47,7 +48,8 @@ class Table(Generic[Record]):
 
     def prefix(self, *values: Any) -> bytes:
         """What the keys with these first parts begin with.  A name that comes last stands for all that begin so."""
-        key, end = self.letter, b""
+        key = self.letter
+        end = b""
         for part, value in zip(self.parts, values, strict=False):
             key += end + (value.encode() if part == "n" else value if part == "s" else value.to_bytes(_WIDTHS[part]))
             end = b"\0" if part == "n" else b""
@@ -62,7 +64,8 @@ class Table(Generic[Record]):
                 name, _, rest = rest.partition(b"\0")
                 values.append(name.decode())
             else:
-                value, rest = rest[: _WIDTHS[part]], rest[_WIDTHS[part] :]
+                value = rest[: _WIDTHS[part]]
+                rest = rest[_WIDTHS[part] :]
                 values.append(value if part == "s" else int.from_bytes(value))
         return tuple(values)
 

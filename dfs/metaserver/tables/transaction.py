@@ -113,7 +113,8 @@ class _Get(Protocol[Found]):
 
 def _shorthands(table: Table[Record]) -> tuple[_Get[Record], Callable[..., None]]:
     """Transaction.get and Transaction.put for a table that most rules use."""
-    key, codec = table.key, table.codec
+    key = table.key
+    codec = table.codec
 
     def get(state: Transaction, *parts: Any) -> Any:
         return state._overlay.read(key(*parts), codec)
@@ -163,7 +164,8 @@ class Transaction:
 
     def begin(self, index: int) -> None:
         """A command begins: what follows can be undone up to here."""
-        self.index, self._stamp = index, 0
+        self.index = index
+        self._stamp = 0
         self.floors.clear()
         self._overlay.mark()
         self._saved = self.head.copied()
@@ -175,7 +177,8 @@ class Transaction:
         """Undo the command."""
         self._overlay.roll_back()
         self._folder_of = self._default = None
-        self.head, self._stamp = self._saved, 0
+        self.head = self._saved
+        self._stamp = 0
         self.floors.clear()
         del self.effects[self._saved_effects :]
         while len(self.events) > self._saved_events:

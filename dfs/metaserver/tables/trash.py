@@ -18,7 +18,8 @@ PLACE = 16  # bytes of a key of WAITING, behind its letter
 def list_trash(store: IKeyValueStore, request: ListTrash, user: Principal) -> TrashPage:
     """A page of the trash, without its stand-ins.  Raises BadRequest."""
     check_limit(request.limit)
-    rows, clocks = _rows(store, request, user), clock.read(store)
+    rows = _rows(store, request, user)
+    clocks = clock.read(store)
     files: list[TrashedFile] = []
     size = 0
     for key, file_id in rows[: request.limit]:
@@ -36,7 +37,8 @@ def list_trash(store: IKeyValueStore, request: ListTrash, user: Principal) -> Tr
 
 def _rows(store: IKeyValueStore, request: ListTrash, user: Principal) -> list[tuple[bytes, int]]:
     """Keys with their file ids, and one more than the page takes if there are more."""
-    token, limit = request.token, request.limit + 1
+    token = request.token
+    limit = request.limit + 1
     if request.order is TrashOrder.BY_NAME:  # its token shows a name, so it reads only what the user may see
         pairs = within(store, user, lambda visible: FORMER.scan(visible, limit, request.prefix, after=token))
         return [(key, FORMER.codec.decode(value).number) for key, value in pairs]
@@ -48,7 +50,8 @@ def _rows(store: IKeyValueStore, request: ListTrash, user: Principal) -> list[tu
 def _keys_before(store: IKeyValueStore, token: bytes, limit: int) -> list[bytes]:
     """The last keys of WAITING before a token, last first.  The store cannot scan backwards, so this bisects."""
     end = WAITING.letter + token[:PLACE] if token else prefix_end(WAITING.letter)
-    low, high = 0, int.from_bytes(token[:PLACE].ljust(PLACE, b"\0")) if token else 1 << 8 * PLACE
+    low = 0
+    high = int.from_bytes(token[:PLACE].ljust(PLACE, b"\0")) if token else 1 << 8 * PLACE
     start = low
     while True:  # fewer than `limit` keys lie from `high` on, and too many from `low` on
         pairs = store.scan(WAITING.letter + start.to_bytes(PLACE), end, 2 * limit)

@@ -24,14 +24,16 @@ class _Visible:
     """The two calls of a store that listings use."""
 
     def __init__(self, store: IKeyValueStore | _Without, prefixes: tuple[str, ...]) -> None:
-        self._store, self.get = store, store.get
+        self._store = store
+        self.get = store.get
         self._prefixes = sorted(prefix.encode() for prefix in prefixes)
 
     def scan(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         table = start[:1]
         pairs: list[tuple[bytes, bytes]] = []
         for prefix in self._prefixes:
-            low, high = max(start, table + prefix), min(end, prefix_end(table + prefix) or end)
+            low = max(start, table + prefix)
+            high = min(end, prefix_end(table + prefix) or end)
             if low < high and len(pairs) < limit:
                 pairs += self._store.scan(low, high, limit - len(pairs))
                 start = high  # the next prefix may lie within this one
@@ -42,7 +44,9 @@ class _Without:
     """A view of the store that hides the names with these prefixes."""
 
     def __init__(self, store: IKeyValueStore, prefixes: list[bytes]) -> None:
-        self._store, self.get, self._prefixes = store, store.get, sorted(prefixes)
+        self._store = store
+        self.get = store.get
+        self._prefixes = sorted(prefixes)
 
     def scan(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
         gaps = [(start[:1] + prefix, prefix_end(start[:1] + prefix) or end) for prefix in self._prefixes]

@@ -26,7 +26,8 @@ from dfs.protocol.values import Purpose, Role
 from dfs.runtime.address import parse_address
 from dfs.runtime.errors import CommandFailed
 
-FILE, CONTENT = "floor", b"%d\n" % OLDEST_LEVEL
+FILE = "floor"
+CONTENT = b"%d\n" % OLDEST_LEVEL
 TIMEOUT = 3.0  # seconds for a connection, and for its answer
 
 
@@ -68,7 +69,8 @@ def _why_too_old(cluster: bytes, address: str) -> str:
     """Say Hello as a guest.  Returns "" if the server is new enough, is silent, or belongs to another cluster."""
     identity = Identity(Role.CLIENT, "upgrade", cluster, b"", b"")
     handshake = Handshake(identity, Purpose.CONTROL, os.urandom(ENTROPY_LENGTH), 0, "", dialer=True)
-    where, decoder = parse_address(address), FrameDecoder()
+    where = parse_address(address)
+    decoder = FrameDecoder()
     try:
         with socket.create_connection((where.host, where.port), TIMEOUT) as connection:
             connection.sendall(handshake.start())

@@ -47,7 +47,9 @@ class _Wait:
     acked: dict[IConnection, int] = Factory(dict)
 
     def start_anew(self, heard: float) -> None:
-        self.heard, self.quiet, self.greeted_at = heard, 0.0, None
+        self.heard = heard
+        self.quiet = 0.0
+        self.greeted_at = None
 
 
 class HangDetector:
@@ -68,8 +70,12 @@ class HangDetector:
         can_dial: Callable[[str], bool],
         cut: Callable[[Server, str], None],
     ) -> None:
-        self._clock, self._paths, self._awaited = clock, paths, awaited
-        self._dial, self._can_dial, self._cut = dial, can_dial, cut
+        self._clock = clock
+        self._paths = paths
+        self._awaited = awaited
+        self._dial = dial
+        self._can_dial = can_dial
+        self._cut = cut
         self._waits: dict[Server, _Wait] = {}
         self._greetings: dict[Server, Deferred[None]] = {}
         self._hanging: dict[Server, float] = {}  # since when
@@ -92,7 +98,8 @@ class HangDetector:
             self._paths.resumed(server[0], was_dropout=self._clock.seconds() - since < SOON)
 
     def _tick(self) -> None:
-        awaited, now = self._awaited(), self._clock.seconds()
+        awaited = self._awaited()
+        now = self._clock.seconds()
         self._timer = self._clock.callLater(TICK, self._tick) if awaited else None
         self._waits = {server: self._waits.get(server) or _Wait() for server in awaited}
         self._greetings = {server: each for server, each in self._greetings.items() if not each.called}
@@ -107,7 +114,8 @@ class HangDetector:
             wait.start_anew(heard)
             return
         infos = {each: info for each in connections if (info := each.tcp_info())}
-        before, wait.acked = wait.acked, {each: info.bytes_acked for each, info in infos.items()}
+        before = wait.acked
+        wait.acked = {each: info.bytes_acked for each, info in infos.items()}
         if sum(count - before.get(each, count) for each, count in wait.acked.items()) > CHATTER:
             return
         if not self._can_dial(address):

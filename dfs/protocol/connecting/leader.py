@@ -98,7 +98,8 @@ class Route:
         """
         if not self._reader:
             first = not self._reader_failed
-            leader, self.leader = self.leader, ""
+            leader = self.leader
+            self.leader = ""
             self._reader = self.next_address()
             if first and self._reader == leader:
                 self._reader = self.next_address()
@@ -116,7 +117,8 @@ class Route:
         if self.leader == address:
             self.leader = ""
         if self._reader == address:
-            self._reader, self._reader_failed = "", True
+            self._reader = ""
+            self._reader_failed = True
 
     def follow(self, hint: str) -> None:
         """Take ``hint`` as the leader's address."""
@@ -134,7 +136,8 @@ class Attempts:
     def __init__(
         self, route: Route, addresses: Sequence[str], loses_large: Callable[[str], bool] = lambda address: False
     ) -> None:
-        self._route, self._loses_large = route, loses_large
+        self._route = route
+        self._loses_large = loses_large
         self._heard: set[str] = set()  # whose machines answered the latest try
         self._addresses = tuple(addresses)
         self._errors: dict[str, DFSError] = {}

@@ -80,13 +80,15 @@ class Link(Service):
 
     def stopService(self) -> None:
         Service.stopService(self)
-        loop, self._loop = self._loop, None
+        loop = self._loop
+        self._loop = None
         if loop is not None:
             loop.cancel()
         if self.connection is not None:
             self.connection.close()
             self.connection = None
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for deferred in waiting:
             deferred.errback(Disconnected(f"the link to {self.address} was stopped"))
 
@@ -120,12 +122,14 @@ class Link(Service):
                     return
                 await self._wait(self._failed(error))
                 continue
-            closed, since = connection.when_closed(), self._runtime.reactor.seconds()
+            closed = connection.when_closed()
+            since = self._runtime.reactor.seconds()
             self.connection = connection
             self.last_error = None
             self._reached()
             self._connected(connection)
-            waiting, self._waiting = self._waiting, []
+            waiting = self._waiting
+            self._waiting = []
             for deferred in waiting:
                 deferred.callback(connection)
             reason = await closed
@@ -138,7 +142,9 @@ class Link(Service):
     def _reached(self) -> None:
         if self._told:
             _log.info("{address} is reachable again", address=self.address)
-        self._lost_at, self._told, self._was_reached = None, False, True
+        self._lost_at = None
+        self._told = False
+        self._was_reached = True
 
     def _failed(self, error: DFSError) -> float:
         """Tell of a failed try or a lost connection; return how long to wait."""

@@ -54,7 +54,9 @@ class Rate:
         self._seconds += seconds
         if self._count >= SLOW or self._seconds >= window:
             self._low_windows = self._low_windows + 1 if self._count < SLOW else 0
-            self._last, self._count, self._seconds = (self._count, self._seconds), 0, 0.0
+            self._last = (self._count, self._seconds)
+            self._count = 0
+            self._seconds = 0.0
 
     @property
     def value(self) -> float:
@@ -105,7 +107,8 @@ class Paths:
     def __init__(
         self, clock: IReactorTime, dial: Callable[[str, str], Deferred[IConnection]], cut: Callable[[str, str], None]
     ) -> None:
-        self._clock, self._cut = clock, cut
+        self._clock = clock
+        self._cut = cut
         self._paths: dict[str, _Path] = {}
         self._timer: IDelayedCall | None = None
         self.probes = Probes(clock, lambda address: dial(address, self._get(address).name), self._passed)
@@ -149,7 +152,8 @@ class Paths:
         path = self._get(address)
         for other in map(self._get, others) if path.rate.is_low else ():
             if path.rate.is_slow_beside(other.rate):
-                path.found_slow, path.faster = self._clock.seconds(), other.rate
+                path.found_slow = self._clock.seconds()
+                path.faster = other.rate
                 return True
         return False
 
@@ -176,7 +180,8 @@ class Paths:
 
     def connected(self, address: str, connection: IConnection, seconds: float) -> None:
         """TCP and Hello took so long."""
-        path, info = self._get(address), connection.tcp_info()
+        path = self._get(address)
+        info = connection.tcp_info()
         measured = 0.0 if connection.is_local else info.min_rtt / 1e6 if info else seconds / 2
         path.round_trip = min(path.round_trip, measured)
 
@@ -226,7 +231,10 @@ class Paths:
 
     def _measure(self, path: _Path) -> bool:
         """Sample its connections: whether data has moved on any."""
-        sent, received, seconds, has_backlog = 0, 0, 0.0, False
+        sent = 0
+        received = 0
+        seconds = 0.0
+        has_backlog = False
         for connection, sample in path.samples.items():
             before = sample.info
             sample.info = info = connection.tcp_info() or before

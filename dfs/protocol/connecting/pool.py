@@ -192,8 +192,11 @@ class BulkPool:
 
     def _leave(self, key: _Key, sentence: str) -> None:
         """Fail all that waits for a server that hangs."""
-        place, error = self._places.get(key, _Place()), DeadlinePassed(sentence, nodes=(key[0],))
-        dials, waiting, place.waiting = list(place.dials), place.waiting, deque()
+        place = self._places.get(key, _Place())
+        error = DeadlinePassed(sentence, nodes=(key[0],))
+        dials = list(place.dials)
+        waiting = place.waiting
+        place.waiting = deque()
         self._cut(key[0], sentence)
         for waiter in waiting:
             if not waiter.called:  # the failure of one may cancel another

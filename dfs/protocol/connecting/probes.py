@@ -40,7 +40,9 @@ class Probes:
         dial: Callable[[str], Deferred[IConnection]],
         passed: Callable[[str], None] = lambda address: None,
     ) -> None:
-        self._clock, self._dial, self._passed = clock, dial, passed
+        self._clock = clock
+        self._dial = dial
+        self._passed = passed
         self._running: dict[str, Deferred[None]] = {}
         self._findings: dict[str, tuple[float, bool]] = {}  # when, and whether large messages were lost
         self._stopped = False

@@ -35,7 +35,9 @@ class SuccessorSearch:
         members: Callable[[], Iterable[str]],
         ask: Callable[[str, object, float], Coroutine[Deferred[Any], Any, object]],
     ) -> None:
-        self._clock, self._members, self._ask = clock, members, ask
+        self._clock = clock
+        self._members = members
+        self._ask = ask
         self._calls: dict[Deferred[object], tuple[IConnection, str, float]] = {}  # with address and start
         self._successors: dict[Deferred[object], str] = {}  # of the calls that are being ended
         self._questions: dict[str, Deferred[None]] = {}

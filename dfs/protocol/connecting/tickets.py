@@ -31,7 +31,8 @@ class TicketPool(BulkPool):
 
     def __init__(self, runtime: Runtime, identity: Identity, caller: LeaderCaller, patience: float) -> None:
         super().__init__(runtime, identity, cluster_time=caller.cluster_time_ms)
-        self._caller, self._patience = caller, patience
+        self._caller = caller
+        self._patience = patience
         self._ticket: Credential | None = None
         self._issued = 0.0
         self._asking = 0
@@ -84,7 +85,8 @@ class TicketPool(BulkPool):
         if isinstance(answer, Ticket):
             self._ticket = Credential(answer.claim, answer.secret)
             self._issued = self._runtime.reactor.seconds()
-        wanting, self._wanting = self._wanting, []
+        wanting = self._wanting
+        self._wanting = []
         for answered in wanting:  # one that was cancelled ignores this
             if isinstance(answer, Failure):
                 answered.errback(answer)

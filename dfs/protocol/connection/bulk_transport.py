@@ -82,7 +82,8 @@ class BulkTransport:
     # ---- receiving
 
     def _read(self) -> Exception | None:
-        transport, decoder = self._transport, self._decoder
+        transport = self._transport
+        decoder = self._decoder
         for _ in range(READS):
             room = decoder.room()
             try:

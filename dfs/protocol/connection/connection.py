@@ -123,7 +123,8 @@ class Connection(Protocol):
         self._served.end()
         if self._service is not None and self._handshake.established is not None:
             self._service.disconnected(self)
-        watchers, self._watchers = self._watchers, []
+        watchers = self._watchers
+        self._watchers = []
         for watcher in watchers:
             watcher.callback(error)
         self._ended(error)
@@ -166,7 +167,8 @@ class Connection(Protocol):
     def _hello_finished(self, established: Established) -> None:
         self._hello_timer.cancel()
         theirs = established.theirs
-        role, claim = theirs.role, established.claim
+        role = theirs.role
+        claim = established.claim
         user, key = ("", 0) if claim is None or self._dialer else (claim.user, claim.key)
         if established.ciphers is not None:
             self._port.cipher, self._decoder.cipher = established.ciphers
@@ -207,7 +209,8 @@ class Connection(Protocol):
 
     def _address(self) -> str:
         peer: Any = cast(Any, self.transport).getPeer()
-        host, port = getattr(peer, "host", None), getattr(peer, "port", None)
+        host = getattr(peer, "host", None)
+        port = getattr(peer, "port", None)
         return f"{host}:{port}" if host is not None else str(peer)
 
     @property

@@ -252,7 +252,8 @@ class FrameDecoder:
         The fast path: decode a valid frame, other than a BLOCK, that lies wholly in the first buffer.  Otherwise
         consume nothing and return None; the slow path reports errors.
         """
-        data, at = self._chunks[0], self._at
+        data = self._chunks[0]
+        at = self._at
         start = at + HEADER_LENGTH
         if len(data) < start:
             return None
@@ -306,7 +307,8 @@ class FrameDecoder:
         if self.missing:
             return None
         if self._filling is not None:
-            message, self._filling = self._filling.data[_PREFIX:], None
+            message = self._filling.data[_PREFIX:]
+            self._filling = None
         try:
             if len(message) <= _COPY_BELOW:
                 data = memoryview(cipher.decrypt(bytes(message)))
@@ -385,7 +387,8 @@ class FrameDecoder:
         """The next ``length`` bytes, which are there, joined."""
         if not length:
             return b""
-        first, at = self._chunks[0], self._at
+        first = self._chunks[0]
+        at = self._at
         left = len(first) - at - length
         if left < 0:
             return b"".join(self._views(length))

@@ -219,12 +219,16 @@ class Handshake:
     ) -> None:
         key = identity.key
         self._keys = key if isinstance(key, KeyRing) else KeyRing(key) if key else None
-        self._credential, self._level, self._secret_of = identity.credential, identity.level, secret_of
-        nonce, self._ephemeral = entropy[:NONCE_LENGTH], entropy[NONCE_LENGTH:]
+        self._credential = identity.credential
+        self._level = identity.level
+        self._secret_of = secret_of
+        nonce = entropy[:NONCE_LENGTH]
+        self._ephemeral = entropy[NONCE_LENGTH:]
         self._noise: HandshakeState | None = None
         self._ciphers: tuple[CipherState, CipherState] | None = None
         self._terms, self._token = Terms(), b""  # theirs
-        self.loopback, self.is_too_old = "", False
+        self.loopback = ""
+        self.is_too_old = False
         self.claim: Claim | None = None
         self._dialer = dialer
         self._my_founding = identity.founding or UNKNOWN
@@ -371,10 +375,12 @@ class Handshake:
 
     def _check_level(self) -> None:
         """Refuse a server below the floor.  Commands with the cluster key dial in the role META, but not for Raft."""
-        theirs, level = self._theirs, self._terms.level
+        theirs = self._theirs
+        level = self._terms.level
         if level < OLDEST_LEVEL and (self._dialer or theirs.role is Role.CHUNK or theirs.purpose in _OF_RAFT):
             self.is_too_old = True
-            release, oldest = RELEASE_OF_LEVEL.get(level, f"of level {level}"), RELEASE_OF_LEVEL[OLDEST_LEVEL]
+            release = RELEASE_OF_LEVEL.get(level, f"of level {level}")
+            oldest = RELEASE_OF_LEVEL[OLDEST_LEVEL]
             raise VersionMismatch(
                 f"{theirs.name} runs dfs {release} and needs an upgrade to {oldest} or later",
                 hint="upgrade the servers before clients and gateways; see doc/upgrades.md",
@@ -411,7 +417,8 @@ class Handshake:
 
     def _finish(self, trusted: bool) -> None:
         self.state = State.DONE
-        self._noise, self._ephemeral = None, b""
+        self._noise = None
+        self._ephemeral = b""
         ciphers = None if self.loopback and self.loopback == self._terms.loopback else self._ciphers
         level = self._terms.level
         self.established = Established(

@@ -196,7 +196,9 @@ class Port:
     def _flush(self) -> None:
         """Send what was gathered; the call at the end of the turn may find nothing more."""
         if self._gathered and not self.closing:
-            pieces, self._gathered, self._gathered_length = self._gathered, [], 0
+            pieces = self._gathered
+            self._gathered = []
+            self._gathered_length = 0
             self._send(pieces if len(pieces) <= PIECES else [b"".join(pieces)])
 
     def _send(self, pieces: list[bytes | memoryview]) -> None:
@@ -282,7 +284,8 @@ class Port:
             self._close_timer.cancel()
 
     def _forget_gathered(self) -> None:
-        self._gathered, self._gathered_length = [], 0
+        self._gathered = []
+        self._gathered_length = 0
         if self._flush_call is not None:
             self._flush_call.cancel()
             self._flush_call = None

@@ -18,7 +18,10 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import actions_of
 from dfs.protocol.values import TAG, FileSpec, When
 
-GET, PUT, LIST, DELETE = Action.GET.value, Action.PUT.value, Action.LIST.value, Action.DELETE.value
+GET = Action.GET.value
+PUT = Action.PUT.value
+LIST = Action.LIST.value
+DELETE = Action.DELETE.value
 ANY = GET | PUT | LIST | DELETE
 STAT = GET | Action.STAT.value
 FEED = LIST | Action.LISTEN.value  # a Deny of either holds
@@ -203,7 +206,8 @@ def to_describe(request: m.SetProperties) -> Iterator[Need]:
     if request.name == top_folder(request.name):
         yield from every(actions_of(PUT) & ~Action.PUT_RETENTION.value, request.name)
         return
-    changed, file = changed_keys(request), version_of(request.name, request.version_id)
+    changed = changed_keys(request)
+    file = version_of(request.name, request.version_id)
     if changed - {TAG}:
         yield PUT, file
     if TAG in changed or not changed:
@@ -230,7 +234,8 @@ def version_of(name: str, version_id: int | None) -> str | Former:
 
 def changed_keys(request: m.SetProperties | m.SetFolderProperties) -> set[str]:
     """The keys whose values may change, with TAG for any tag and "" for what has no key."""
-    new, former = request.properties, request.former
+    new = request.properties
+    former = request.former
     if former is None:
         return {"", TAG}
     keys = {TAG if each.key.startswith(TAG) else each.key for each in set(new.own) ^ set(former.own)}

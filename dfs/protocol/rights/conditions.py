@@ -12,9 +12,16 @@ from ipaddress import ip_address, ip_network
 from dfs.protocol.messages import Condition, Facts
 from dfs.protocol.patterns import Pattern
 
-PREFIX, DELIMITER, TAG = "s3:prefix", "s3:delimiter", "s3:ExistingObjectTag/"
-ADDRESS, SECURE, TIME, SECONDS = "aws:SourceIp", "aws:SecureTransport", "aws:CurrentTime", "aws:EpochTime"
-REFERER, USER_AGENT, USER = "aws:Referer", "aws:UserAgent", "aws:username"
+PREFIX = "s3:prefix"
+DELIMITER = "s3:delimiter"
+TAG = "s3:ExistingObjectTag/"
+ADDRESS = "aws:SourceIp"
+SECURE = "aws:SecureTransport"
+TIME = "aws:CurrentTime"
+SECONDS = "aws:EpochTime"
+REFERER = "aws:Referer"
+USER_AGENT = "aws:UserAgent"
+USER = "aws:username"
 
 KEYS = {
     **dict.fromkeys((PREFIX, DELIMITER, REFERER, USER_AGENT, USER), ("String",)),
@@ -63,9 +70,11 @@ class Test:
     """
 
     def __init__(self, condition: Condition) -> None:
-        self.condition, self._family = condition, TAG if condition.key.startswith(TAG) else condition.key
+        self.condition = condition
+        self._family = TAG if condition.key.startswith(TAG) else condition.key
         name = condition.operator
-        self._is_negated, self.is_of_request = "Not" in name, self._family not in (PREFIX, DELIMITER, TAG)
+        self._is_negated = "Not" in name
+        self.is_of_request = self._family not in (PREFIX, DELIMITER, TAG)
         if name not in OPERATORS:
             raise ValueError(f"dfs does not know the operator {name!r}")
         if self._family not in KEYS or condition.key == TAG:

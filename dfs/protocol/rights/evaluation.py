@@ -68,8 +68,11 @@ class _Rule:
     """A statement, ready to be asked."""
 
     def __init__(self, statement: Statement) -> None:
-        self.statement, self.denies, self.actions = statement, statement.denies, statement.actions
-        self.patterns, self.tests = [*map(Pattern, statement.patterns)], [*map(Test, statement.conditions)]
+        self.statement = statement
+        self.denies = statement.denies
+        self.actions = statement.actions
+        self.patterns = [*map(Pattern, statement.patterns)]
+        self.tests = [*map(Test, statement.conditions)]
         is_plain = not statement.is_negated and all(each.is_prefix for each in self.patterns)
         self.prefixes = tuple(each.beginning for each in self.patterns) if is_plain else None
 
@@ -113,7 +116,8 @@ class Rules:
     """A layer, ready to be asked."""
 
     def __init__(self, layer: Layer) -> None:
-        self.layer, self.all = layer, [*map(_Rule, layer.statements)]
+        self.layer = layer
+        self.all = [*map(_Rule, layer.statements)]
         self.active = self.all
         self.conditional = [rule for rule in self.all if any(test.is_of_request for test in rule.tests)]
         self.uses_tags = any(each.key.startswith(TAG) for rule in layer.statements for each in rule.conditions)
@@ -143,7 +147,10 @@ class Principal:
     """
 
     def __init__(self, user: User, layers: Iterable[Rules] = (), unique_name: str = "") -> None:
-        self.user, self.name, self.admin, self.gateway = user, user.name, user.admin, user.gateway
+        self.user = user
+        self.name = user.name
+        self.admin = user.admin
+        self.gateway = user.gateway
         self.unique_name = unique_name or user.name
         self.layers = tuple(layers) or (Rules(Layer(user.name, tuple(of_rules(user)))),)
         self.uses_tags = any(layer.uses_tags for layer in self.layers)
@@ -196,7 +203,8 @@ class Principal:
 
     def in_buckets(self, public: Mapping[str, Rules], facts: Facts | None, wall_ms: int) -> Principal:
         """This principal with what the statements of these top folders give."""
-        principal, values = copy(self), values_of(facts, self.unique_name, wall_ms)
+        principal = copy(self)
+        values = values_of(facts, self.unique_name, wall_ms)
         principal._public = {name: each.settled(values) if each.conditional else each for name, each in public.items()}
         principal.uses_tags |= any(each.uses_tags for each in public.values())
         return principal
@@ -227,10 +235,12 @@ class Principal:
             return bool(self._held(subject, _Scope.ITSELF, _UNKNOWN_TAGS) & actions)
         if isinstance(subject, Tagged):
             return bool(self._held(subject.name, _Scope.ITSELF, _tag_values(subject)) & actions)
-        places, scope = {subject.prefix}, _Scope.ALL_BELOW
+        places = {subject.prefix}
+        scope = _Scope.ALL_BELOW
         if isinstance(subject, Below):
             beginnings = (each.beginning for rule in self._rules(actions) for each in rule.patterns)
-            places, scope = places | {each for each in beginnings if each.startswith(subject.prefix)}, _Scope.SOME_BELOW
+            places = places | {each for each in beginnings if each.startswith(subject.prefix)}
+            scope = _Scope.SOME_BELOW
         return any(
             self._held(place, scope, _UNKNOWN_TAGS) & actions & ON_OBJECTS
             or self._held(place, _Scope.ITSELF, _NO_TAGS) & actions & ~ON_OBJECTS
@@ -256,7 +266,8 @@ class Principal:
 
     def _held(self, name: str, scope: _Scope, values: Values, with_public: bool = True) -> int:
         judged = [layer.judge(name, scope, values) for layer in self.layers]
-        held, denied = ALL_ACTIONS, 0
+        held = ALL_ACTIONS
+        denied = 0
         for _, actions in judged:
             denied |= actions
         for actions, _ in judged:
@@ -325,7 +336,9 @@ class Principal:
 
     def reason(self, actions: int, subject: Named) -> str:
         """The statements that decide whether one of these actions is allowed."""
-        name, scope, values = name_of(subject), _Scope.ITSELF, _UNKNOWN_TAGS
+        name = name_of(subject)
+        scope = _Scope.ITSELF
+        values = _UNKNOWN_TAGS
         if actions & LISTINGS and top_folder(name):
             name, values = top_folder(name), _listing_values(subject if isinstance(subject, Listing) else Listing(name))
         elif isinstance(subject, Tagged):

@@ -108,7 +108,8 @@ def of_policy(policy: NamedPolicy, label: str = "") -> Iterator[Statement]:
 
 def of_public(public: Public, folder: str) -> Iterator[Statement]:
     """What a bucket's policy and ACL give to everyone, as far as they are in force."""
-    label, most = f"the bucket policy of {folder[:-1][:100]}", public_actions(Right.ALL)
+    label = f"the bucket policy of {folder[:-1][:100]}"
+    most = public_actions(Right.ALL)
     for each in of_policy(NamedPolicy("", statements=public.statements), label):
         yield Statement(each.denies, each.actions & most, each.patterns, each.is_negated, each.conditions, each.label)
     for rule in public.plain_rules(folder):
@@ -122,7 +123,8 @@ def as_permits(statements: Iterable[Statement]) -> tuple[tuple[Permit, ...], tup
     for each in statements:
         if (permits := _same_permits(each)) is None:
             beginnings = [""] if each.is_negated else [Pattern(text).beginning for text in each.patterns]
-            is_exact, permits = False, [Permit(prefix, each.actions * each.denies) for prefix in beginnings]
+            is_exact = False
+            permits = [Permit(prefix, each.actions * each.denies) for prefix in beginnings]
         found[each.denies].extend(permits)
     whole = [*map(joined, found)]
     is_exact &= all(completed(each.actions & STORED_ACTIONS) == each.actions for side in whole for each in side)
@@ -134,10 +136,12 @@ def _same_permits(statement: Statement) -> list[Permit] | None:
     texts = (*statement.patterns, *(value for each in statement.conditions for value in each.values))
     if statement.is_negated or any(escaped(OWN_NAME) in text for text in texts):
         return None
-    patterns, permits = [*map(Pattern, statement.patterns)], []
+    patterns = [*map(Pattern, statement.patterns)]
+    permits = []
     covered = tuple(each.beginning for each in patterns if each.is_prefix)
     for pattern in patterns:
-        prefix, folder = pattern.beginning, top_folder(pattern.beginning)
+        prefix = pattern.beginning
+        folder = top_folder(pattern.beginning)
         if pattern.is_prefix:
             permits.append(Permit(prefix, statement.actions & (-1 if folder in ("", prefix) else ON_OBJECTS)))
         elif pattern.is_literal and prefix == folder:
@@ -146,7 +150,8 @@ def _same_permits(statement: Statement) -> list[Permit] | None:
             return None
     if not statement.conditions:
         return permits
-    starts, buckets = listed_prefixes(statement), [each for each in permits if each.actions & LISTINGS]
+    starts = listed_prefixes(statement)
+    buckets = [each for each in permits if each.actions & LISTINGS]
     if not starts or not all(each.prefix.endswith("/") for each in buckets) or (statement.denies and "" in starts):
         return None
     return [Permit(each.prefix + start, completed(each.actions & LISTINGS)) for each in buckets for start in starts]

@@ -26,7 +26,8 @@ VALIDITY = timedelta(days=397)
 """Of a gateway's certificate. Apple's systems refuse more than 825 days, even from a private authority."""
 
 CLOCK_SKEW = timedelta(days=1)
-_SINCE, _UNTIL = datetime(2020, 1, 1, tzinfo=UTC), datetime(2120, 1, 1, tzinfo=UTC)
+_SINCE = datetime(2020, 1, 1, tzinfo=UTC)
+_UNTIL = datetime(2120, 1, 1, tzinfo=UTC)
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
 
@@ -55,7 +56,8 @@ def authorities(ring: Ring) -> bytes:
     """What clients have to trust, as PEM. Two calls give different signatures, and either serves."""
     found = []
     for key in ring.keys:
-        private, name = _private_key(key), _authority_name(ring, key)
+        private = _private_key(key)
+        name = _authority_name(ring, key)
         certificate = (
             x509.CertificateBuilder(name, name, private.public_key(), key.number + 1, _SINCE, _UNTIL)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
@@ -94,8 +96,11 @@ def issue(ring: Ring, gateway: str, hosts: Iterable[str], now: datetime) -> byte
 
     :param gateway: any text that tells this gateway from the others.
     """
-    signer, key, begin = _private_key(ring.keys[0]), _gateway_key(ring, gateway), now - CLOCK_SKEW
-    issuer, serial = _authority_name(ring, ring.keys[0]), x509.random_serial_number()
+    signer = _private_key(ring.keys[0])
+    key = _gateway_key(ring, gateway)
+    begin = now - CLOCK_SKEW
+    issuer = _authority_name(ring, ring.keys[0])
+    serial = x509.random_serial_number()
     certificate = (
         x509.CertificateBuilder(issuer, _name("dfs gateway"), key.public_key(), serial, begin, begin + VALIDITY)
         .add_extension(x509.SubjectAlternativeName(map(name_of, dict.fromkeys(hosts))), critical=False)

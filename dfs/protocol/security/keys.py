@@ -50,7 +50,10 @@ _GRANT = Codec(Grant)
 _REMOVAL = Codec(Removal)
 _CLAIM = Codec(Claim)
 _READ = struct.Struct(">16sQQ")
-_GRANTS, _READS, _REMOVALS, _RECEIPTS = b"dfs grant 1", b"dfs read 1", b"dfs removal 1", b"dfs receipt 1"
+_GRANTS = b"dfs grant 1"
+_READS = b"dfs read 1"
+_REMOVALS = b"dfs removal 1"
+_RECEIPTS = b"dfs receipt 1"
 
 
 def _hkdf(key: bytes, salt: bytes, context: bytes, count: int) -> list[bytes]:
@@ -221,7 +224,9 @@ class KeyRing:
         self.cluster = cluster_id or self.ring.cluster
 
     def replace(self, ring: Ring) -> None:
-        self.ring, self.current, self.version = ring, ring.current, ring.version
+        self.ring = ring
+        self.current = ring.current
+        self.version = ring.version
         self.secrets = {key.number: key.secret for key in reversed(ring.keys)}
         self._derived: dict[bytes, dict[int, bytes]] = {}
 

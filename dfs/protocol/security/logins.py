@@ -52,7 +52,8 @@ class Login:
 
     def line(self) -> str:
         """The login as one line, for `dfs login` and DFS_LOGIN.  It holds the secret."""
-        user, key = self.session_token or self.user, _KEY.pack(self.cluster, self.key, self.secret)
+        user = self.session_token or self.user
+        key = _KEY.pack(self.cluster, self.key, self.secret)
         text = base64.b32encode(key + hashlib.sha256(user.encode() + key).digest()[:4]).decode().lower()
         return f"login1:{user}:{text}" + (f"@{','.join(self.meta)}" if self.meta else "")
 

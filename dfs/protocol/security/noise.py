@@ -82,7 +82,8 @@ class CipherState:
     def decrypt_into(self, message: memoryview, room: memoryview) -> memoryview:
         """:meth:`decrypt` without copies; ``room`` is as long as the message."""
         nonce = next(self._nonces, None) or self._rekey()
-        text, tag = message[:-TAG_LENGTH], bytes(message[-TAG_LENGTH:])
+        text = message[:-TAG_LENGTH]
+        tag = bytes(message[-TAG_LENGTH:])
         decryptor = Cipher(algorithms.AES(self._key), modes.GCM(nonce, tag)).decryptor()
         decryptor.update_into(text, room)
         try:
@@ -147,7 +148,8 @@ class HandshakeState:
         self._chaining_key, self._key = self._hkdf(material, 2)
 
     def _hkdf(self, material: bytes, count: int) -> list[bytes]:
-        key, outputs = hmac.digest(self._chaining_key, material, "sha256"), [b""]
+        key = hmac.digest(self._chaining_key, material, "sha256")
+        outputs = [b""]
         for number in range(1, count + 1):
             outputs.append(hmac.digest(key, outputs[-1] + bytes([number]), "sha256"))
         return outputs[1:]

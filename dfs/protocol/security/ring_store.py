@@ -60,7 +60,9 @@ class RingStore:
     def __init__(self, runtime: Runtime, disk: IDisk, folder: str, cluster_key: bytes) -> None:
         self.keys = KeyRing(cluster_key)
         self.changed: Callable[[Container[int]], None] = lambda held: None
-        self._runtime, self._disk, self._path = runtime, disk, f"{folder}/{FILE_NAME}"
+        self._runtime = runtime
+        self._disk = disk
+        self._path = f"{folder}/{FILE_NAME}"
         self._openers = list(self.keys.secrets.values())
         self._writing = Lock()
 

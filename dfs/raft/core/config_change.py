@@ -93,7 +93,8 @@ def _activate(s: State) -> None:
     configuration = s.configurations[-1].configuration
     if configuration == s.configuration:
         return
-    s.configuration, s.membership_changed = configuration, True
+    s.configuration = configuration
+    s.membership_changed = True
     s.trace(f"counts {' '.join(configuration.voters) or 'nobody'}"
             + "".join(f" (+{learner})" for learner in configuration.learners))  # fmt: skip
     if s.role is Role.LEADER:
@@ -102,7 +103,8 @@ def _activate(s: State) -> None:
 
 def _follow_up(s: State) -> None:
     """Make the leader's records of members agree with the active configuration."""
-    configuration, index = s.configuration, s.configurations[-1].index
+    configuration = s.configuration
+    index = s.configurations[-1].index
     for member in configuration.members:
         if member != s.me and member not in s.progress:
             s.progress[member] = Progress(s.log.last_index + 1, voter=False)
@@ -175,7 +177,8 @@ def refuses(s: State) -> tuple[Refusal, str] | None:
 
 def judge(s: State, change: Change, known: Mapping[str, str]) -> Configuration | tuple[Refusal, str]:
     """The configuration that a change asks for, or why it is refused; the active one where nothing would change."""
-    configuration, name = s.configuration, change.name
+    configuration = s.configuration
+    name = change.name
     if isinstance(change, AddLearner):
         return _let_in(configuration, name, change.contact, known)
     if isinstance(change, Promote):

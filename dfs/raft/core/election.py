@@ -43,7 +43,8 @@ def campaign(s: State) -> None:
     if not s.may_campaign or s.disk_slow:
         s.draw_timeout()
         return
-    s.role, s.leader = Role.PRE_CANDIDATE, None
+    s.role = Role.PRE_CANDIDATE
+    s.leader = None
     s.lose_forwarded()
     s.draw_timeout()
     if s.early_campaigns:
@@ -62,7 +63,9 @@ def elect(s: State, transfer: bool = False) -> None:
     s.early_campaigns = 0
     s.leader = None
     s.lose_forwarded()
-    s.vote, s.role, s.votes = s.me, Role.CANDIDATE, {}
+    s.vote = s.me
+    s.role = Role.CANDIDATE
+    s.votes = {}
     s.draw_timeout()
     s.trace(f"campaigns in term {s.term}")
     _ask(s, VoteRequest(s.term, s.log.last_index, s.log.last_term, pre=False, transfer=transfer))

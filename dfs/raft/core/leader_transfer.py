@@ -45,7 +45,8 @@ def begin(s: State, to: str | None) -> TransferTaken:
         return TransferTaken(target, Refusal.NOT_CAUGHT_UP, reason)
     if s.transfer_elapsed < 0:
         return TransferTaken(target, Refusal.BUSY, "a transfer has just failed: try again soon")
-    s.transferee, s.transfer_elapsed = target, 0
+    s.transferee = target
+    s.transfer_elapsed = 0
     s.trace(f"hands term {s.term} over to {target}")
     press(s)
     return TransferTaken(target)

@@ -145,7 +145,8 @@ class Log:
         self._cache_first = min(self._cache_first, index)
         while self._firsts[-1] >= index:
             del self._firsts[-1], self._terms[-1]
-        self.last_index, self.last_checksum = index - 1, checksum
+        self.last_index = index - 1
+        self.last_checksum = checksum
         if index <= self.handed:
             self.truncate_from = index if self.truncate_from is None else min(index, self.truncate_from)
             self.handed = index - 1
@@ -155,10 +156,13 @@ class Log:
         """Begin anew after ``mark``.  Until the disk has followed, nothing at or below it is lost: the state
         machine has it."""
         self.boundary = self.reset_to = mark
-        self._firsts, self._terms = [mark.index], [mark.term]
+        self._firsts = [mark.index]
+        self._terms = [mark.term]
         self.last_index = self.handed = self.durable = mark.index
         self.last_checksum = 0
-        self._cache, self._cache_first, self._cache_bytes = [], mark.index + 1, 0
+        self._cache = []
+        self._cache_first = mark.index + 1
+        self._cache_bytes = 0
         self.truncate_from = None
 
     def compact(self, mark: SnapshotMark) -> None:
@@ -195,7 +199,9 @@ class Log:
         if start < 0 or first > last:
             return None if first <= last else ()
         cache = self._cache
-        stop, total, end = start, 0, min(last + 1 - self._cache_first, len(cache))
+        stop = start
+        total = 0
+        end = min(last + 1 - self._cache_first, len(cache))
         while stop < end:
             total += len(cache[stop].encoded)
             if total > limit and stop > start:
@@ -204,7 +210,9 @@ class Log:
         return tuple(cache[start:stop])
 
     def _shrink(self) -> None:
-        target, drop, total = self._cache_limit * KEPT_SHARE, 0, self._cache_bytes
+        target = self._cache_limit * KEPT_SHARE
+        drop = 0
+        total = self._cache_bytes
         while total > target and self._cache_first + drop <= self.durable:
             total -= len(self._cache[drop].encoded)
             drop += 1

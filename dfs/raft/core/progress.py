@@ -132,7 +132,8 @@ class Progress:
 
     def stuck(self) -> bool:
         """Whether the oldest append in flight is the same as at the last call.  Call it once per heartbeat."""
-        former, self.oldest = self.oldest, self.flights[0][0] if self.flights else 0
+        former = self.oldest
+        self.oldest = self.flights[0][0] if self.flights else 0
         return self.oldest != 0 and self.oldest == former
 
     def has_room(self, messages: int, length: int) -> bool:

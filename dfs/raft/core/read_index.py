@@ -43,7 +43,8 @@ def send_forwarded(s: State) -> None:
     """Ask the leader for all that wait, if no request is out."""
     if s.forward_waiting and s.forward_out is None and s.leader is not None:
         s.last_forward += 1
-        s.forward_out, s.forward_waiting = (s.last_forward, tuple(s.forward_waiting)), []
+        s.forward_out = (s.last_forward, tuple(s.forward_waiting))
+        s.forward_waiting = []
         s.forward_elapsed = 0
         s.send(s.leader, ReadRequest(s.term, s.epoch, s.last_forward))
 

@@ -14,7 +14,8 @@ def take_messages(s: State) -> Sequence[Outgoing] | None:
     """What may leave at once where nothing else is owed, as after a tick or a heartbeat; None where a Ready is due."""
     if _owes_more(s):
         return None
-    messages, s.now = s.now, []
+    messages = s.now
+    s.now = []
     return messages
 
 
@@ -25,7 +26,9 @@ def owes(s: State) -> bool:
 
 def _owes_more(s: State) -> bool:
     """Than messages that wait for nothing."""
-    log, hard, soft_state = s.log, s.told_hard, s.told
+    log = s.log
+    hard = s.told_hard
+    soft_state = s.told
     return (
         (s.handed_apply < s.commit and s.is_apply_due)
         or log.handed != log.last_index
@@ -49,7 +52,8 @@ def take(s: State) -> Ready | None:
         replication.read_round(s)
     read_index.send_forwarded(s)
     log = s.log
-    hard, soft_state = s.told_hard, s.told
+    hard = s.told_hard
+    soft_state = s.told
     if hard.term != s.term or hard.vote != s.vote:
         hard = HardState(s.term, s.vote)
     if soft_state.role is not s.role or soft_state.term != s.term or soft_state.leader != s.leader:
@@ -79,14 +83,21 @@ def take(s: State) -> Ready | None:
         reset_configuration=s.reset_configuration,
         membership=_membership(s) if s.membership_changed else None,
     )
-    s.told, s.told_hard = soft_state, hard
+    s.told = soft_state
+    s.told_hard = hard
     s.last_ready += 1
     if writes:
         s.in_flight.append(InFlight(ready.number, hard, log.handed))
     log.reset_to = log.truncate_from = s.unknown = None
-    s.reset_configuration, s.membership_changed = b"", False
-    s.now, s.after, s.reads, s.reads_lost = [], [], [], []
-    s.entry_reads, s.snapshots_wanted, s.snapshot_messages = [], [], []
+    s.reset_configuration = b""
+    s.membership_changed = False
+    s.now = []
+    s.after = []
+    s.reads = []
+    s.reads_lost = []
+    s.entry_reads = []
+    s.snapshots_wanted = []
+    s.snapshot_messages = []
     return ready
 
 
@@ -122,7 +133,8 @@ def _take_committed(s: State) -> tuple[Entry, ...]:
         return ()
     if len(s.apply_batches) >= s.config.apply_batches or not s.is_apply_due:
         return ()
-    first, last = s.handed_apply + 1, min(s.commit, s.log.durable)
+    first = s.handed_apply + 1
+    last = min(s.commit, s.log.durable)
     if first > last:
         s.fetched = ()
         return ()

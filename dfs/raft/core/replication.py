@@ -158,7 +158,8 @@ def _want_snapshot(s: State, member: str, progress: Progress) -> None:
     if progress.leaving_index or s.needs_snapshot or not config_change.alive(s, member):
         # A snapshot for a dead member would only cost; and who has no tables can make none for anybody.
         _send_heartbeat(s, member, progress)
-        progress.paused, progress.put_off = True, s.needs_snapshot
+        progress.paused = True
+        progress.put_off = s.needs_snapshot
         return
     progress.snapshot()
     _ask_for_transfer(s, member, progress)

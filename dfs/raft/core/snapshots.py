@@ -25,7 +25,8 @@ def sent(s: State, member: str, mark: SnapshotMark) -> None:
     progress = _waiting(s, member)
     if progress is None:
         return
-    progress.snapshot_index, progress.lacks_tables = None, False
+    progress.snapshot_index = None
+    progress.lacks_tables = False
     if progress.mode is Mode.SNAPSHOT:
         progress.probe(mark.index + 1)
         replication.send_appends(s, member)
@@ -36,7 +37,8 @@ def failed(s: State, member: str) -> None:
     progress = _waiting(s, member)
     if progress is None:
         return
-    progress.snapshot_index, progress.put_off = None, True
+    progress.snapshot_index = None
+    progress.put_off = True
     if progress.mode is Mode.SNAPSHOT:
         progress.probe(progress.next)
         progress.paused = True

@@ -289,7 +289,8 @@ class State:
         if term > self.term or leader != self.leader:
             self.lose_forwarded()
         if term > self.term:
-            self.term, self.vote = term, None
+            self.term = term
+            self.vote = None
             self.leader = None  # hints never outlive their term
         if self.role is not Role.FOLLOWER or leader != self.leader:
             self.trace(f"follows {leader} in term {term}")
@@ -303,7 +304,8 @@ class State:
         self.reads_lost.extend(self.forward_waiting)
         if self.forward_out is not None:
             self.reads_lost.extend(self.forward_out[1])
-        self.forward_waiting, self.forward_out = [], None
+        self.forward_waiting = []
+        self.forward_out = None
 
     def _resign(self) -> None:
         first = max(self.commit + 1, self.first_own_index)
@@ -311,12 +313,15 @@ class State:
             self.unknown = Unknown(first, self.log.last_index, self.term)
         waiting = [one for _, _, ones in self.round_reads for one in ones] + self.waiting_reads
         self.reads_lost.extend(one for one in waiting if isinstance(one, int))
-        self.round_reads, self.waiting_reads = [], []
-        self.uncommitted, self.uncommitted_bytes = deque(), 0
+        self.round_reads = []
+        self.waiting_reads = []
+        self.uncommitted = deque()
+        self.uncommitted_bytes = 0
         self.fetches = {number: member for number, member in self.fetches.items() if member is None}
         self.entry_reads = [read for read in self.entry_reads if read.number in self.fetches]
         self.snapshots_wanted = []
-        self.transferee, self.lag_ticks = None, 0
+        self.transferee = None
+        self.lag_ticks = 0
         self.membership_changed = self.membership_changed or any(p.leaving_index for p in self.progress.values())
         self.progress = {}
         self.heard_ticks = self.config.election_ticks  # a leader that steps down insists on nobody

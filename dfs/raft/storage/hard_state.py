@@ -59,7 +59,8 @@ class HardStateFile:
         assert state.term >= now.term, (state, now)
         assert state.term > now.term or now.vote in (None, state.vote), (state, now)
         self._record.write(encode_hard_state(state, commit))
-        self.state, self.commit = state, commit
+        self.state = state
+        self.commit = commit
 
     def close(self) -> None:
         """Release the file."""

@@ -29,7 +29,8 @@ class InstallingFile:
     """The record, if there is one.  Every method blocks."""
 
     def __init__(self, disk: IDisk, folder: str) -> None:
-        self._disk, self._folder = disk, folder
+        self._disk = disk
+        self._folder = folder
         self._path = f"{folder}/{FILE_NAME}"
         self._record = MirroredRecord.open(disk, self._path, KIND) if disk.exists(self._path) else None
 

@@ -112,7 +112,8 @@ class Log:
         segment.append(pieces, self._end, self._allocated)
         end = self._end + length
         self._spans.append(segment.header.sequence, self._end, end, cut, len(entries))
-        self._end, self._link = end, link
+        self._end = end
+        self._link = link
         self._next_batch += 1
         self.last_index = cut + len(entries)
         self.commit_index = known
@@ -211,7 +212,9 @@ class Log:
 
     def _rotate(self, length: int) -> None:
         """Begin a new segment; the former one is durable to its end.  The reserve moves to the new one."""
-        former, reserved, sequence = self._tail().file, self.reserved, max(self._segments) + 1
+        former = self._tail().file
+        reserved = self.reserved
+        sequence = max(self._segments) + 1
         try:
             if self._allocated > max(self._end, self._segment_length) or former.size() > self._end:
                 release(former, self._end)  # only the last segment may have anything behind its batches
@@ -222,12 +225,14 @@ class Log:
             self.reserve(reserved)
             raise NoSpace(str(error)) from error
         self._segments[sequence] = segment
-        self._end, self._link = SECTOR, segment.header.checksum
+        self._end = SECTOR
+        self._link = segment.header.checksum
         self.reserve(reserved)
 
     def _begin_at(self, mark: SnapshotMark, first_segment: int, configuration: bytes) -> None:
         self._boundary.write(_BOUNDARY.pack(mark.index, mark.term, first_segment) + configuration)
-        self.base, self.configuration = mark, configuration
+        self.base = mark
+        self.configuration = configuration
         old = [sequence for sequence in self._segments if sequence < first_segment]
         for sequence in old:
             self._segments.pop(sequence).file.close()

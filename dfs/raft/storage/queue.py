@@ -38,12 +38,18 @@ _NOT_WRITTEN = object()
 
 def merge(readys: Sequence[Ready]) -> Write:
     """What successive Readys write, as one transaction."""
-    hard, reset, configuration, cut = None, None, b"", None
+    hard = None
+    reset = None
+    configuration = b""
+    cut = None
     entries: list[Entry] = []
     for ready in readys:
         hard = ready.hard_state or hard
         if ready.reset_to is not None:
-            reset, configuration, cut, entries = ready.reset_to, ready.reset_configuration, None, []
+            reset = ready.reset_to
+            configuration = ready.reset_configuration
+            cut = None
+            entries = []
         if ready.truncate_from is not None:
             while entries and entries[-1].index >= ready.truncate_from:
                 entries.pop()
@@ -83,7 +89,8 @@ class StorageQueue:
         self._since: float | None = None
         self._retry: IDelayedCall | None = None
         self.is_full = False
-        self.rested, self._written_at = 0.0, clock.seconds()
+        self.rested = 0.0
+        self._written_at = clock.seconds()
         self._idle_waiters: list[Deferred[None]] = []
         self._submitted = 0
         self._reported = 0
@@ -158,7 +165,8 @@ class StorageQueue:
             length += sum(len(entry.encoded) for entry in ready.entries)
         else:
             count = len(self._waiting)
-        taken, self._waiting = self._waiting[:count], self._waiting[count:]
+        taken = self._waiting[:count]
+        self._waiting = self._waiting[count:]
         return taken
 
     def _write(self) -> None:
@@ -175,7 +183,8 @@ class StorageQueue:
 
     def _report(self) -> None:
         """The batch is durable: say so, one Ready after the other."""
-        written, self._writing = self._writing, []
+        written = self._writing
+        self._writing = []
         for ready in written:
             if self.stopped:
                 break
@@ -200,6 +209,7 @@ class StorageQueue:
 
     def _tell_idle(self) -> None:
         if not self._writing:
-            waiters, self._idle_waiters = self._idle_waiters, []
+            waiters = self._idle_waiters
+            self._idle_waiters = []
             for waiter in waiters:
                 waiter.callback(None)

@@ -118,7 +118,9 @@ def recover(disk: IDisk, folder: str, first_segment: int, base_index: int) -> Re
         if log.segments and (header.link, header.first_batch) != (log.link, log.next_batch):
             raise corrupt(segment.file.path, 0, "the segment does not follow the one before it")
         log.segments[sequence] = segment
-        log.link, log.next_batch, log.end = header.checksum, header.first_batch, SECTOR
+        log.link = header.checksum
+        log.next_batch = header.first_batch
+        log.end = SECTOR
         last_batch = _read_segment(disk, log, segment, is_last=sequence == sequences[-1])
     tail = log.segments[max(log.segments)].file
     if log.last_index < base_index:

@@ -60,7 +60,8 @@ class AcknowledgedCheck:
 
     def holds(self, node: str, chunk: Chunk) -> bool:
         """Whether a chunk server's disk would still have the chunk after a power cut."""
-        disk, record = self._cluster.chunks[node].host.disk, chunk.record
+        disk = self._cluster.chunks[node].host.disk
+        record = chunk.record
         return any(
             matches(durable_part(disk, path, start, record.length), record.sha256)
             for path, start in self._places(node, chunk)

@@ -91,7 +91,9 @@ class ClaimCheck:
     """:ivar counts: what was checked, and why a check was left out."""
 
     def __init__(self, durability: DurabilityCheck, counts: Counter[str]) -> None:
-        self.counts, self._durability, self._cluster = counts, durability, durability.cluster
+        self.counts = counts
+        self._durability = durability
+        self._cluster = durability.cluster
         self._dice = Dice(self._cluster.world.random("claims"))
         self._client = self._cluster.client()
 
@@ -115,7 +117,8 @@ class ClaimCheck:
         if (after := await self._claim(promise, unit)) is None:
             self.counts["claim not made"] += 1
             return None
-        count, total = min(before.count, after.count), min(before.total, after.total)
+        count = min(before.count, after.count)
+        total = min(before.total, after.total)
         claim = Claim(promise, unit, count, total, before.can_upload and after.can_upload)
         if (lost := self._victims(claim, weakest)) is None:
             self.counts["claim void by rot"] += 1
@@ -144,7 +147,8 @@ class ClaimCheck:
         return {(name, node.boots, each) for name, node in self._cluster.nodes.items() for each in _troubles_of(node)}
 
     async def _lasting_troubles(self) -> set[tuple[str, int, Trouble]]:
-        settings, found = self._cluster.settings, self._troubles()
+        settings = self._cluster.settings
+        found = self._troubles()
         noticed_after = settings.suspect_after + 2 * settings.heartbeat_interval + settings.probe_interval
         for _ in range(int(noticed_after / STEP) + 1):
             await self._cluster.sleep(STEP)
@@ -155,7 +159,8 @@ class ClaimCheck:
         twin = Twin(self._cluster, self._dice.below(1 << 30))
         for name, node in self._cluster.nodes.items():
             own = {trouble for server, _, trouble in troubles if server == name}
-            original, disk = node.host.disk, twin.nodes[name].host.disk
+            original = node.host.disk
+            disk = twin.nodes[name].host.disk
             disk.read_only = Trouble.READ_ONLY in own
             if Trouble.FULL in own:
                 disk.capacity = original.capacity
@@ -168,7 +173,8 @@ class ClaimCheck:
 
     def _places(self, unit: Unit, twin: Twin) -> list[Place]:
         """As they really are, not as Health believes."""
-        cluster, found = self._cluster, defaultdict[object, list[str]](list)
+        cluster = self._cluster
+        found = defaultdict[object, list[str]](list)
         for name in twin.nodes:
             found[cluster.nodes[name].host.disk.volume if unit is Unit.DISKS else cluster.machine_of(name)].append(name)
         return self._dice.shuffled(tuple(names) for names in found.values())
@@ -178,7 +184,8 @@ class ClaimCheck:
         store = store_of(leader)
         nodes = queries.nodes_page(store)
         place_of = {number: place for number, node in nodes for place in places if node.name in place}
-        pieces, needed = defaultdict[tuple[int, int], Counter[Place]](Counter), {}
+        pieces = defaultdict[tuple[int, int], Counter[Place]](Counter)
+        needed = {}
         for piece in committed_chunks(store):
             if schema.FILES.get(store, piece.file_id) is not None:
                 key = piece.file_id, chunk_of(piece.index)

@@ -76,7 +76,8 @@ class DurabilityCheck:
         self._watching = False
         self.damaged: Container[str] = ()
         self._shards = ShardCheck(lambda: list(cluster.chunks), self.holds, self._content)
-        self._newest, self._shards_due = 0, 0.0
+        self._newest = 0
+        self._shards_due = 0.0
 
     # All the time.
 
@@ -121,7 +122,8 @@ class DurabilityCheck:
                 self.violated(f"R39: {name} had applied entry {former[1]}, now {head.index}")
             self._applied[name] = (core, head.index)
             self._compare_state(name, head.index, head.hash)
-            is_newest, self._newest = head.index > self._newest, max(self._newest, head.index)
+            is_newest = head.index > self._newest
+            self._newest = max(self._newest, head.index)
             if is_newest and (now := self.cluster.world.clock.now) >= self._shards_due:
                 self._look_at_shards(server, now)
 
@@ -231,14 +233,16 @@ class DurabilityCheck:
 
     def holds(self, node: str, chunk: Chunk) -> bool:
         """Whether a chunk server's disk has exactly the recorded bytes under this generation."""
-        disk, record = self.cluster.chunks[node].host.disk, chunk.record
+        disk = self.cluster.chunks[node].host.disk
+        record = chunk.record
         return begins_with(disk, self.path(chunk), record.length, record.sha256) or any(
             len(content) == record.length and matches(content, record.sha256)
             for content in self._packed.contents(disk, chunk.ref)
         )
 
     def _content(self, node: str, chunk: Chunk) -> bytes | None:
-        disk, record = self.cluster.chunks[node].host.disk, chunk.record
+        disk = self.cluster.chunks[node].host.disk
+        record = chunk.record
         found = peek_part(disk, self.path(chunk), 0, record.length), *self._packed.contents(disk, chunk.ref)
         return next((content for content in found if matches(content, record.sha256)), None)
 

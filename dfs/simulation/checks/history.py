@@ -24,7 +24,8 @@ def history_problem(store: IKeyValueStore) -> str:
     """What is wrong, or "".  It holds after every log entry."""
     files = {key[0]: file for key, file in rows(store, schema.FILES).items() if file.state is not FileState.CONTENT}
     past = {file_id: file for file_id, file in files.items() if file.state is not FileState.LIVE}
-    versions, head = rows(store, schema.VERSIONS), queries.head(store)
+    versions = rows(store, schema.VERSIONS)
+    head = queries.head(store)
     held = {holder: {at: file for at, file in past.items() if file.past.holder is holder} for holder in Holder}
     former = {(file.name, file.past.until): file_id for file_id, file in past.items() if file.past.until}
     visible = [file for file in held[Holder.TRASH].values() if not file.past.is_stand_in]

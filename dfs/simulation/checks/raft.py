@@ -106,7 +106,8 @@ class RaftCheck:
             found = log.cached(index, index, LOOKED_AT)
             if not found:
                 return
-            key, checksum = (index, found[0].term), found[0].checksum
+            key = (index, found[0].term)
+            checksum = found[0].checksum
             known = self._entries.get(key)
             if known == checksum:
                 return

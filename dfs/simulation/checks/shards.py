@@ -43,14 +43,18 @@ class ShardCheck:
     """:param nodes: the names of all chunk servers."""
 
     def __init__(self, nodes: Callable[[], list[str]], holds: Callable[[str, Chunk], bool], read: Read) -> None:
-        self._nodes, self._holds, self._read = nodes, holds, read
+        self._nodes = nodes
+        self._holds = holds
+        self._read = read
         self._computed: set[tuple[bytes, ...]] = set()
 
     def problem(self, store: IKeyValueStore, damaged: Container[str]) -> str:
         """What is wrong now, or "".  ``store`` must be the newest state."""
-        names, nodes = {number: record.name for number, record in queries.nodes_page(store)}, self._nodes()
+        names = {number: record.name for number, record in queries.nodes_page(store)}
+        nodes = self._nodes()
         for shards in stripes(store):
-            coded, holders = shards[0].coded, {}
+            coded = shards[0].coded
+            holders = {}
             assert coded is not None
             for shard in shards:
                 for name in (names[number] for number in shard.record.nodes):

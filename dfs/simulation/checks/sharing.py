@@ -26,8 +26,10 @@ def _table(store: IKeyValueStore, letter: bytes, codec: Codec[Record]) -> Iterat
 
 def sharing_problem(store: IKeyValueStore) -> str:
     """What is wrong, or "".  It holds after every log entry, except during a rebuild."""
-    files, lists = dict(_table(store, b"F", schema.FILES.codec)), dict(_table(store, b"Y", schema.EXTENT_LISTS.codec))
-    uploads, parts = dict(_table(store, b"p", schema.MULTIPARTS.codec)), list(_table(store, b"z", schema.PARTS.codec))
+    files = dict(_table(store, b"F", schema.FILES.codec))
+    lists = dict(_table(store, b"Y", schema.EXTENT_LISTS.codec))
+    uploads = dict(_table(store, b"p", schema.MULTIPARTS.codec))
+    parts = list(_table(store, b"z", schema.PARTS.codec))
     references = Counter(row.content for _, row in _table(store, b"X", schema.EXTENTS.codec))
     references.update(part.content for _, part in parts if not part.extents)
     references.update(file_id for file_id, _ in _table(store, b"^", schema.BACKUPS.codec))

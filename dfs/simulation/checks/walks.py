@@ -12,7 +12,9 @@ from dfs.simulation.checks.history import rows
 
 def walks_problem(store: IKeyValueStore) -> str:
     """What is wrong, or "".  It holds after every log entry."""
-    head, marks, times = Transaction.for_reading(store).head, rows(store, schema.MARKS), rows(store, schema.DUE_TIMES)
+    head = Transaction.for_reading(store).head
+    marks = rows(store, schema.MARKS)
+    times = rows(store, schema.DUE_TIMES)
     if head.marked_bytes != sum(mark.size for mark in marks.values()):
         return f"the marked files do not have {head.marked_bytes} bytes"
     if set(rows(store, schema.DUE_NAMES)) != {(row.due_ms, name) for (name,), row in times.items()}:
@@ -39,7 +41,8 @@ def _unscheduled(store: IKeyValueStore) -> str:
         record = schema.EXPIRY.get(store, top_folder(name))
         if record is None or record.scheduled != schema.ALL_COUNTED:
             continue
-        rules, look = expiry.rules_for(record.expiry, name), expiry.VersionLook(name)
+        rules = expiry.rules_for(record.expiry, name)
+        look = expiry.VersionLook(name)
         while not look.is_over:
             look.read(store, rules, now_ms)
         times = [] if look.due_ms is None else [look.due_ms]

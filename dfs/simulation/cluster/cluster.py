@@ -135,10 +135,12 @@ class ClusterClient:
             any_member=self._any_member,
             login=self.cluster.login,
         )
-        host, cluster = self.host, self.cluster
+        host = self.host
+        cluster = self.cluster
         client = connect(cluster.meta_addresses, None, runtime=host.runtime, disk=host.disk, options=options)
         use_disk_keys(client, DISK_KEYS)
-        context, watcher = client._context, (cluster.metadata_history, host.name, cluster.world.clock.seconds)
+        context = client._context
+        watcher = (cluster.metadata_history, host.name, cluster.world.clock.seconds)
         caller: Any = RecordedCaller(context.caller, *watcher)
         reads: Any = context.any_member and RecordedReads(context.any_member, *watcher)
         return Client(evolve(context, caller=caller, any_member=reads))  # anew, for its parts keep the context
@@ -177,7 +179,8 @@ class ClusterClient:
 
     async def change_keys(self, step: Callable[[Rotation], Awaitable[KeyState]]) -> KeyState:
         """`dfs key` on this machine, whose key file has the cluster's first key in the beginning."""
-        disk, meta = self.host.disk, self.cluster.meta_addresses.split(",")
+        disk = self.host.disk
+        meta = self.cluster.meta_addresses.split(",")
         if not disk.exists(KEY_FILE):
             disk.make_folders("/etc")
             write_key_file(disk, KEY_FILE, self.cluster.first_key)
@@ -233,7 +236,8 @@ class SimulatedCluster:
     """
 
     def __init__(self, world: World, settings: ClusterSettings | None = None, site: str = "") -> None:
-        self.world, self._site = world, site
+        self.world = world
+        self._site = site
         self.settings = settings if settings is not None else ClusterSettings()
         self.first_key = key = new_cluster_key(entropy_of(world, site))
         self.login = admin_login(key)
@@ -258,7 +262,8 @@ class SimulatedCluster:
         if self.settings.shares_disks:
             for number, (member, server) in enumerate(zip(hosts, self.chunks.values(), strict=False)):
                 member.disk.share(server.host.disk)
-                ip, port = self.machine_of(server.name), MEMBER_PORT + number
+                ip = self.machine_of(server.name)
+                port = MEMBER_PORT + number
                 world.network.forwarded[ip, port] = member.ip, PORT
                 self.peers[member.name] = f"{ip}:{port}"
 
@@ -291,7 +296,8 @@ class SimulatedCluster:
     def add_chunk_server(self, name: str, key: bytes = b"", rack: str = "", beside: str = "") -> SimulatedNode:
         """Add a chunk server, which is not started yet.  With ``beside`` it joins the machine of that server."""
         host = self._server(name, key or self._present_key())
-        address, count = (host.ip, PORT), len(self._addresses)
+        address = (host.ip, PORT)
+        count = len(self._addresses)
         if beside or self.settings.disks > 1:
             ip = self._addresses[beside][0] if beside else f"10.1.0.{1 + count // self.settings.disks}"
             address = ip, PORT + count

@@ -27,7 +27,8 @@ class StoredBytes:
     path = ""
 
     def __init__(self, inode: Inode, content: bytearray) -> None:
-        self._inode, self._content = inode, content
+        self._inode = inode
+        self._content = content
 
     def size(self) -> int:
         return len(self._content)

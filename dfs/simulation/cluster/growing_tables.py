@@ -17,9 +17,13 @@ class GrowingFolder:
     """
 
     def __init__(self, folder: StoreFolder, times: int) -> None:
-        self._folder, self._times = folder, times
-        self.open, self.begin, self.switch = folder.open, folder.begin, folder.switch
-        self.abandon, self.close = folder.abandon, folder.close
+        self._folder = folder
+        self._times = times
+        self.open = folder.open
+        self.begin = folder.begin
+        self.switch = folder.switch
+        self.abandon = folder.abandon
+        self.close = folder.close
 
     @property
     def is_provisional(self) -> bool:

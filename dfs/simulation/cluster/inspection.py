@@ -37,10 +37,13 @@ def glance(server: MetaServer) -> tuple[object, ...] | None:
     running = None if server._raft is None else server._raft._running
     if running is None or not running.serving:
         return None
-    service, machine, core = server._service, server._machine, running.core
+    service = server._service
+    machine = server._machine
+    core = running.core
     leader = None if service is None else service.leader
     s = core._state
-    log, head = s.log, None if machine is None or server.stopped else machine._head
+    log = s.log
+    head = None if machine is None or server.stopped else machine._head
     serves = leader is not None and leader.loaded
     applied = None if head is None else head.index
     return (
@@ -152,7 +155,8 @@ class Chunk:
 
 def committed_chunks(store: IKeyValueStore) -> Iterator[Chunk]:
     """All committed chunks, in key order."""
-    start, end = b"C", prefix_end(b"C")
+    start = b"C"
+    end = prefix_end(b"C")
     while pairs := store.scan(start, end, PAGE):
         for key, value in pairs:
             file_id, index = schema.place_of(key)

@@ -35,7 +35,8 @@ class Twin:
         self.world = World(seed)
         self.world.network.forwarded = dict(cluster.world.network.forwarded)
         self.nodes: dict[str, SimulatedNode] = {}
-        self._members, self._addresses = list(cluster.meta), cluster.meta_addresses
+        self._members = list(cluster.meta)
+        self._addresses = cluster.meta_addresses
         self._options = ClientOptions(patience=cluster.settings.patience, state_folder="/state", login=cluster.login)
         volumes: dict[Volume, SimulatedDisk] = {}
         for name, original in cluster.world.hosts.items():  # in order, so that each gets the same address
@@ -88,7 +89,9 @@ class Twin:
         if not ends:
             return False
         survivor = self.nodes[max(ends, key=ends.__getitem__)]
-        name, address, former = f"{survivor.name}-alone", f"{survivor.host.ip}:{PORT}", survivor.build
+        name = f"{survivor.name}-alone"
+        address = f"{survivor.host.ip}:{PORT}"
+        former = survivor.build
         go_on_alone(survivor.host.disk, LOG, name, encode_command(0, SkipIds()))
 
         def build(runtime: Runtime, disk: IDisk, on_fatal: Callable[[str], None]) -> Program:

@@ -69,7 +69,8 @@ class FaultContext:
 
     def deciding(self, number: int, dice: Dice, act: Callable[[], object]) -> None:
         """Carry out something that belongs to a decision, with its random choices."""
-        self._number, self.dice = number, dice
+        self._number = number
+        self.dice = dice
         act()
 
     def note(self, kind: str, what: str) -> None:
@@ -91,7 +92,8 @@ class FaultContext:
 
     def bound(self, act: Callable[[], object]) -> Callable[[], None]:
         """A function that calls ``act`` as part of the present decision, as long as faults come."""
-        number, dice = self._number, self.dice
+        number = self._number
+        dice = self.dice
 
         def do() -> None:
             if self.active:

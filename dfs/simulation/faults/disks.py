@@ -70,7 +70,8 @@ CHANGES = ("pwrite", "allocate", "rename", "unlink", "sync_folder")
 
 def failed_change(context: FaultContext, rot_map: RotMap) -> None:
     """A few writes, renames, removals or syncs of a folder fail, and nothing else (S31)."""
-    node, operation = context.any_node(), context.dice.pick(CHANGES)
+    node = context.any_node()
+    operation = context.dice.pick(CHANGES)
     count = 1 + context.dice.below(3)
     context.note(f"failed {operation}", f"{node.name} {count}")
     node.host.disk.inject(operation, DATA, error=DiskError, count=count)
@@ -107,9 +108,11 @@ def unmounted_disk(context: FaultContext, rot_map: RotMap) -> None:
 def frozen_disk(context: FaultContext, rot_map: RotMap) -> None:
     """A disk answers nothing for a while (S49).  At times the leader's disk and others stall or spin up with it, each
     for a time of its own, which may outlast the leader's patience (R12)."""
-    nodes, longest = [context.any_node()], 9.0
+    nodes = [context.any_node()]
+    longest = 9.0
     if context.dice.chance(0.4):
-        leader, longest = context.cluster.leader(), 14.0
+        leader = context.cluster.leader()
+        longest = 14.0
         everyone = context.cluster.nodes.values()
         nodes = [node for node in everyone if node in (*nodes, leader) or context.dice.chance(0.3)]
     context.note("frozen disk", " ".join(node.name for node in nodes))

@@ -91,7 +91,8 @@ class Faults:
             host.disk.recover()
             host.disk.crash_at(None)
             host.disk.slowness = 1.0
-            host.disk.capacity, host.disk.volume.foreign = HUGE, 0
+            host.disk.capacity = HUGE
+            host.disk.volume.foreign = 0
             host.clock_rate = 1.0
         for name in list(context.broken):
             replace(context, context.cluster.nodes[name])

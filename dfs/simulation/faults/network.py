@@ -90,7 +90,8 @@ def refuse(context: FaultContext) -> None:
     """A server's port refuses new connections for a while, and the present ones break."""
     node = context.any_node()
     context.note("refused connections", node.name)
-    network, address = context.world.network, (node.host.ip, PORT)
+    network = context.world.network
+    address = (node.host.ip, PORT)
     network.refusing.add(address)
     for host in context.world.hosts.values():
         network.reset(node.host.ip, host.ip)
@@ -124,7 +125,8 @@ def slow_link(context: FaultContext) -> None:
     latency = context.dice.pick([0.02, 0.1, 0.4])
     bandwidth = context.dice.pick([0.0, 200e3, 2e6])
     context.note("slow link", f"{one} {other} {latency} {bandwidth}")
-    source, target = context.ip(one), context.ip(other)
+    source = context.ip(one)
+    target = context.ip(other)
     context.world.network.slow(source, target, latency, bandwidth)
     context.later(0.5, 8.0, lambda: context.world.network.restore(source, target))
 
@@ -134,7 +136,8 @@ def narrow(context: FaultContext) -> None:
     name = context.dice.pick(list(context.world.hosts))
     bandwidth = context.dice.pick([100e3, 1e6, 5e6])
     context.note("limited bandwidth", f"{name} {bandwidth}")
-    network, here = context.world.network, context.ip(name)
+    network = context.world.network
+    here = context.ip(name)
     for host in context.world.hosts.values():
         if host.ip != here:
             network.slow(here, host.ip, network.latency, bandwidth)

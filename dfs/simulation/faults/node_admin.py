@@ -203,7 +203,8 @@ def drain(context: FaultContext, node_admin: NodeAdmin) -> None:
 
 def lose(context: FaultContext, node_admin: NodeAdmin) -> None:
     """Destroy a disk that was not drained (S14), and say so to the cluster."""
-    servers, leader = staying(context), context.cluster.leader()
+    servers = staying(context)
+    leader = context.cluster.leader()
     if leader is not None and node_admin.retires and len(servers) > FEWEST_SERVERS:
         node = context.dice.pick(servers)
         if can_be_lost(context.cluster, leader, node.name, node_admin.leaving):
@@ -213,7 +214,8 @@ def lose(context: FaultContext, node_admin: NodeAdmin) -> None:
 def maintain(context: FaultContext, node_admin: NodeAdmin) -> None:
     """Announce maintenance of a server, and stop it for a while (S04)."""
     node = context.dice.pick(staying(context))
-    announced, away = context.dice.between(1.0, 12.0), context.dice.between(0.5, 8.0)
+    announced = context.dice.between(1.0, 12.0)
+    away = context.dice.between(0.5, 8.0)
     if node.up and not node.stopping and not node.host.paused:
         node_admin.begin("maintenance", node.name, partial(node_admin.maintain, node, announced, away))
 

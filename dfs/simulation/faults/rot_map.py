@@ -75,7 +75,8 @@ class RotMap:
 
     def areas(self, node: str) -> list[tuple[str, int, int]]:
         """The same with packed replicas: path, offset and length of each."""
-        disk, cluster = self._cluster.chunks[node].host.disk, self._cluster.cluster_id
+        disk = self._cluster.chunks[node].host.disk
+        cluster = self._cluster.cluster_id
         return [(path, 0, length_of(disk, path)) for path in self.replicas(node)] + [
             (path, head.place.offset, head.end - head.place.offset)
             for path, head in heads(disk, SEGMENTS)

@@ -11,7 +11,8 @@ from attrs import evolve, frozen
 from dfs.protocol.errors import FileExists, FileNotFound, FolderNotEmpty, QuotaExceeded
 from dfs.simulation.history.versions import CHANGING
 
-LIMITED, FREE = f"{CHANGING}-limited/", f"{CHANGING}-free/"
+LIMITED = f"{CHANGING}-limited/"
+FREE = f"{CHANGING}-free/"
 EXPIRING = f"{FREE}old/"
 
 
@@ -49,12 +50,15 @@ class Tree:
 
     def rename(self, folder: str, target: str, replace: bool) -> Outcome:
         """Answers how many names were moved, and how many left."""
-        tree, moved, names = self, 0, self._below(folder)
+        tree = self
+        moved = 0
+        names = self._below(folder)
         for name, size in names.items():
             is_taken = size and not replace and name in tree._below(target)
             is_over = not folder.startswith(LIMITED) and tree.put(target + name, size)[0]
             if not is_taken and not is_over:
-                tree, moved = tree._without(folder + name)._with(target + name, size), moved + 1
+                tree = tree._without(folder + name)._with(target + name, size)
+                moved = moved + 1
         return (moved, len(names) - moved) if names else FileNotFound, tree
 
     def level(self, folder: str) -> Outcome:

@@ -115,5 +115,6 @@ def with_done(prefix: int, mask: int, position: int) -> tuple[int, int]:
     """The set of finished operations, with one more."""
     mask |= 1 << position - prefix
     while mask & 1:
-        prefix, mask = prefix + 1, mask >> 1
+        prefix = prefix + 1
+        mask = mask >> 1
     return prefix, mask

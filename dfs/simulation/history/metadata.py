@@ -196,7 +196,8 @@ class Step:
         return self.rule in LOOKS
 
     def after(self, state: NameState) -> tuple[bool, NameState]:
-        rule, file_id = self.rule, self.file_id
+        rule = self.rule
+        file_id = self.file_id
         if state.current == ANY and rule in NAMING:
             state = NameState(file_id, state.over)  # it may well have been this one
         current = state.current
@@ -272,7 +273,8 @@ class MetadataHistory:
         if isinstance(answer, UploadGranted | FileInfo | FilePage | FileExists | FileNotFound) or (
             isinstance(asked.request, AbortUpload | CommitFile | StoreFile) and not isinstance(answer, BaseException)
         ):
-            asked.ended, asked.answer = self._position, answer
+            asked.ended = self._position
+            asked.answer = answer
             if isinstance(answer, DFSError):  # as it was raised it would keep the frames that it came through
                 asked.answer = type(answer)(answer.message)
         if isinstance(answer, UploadGranted) and isinstance(asked.request, CreateUpload):
@@ -333,7 +335,8 @@ class MetadataHistory:
 
     def _step(self, asked: RequestRecord) -> Step | None:
         """What one request says of its name; None if nothing."""
-        request, answer = asked.request, asked.answer
+        request = asked.request
+        answer = asked.answer
         if isinstance(request, CreateUpload):
             rule = {UploadGranted: Rule.ABSENT, FileExists: Rule.TAKEN}.get(type(answer))
             return None if rule is None else step(asked, rule, NONE)
@@ -361,7 +364,8 @@ class MetadataHistory:
         return None
 
     def _delete(self, asked: RequestRecord) -> Step | None:
-        request, answer = asked.request, asked.answer
+        request = asked.request
+        answer = asked.answer
         if request.name is None:
             return step(asked, Rule.END, request.file_id) if answer is None else None
         if answer is None:
@@ -379,7 +383,8 @@ def step(asked: RequestRecord, rule: Rule, file_id: int) -> Step:
 
 def both_ends(asked: RequestRecord) -> list[tuple[str, Step]]:
     """A rename, as seen from its two names."""
-    request, answer = asked.request, asked.answer
+    request = asked.request
+    answer = asked.answer
     if isinstance(answer, FileNotFound):
         return [(request.name, step(asked, Rule.ABSENT, NONE))]
     if isinstance(answer, FileExists):
@@ -391,7 +396,8 @@ def both_ends(asked: RequestRecord) -> list[tuple[str, Step]]:
 
 def seen_on(page: RequestRecord, name: str) -> Step | None:
     """What a page of a listing says about a name; None if the name is beyond the page."""
-    request, answer = page.request, page.answer
+    request = page.request
+    answer = page.answer
     if not isinstance(answer, FilePage) or not name.startswith(request.prefix):
         return None
     for info in answer.files:
@@ -408,7 +414,10 @@ class RecordedReads:
     def __init__(
         self, reads: AnyMember, metadata_history: MetadataHistory, client: str, world_time: Callable[[], float]
     ) -> None:
-        self._reads, self._history, self._client, self._time = reads, metadata_history, client, world_time
+        self._reads = reads
+        self._history = metadata_history
+        self._client = client
+        self._time = world_time
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._reads, name)
@@ -431,7 +440,10 @@ class RecordedCaller:
     """A client's requests to the leader, recorded."""
 
     def __init__(self, caller: LeaderCaller, metadata_history: MetadataHistory, client: str, world_time: Any) -> None:
-        self._caller, self._history, self._client, self._time = caller, metadata_history, client, world_time
+        self._caller = caller
+        self._history = metadata_history
+        self._client = client
+        self._time = world_time
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._caller, name)

@@ -77,7 +77,9 @@ class VersionHistory(Generic[S]):
 
     def saw(self, change: Change[S], text: str, condition: Callable[[S], bool]) -> None:
         """It had no effect, and found the name in such a state."""
-        change.text, change.condition, change.effect = f"{change.text} {text}", condition, None
+        change.text = f"{change.text} {text}"
+        change.condition = condition
+        change.effect = None
         self.done(change)
 
     def violations(self) -> Iterator[str]:

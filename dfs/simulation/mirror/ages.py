@@ -26,7 +26,11 @@ SLACK = 20.0
 LOCK_SLACK = 2 * DAY
 """A lock's date holds if the clock that gave it was ahead by no more than this."""
 
-FILES, VERSIONS, WINDOW, DROPPED, VAULT = "expiring/", "versions/", "window/", "dropped/", "vault/"
+FILES = "expiring/"
+VERSIONS = "versions/"
+WINDOW = "window/"
+DROPPED = "dropped/"
+VAULT = "vault/"
 
 
 @define
@@ -44,7 +48,9 @@ class Kind:
 
 class Ages:
     def __init__(self, sites: Sites) -> None:
-        self._sites, self._files, self._dice = sites, sites.files, Dice(sites.world.random("ages"))
+        self._sites = sites
+        self._files = sites.files
+        self._dice = Dice(sites.world.random("ages"))
         self._locks = Kind("a locked version", self._locked, self._erase)
         self._kinds = [
             Kind("an expiring file", lambda: self._put(f"{FILES}{sites.now}"), self._expiring),
@@ -59,7 +65,8 @@ class Ages:
         self._served: dict[int, float] = {}  # for each lock, the seconds of its age that were no outage, at least
 
     async def prepare(self) -> None:
-        files, age_ms = self._files, AGE * 1000
+        files = self._files
+        age_ms = AGE * 1000
         for folder in VERSIONS, DROPPED, VAULT:
             await files.versions.enable(folder)
         await files.versions.set_locking(VAULT, Locking(LockMode.COMPLIANCE, age_ms))
@@ -70,8 +77,11 @@ class Ages:
             self._latest[folder] = await self._put(folder + "file")
 
     async def step(self) -> None:
-        sites, kind = self._sites, self._dice.pick(self._kinds)
-        now, leader, locks = sites.now, sites.leader(), list(self._locks.born)
+        sites = self._sites
+        kind = self._dice.pick(self._kinds)
+        now = sites.now
+        leader = sites.leader()
+        locks = list(self._locks.born)
         kind.born[await kind.make()] = now
         for kind in self._dice.shuffled(self._kinds)[:3]:
             await self._look(kind)
@@ -93,7 +103,8 @@ class Ages:
 
     async def finish(self) -> None:
         """The faults have ended, and all clocks are right."""
-        sites, end = self._sites, self._sites.now + AGE + SLACK
+        sites = self._sites
+        end = self._sites.now + AGE + SLACK
         while self._overdue() and sites.now < end:
             await sites.sleep(5.0)
             for kind in self._kinds:
@@ -114,7 +125,8 @@ class Ages:
         return (await self._files.upload(b"", name, replace=True, replication=1)).file_id
 
     async def _replaced(self, folder: str) -> int:
-        former, self._latest[folder] = self._latest[folder], await self._put(folder + "file")
+        former = self._latest[folder]
+        self._latest[folder] = await self._put(folder + "file")
         return former
 
     async def _expiring(self) -> set[int]:

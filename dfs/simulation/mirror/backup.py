@@ -21,7 +21,9 @@ SCHEDULES = Schedule(20_000, 3, True), Schedule(60_000, 2, True)
 
 class Backup:
     def __init__(self, owner: Owner) -> None:
-        self._owner, self._sites, self._copies = owner, owner.sites, owner.sites.copies
+        self._owner = owner
+        self._sites = owner.sites
+        self._copies = owner.sites.copies
         self._setup = Setup(self._sites.laptop.runtime, self._connect, self._connect, transfer=TRANSFER)
 
     def _connect(self) -> nullcontext[Client]:
@@ -53,7 +55,9 @@ class Backup:
 
     async def put_source_back(self, dice: Dice) -> None:
         """It returns to a moment before the last round.  The mirror must wait, and leave the copy as it is (S88)."""
-        sites, owner, image = self._sites, self._owner, self._sites.source.take_image()
+        sites = self._sites
+        owner = self._owner
+        image = self._sites.source.take_image()
         await owner.add(dice, 1)
         await owner.ransomware(dice)
         await owner.catch_up()
@@ -74,11 +78,13 @@ class Backup:
 
     async def check_snapshots(self) -> None:
         """Each is restored into a new folder of the target's cluster."""
-        sites, snapshots = self._sites, await self._copies.history.snapshots(COPY)
+        sites = self._sites
+        snapshots = await self._copies.history.snapshots(COPY)
         sites.check(snapshots, "the target keeps no snapshot")
         for number, snapshot in enumerate(snapshots):
             then = self._copies.at(Moment(COPY, snapshot.stamp, snapshot.wall_ms, True, 0))
-            state, folder = decode(await then.read(COPY + STATE), COPY), f"restored-{number}/"
+            state = decode(await then.read(COPY + STATE), COPY)
+            folder = f"restored-{number}/"
             result = await restore(self._setup, SCHEME + COPY, SCHEME + folder, at=snapshot.label)
             sites.operations["restore"] += 1
             await self._compare(f"the restore of {snapshot.label}", folder, state.position, result.is_complete)

@@ -41,13 +41,16 @@ class BucketHunt:
     def __init__(self, world: World, keep: Collection[int] | None = None) -> None:
         self.sites = Sites(world)
         self.events: Counter[str] = Counter()
-        self._world, self._keep, self._files = world, keep, self.sites.files
+        self._world = world
+        self._keep = keep
+        self._files = self.sites.files
         self._contents: dict[str, bytes] = {}
         self._logins: dict[Login, bool] = {}  # whether each still works
         self._numbers = count()
 
     async def run(self) -> None:
-        sites, dice = self.sites, Dice(self._world.random("beginning"))
+        sites = self.sites
+        dice = Dice(self._world.random("beginning"))
         await sites.enter()
         await self._files.users.change(NAME, ["*:read,list"])
         await self.write(dice)

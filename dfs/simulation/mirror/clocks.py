@@ -43,7 +43,8 @@ class WrongClocks:
             self._set(host, 0.0, restarts)
 
     def _set(self, host: SimulatedHost, error: float, restarts: bool) -> None:
-        sites, host.wall_offset = self._sites, error
+        sites = self._sites
+        host.wall_offset = error
         sites.world.note(f"clock of {host.name} {error:+.0f}")
         program = sites.mirror if host is sites.mirror.host else sites.nodes.get(host.name)
         if restarts and program is not None and host.up:

@@ -25,7 +25,9 @@ LENGTHS = (0, 10, 10, 300, 300, 70_000)
 
 class Owner:
     def __init__(self, sites: Sites) -> None:
-        self.sites, self.folder, self._mirrors = sites, Folder(sites), sites.files.mirrors
+        self.sites = sites
+        self.folder = Folder(sites)
+        self._mirrors = sites.files.mirrors
         self._numbers = count()
 
     async def add(self, dice: Dice, number: int) -> None:
@@ -65,7 +67,8 @@ class Owner:
         """It is held back.  Then the files come back, or it is confirmed, or it is left to wait."""
         await self.add(dice, 2)
         await self.catch_up()
-        tree, paths = self.folder.tree, dice.shuffled(self.folder.tree)
+        tree = self.folder.tree
+        paths = dice.shuffled(self.folder.tree)
         victims = paths[: len(paths) * 4 // 5] if len(paths) > 1.3 * MASS_DELETE else paths
         if not await self._delete_at_once(victims):
             return
@@ -80,7 +83,8 @@ class Owner:
 
     async def _confirm_and_delete_more(self, dice: Dice) -> None:
         """The rest goes too, just before or just after the confirmation."""
-        shown, is_late = await self._held(), dice.chance(0.5)
+        shown = await self._held()
+        is_late = dice.chance(0.5)
         copied = [path for path in await paths_of(self.sites.copies, COPY) if path in self.folder.tree]
         if not is_late:
             await self._confirm(shown)

@@ -37,7 +37,8 @@ class Folder:
     """One change is made at a time, so its states are known without asking the cluster."""
 
     def __init__(self, sites: Sites) -> None:
-        self._sites, self._files = sites, sites.files
+        self._sites = sites
+        self._files = sites.files
         self.changes = [Change(0, 0, {}, True)]
 
     @property

@@ -36,13 +36,19 @@ class Hunt:
 
     def __init__(self, world: World, keep: Collection[int] | None = None) -> None:
         self.sites = sites = Sites(world)
-        self._world, self._keep, self._owner, self._clocks = world, keep, Owner(sites), WrongClocks(sites)
-        self._moments, self._ages = Moments(sites, self._clocks), Ages(sites)
+        self._world = world
+        self._keep = keep
+        self._owner = Owner(sites)
+        self._clocks = WrongClocks(sites)
+        self._moments = Moments(sites, self._clocks)
+        self._ages = Ages(sites)
         self._is_calm = False
         self.events: Counter[str] = Counter()
 
     async def run(self) -> None:
-        sites, owner, dice = self.sites, self._owner, Dice(self._world.random("beginning"))
+        sites = self.sites
+        owner = self._owner
+        dice = Dice(self._world.random("beginning"))
         if dice.chance(0.2):
             self._clocks.draw(dice)
         await sites.enter()
@@ -97,7 +103,8 @@ async def _watch(sites: Sites) -> None:
 
 def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callable[[str], Any] | None = None) -> Result:
     """One seed in four has a mirror of all buckets.  See World for ``write_trace``."""
-    began, world = time.perf_counter(), World(seed, write_trace)
+    began = time.perf_counter()
+    world = World(seed, write_trace)
     with LogCheck(world) as logs:
         hunt = BucketHunt(world, keep) if seed % 4 == 1 else Hunt(world, keep)
         sites = hunt.sites

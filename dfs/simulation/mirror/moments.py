@@ -21,14 +21,16 @@ class Moments:
     """Writes one file again and again, and remembers what it held at times when the clock was right."""
 
     def __init__(self, sites: Sites, clocks: WrongClocks) -> None:
-        self._sites, self._clocks = sites, clocks
+        self._sites = sites
+        self._clocks = clocks
         self._marks: list[tuple[float, bytes]] = []
 
     async def prepare(self) -> None:
         await self._sites.files.history.configure(NOTES, keep=30 * DAY)
 
     async def step(self) -> None:
-        sites, leader = self._sites, self._sites.leader()
+        sites = self._sites
+        leader = self._sites.leader()
         await sites.sleep(NOTICED)
         await sites.files.upload(content := b"%f" % sites.now, NOTE, replace=True, replication=1)
         await sites.sleep(1.0)

@@ -50,7 +50,8 @@ class CountedCaller:
     """A client's requests to the leader.  ``sent`` is called at each."""
 
     def __init__(self, caller: Any, sent: Callable[[], None]) -> None:
-        self._caller, self._sent = caller, sent
+        self._caller = caller
+        self._sent = sent
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._caller, name)
@@ -81,7 +82,9 @@ class MirrorProcess:
     """
 
     def __init__(self, world: World, source: SimulatedCluster, target: SimulatedCluster) -> None:
-        self.host, self._source, self._target = world.host("mirror"), source, target
+        self.host = world.host("mirror")
+        self._source = source
+        self._target = target
         self.login: Login | None = None
         self.ends: list[str] = []
         self._traps: list[tuple[int, Callable[[], object]]] = []
@@ -118,7 +121,8 @@ class Sites:
     """
 
     def __init__(self, world: World) -> None:
-        self.world, dice = world, Dice(world.random("sites"))
+        self.world = world
+        dice = Dice(world.random("sites"))
         self.source = SimulatedCluster(world, evolve(SETTINGS, meta_nodes=dice.pick([1, 1, 1, 3])), "source-")
         members, trash = dice.pick([1] * 11 + [3]), dice.pick([0.0, 7 * DAY])  # without one, only snapshots keep files
         self.target = SimulatedCluster(world, evolve(SETTINGS, meta_nodes=members, keep_deleted=trash), "target-")

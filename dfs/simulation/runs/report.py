@@ -77,7 +77,8 @@ class Totals:
     def closing(self, wall_seconds: float | None = None) -> list[str]:
         """The last lines for people."""
         total = self.document(wall_seconds)
-        virtual, wall = total["virtual_seconds"], total["wall_seconds"]
+        virtual = total["virtual_seconds"]
+        wall = total["wall_seconds"]
         faults = ", ".join(f"{kind} {count}" for kind, count in total["faults"].items())
         unreached = [reason for reason, runs in total.get("decisions", {}).items() if not runs]
         return [

@@ -46,7 +46,8 @@ def ddmin(items: Sequence[T], fails: Callable[[Sequence[T]], bool]) -> list[T]:
         for start in range(0, len(left), length):
             rest = left[:start] + left[start + length :]
             if fails(rest):
-                left, pieces = rest, max(pieces - 1, 2)
+                left = rest
+                pieces = max(pieces - 1, 2)
                 break
         else:
             if length == 1:
@@ -107,7 +108,8 @@ class Shrinker:
         self.tries += 1
         for result in self._live(run):
             if self._kinds & {kind_of(violation) for violation in result.violations}:
-                self.best, self.result = run, result
+                self.best = run
+                self.result = result
                 self._say(f"  smaller: {len(result.schedule)} events of faults, {result.virtual_seconds:.1f} virtual s")
                 return True
         return False

@@ -120,7 +120,8 @@ def _in_order(runs: Iterator[Run], workers: list[_Worker]) -> Iterator[tuple[Run
 
 
 def _give(worker: _Worker, run: Run, place: int) -> None:
-    worker.run, worker.place = run, place
+    worker.run = run
+    worker.place = place
     try:
         worker.pipe.send(run)
     except OSError:

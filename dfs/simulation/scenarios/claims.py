@@ -44,7 +44,8 @@ async def dying_disks(env: Environment) -> None:
 
 async def fragile_past(env: Environment) -> None:
     """Only a snapshot keeps a file with a single copy, so no loss is survived."""
-    claims, files = ClaimCheck(env.durability, env.counts), await env.client.enter()
+    claims = ClaimCheck(env.durability, env.counts)
+    files = await env.client.enter()
     await env.put("d/safe")
     await env.put("d/single", replication=1)
     await env.sleep(2.0)

@@ -54,7 +54,8 @@ async def killed_upload_resumes(env: Environment) -> None:
 
 async def changed_behind_its_time(env: Environment) -> None:
     """The local file changed while the upload was killed, and kept its size and time: that is noticed too."""
-    client, content = env.client, env.content(20 * CHUNK)
+    client = env.client
+    content = env.content(20 * CHUNK)
     path = client.put_local(content, "three")
     began = held(env)
     ending(client.run(client.files.upload(path, "three", chunk_size=CHUNK, parallel=2)))
@@ -202,7 +203,8 @@ async def ended_by_ctrl_c(env: Environment) -> None:
     client = env.cluster.client()
     client.host.disk.make_folders(LOCAL)
     files = await client.enter()
-    content, out = env.content(12 * CHUNK), f"{LOCAL}/out"
+    content = env.content(12 * CHUNK)
+    out = f"{LOCAL}/out"
     path = client.put_local(content, "in")
 
     async def listing() -> None:

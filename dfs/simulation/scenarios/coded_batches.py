@@ -37,7 +37,8 @@ async def put_all(env: Environment, client: Client, lengths: Iterable[int], pref
 
 async def warmed(env: Environment) -> tuple[Leader, Client]:
     """The leader has a range, and the client is connected to every chunk server.  ``d/0`` is stored."""
-    client, leader = await coded_folder(env), await leadership(env)
+    client = await coded_folder(env)
+    leader = await leadership(env)
     await put_all(env, client, [MEDIUM])
     return leader, client
 
@@ -138,7 +139,8 @@ async def read_together(env: Environment) -> None:
         if hanging not in {replica.node for replica in chunk.replicas}:
             break
     env.cluster.chunks[hanging].host.pause(20.0)
-    began, reading = env.world.clock.now, []
+    began = env.world.clock.now
+    reading = []
     for name in [names[0]] * 20:
         reading.append(Deferred.fromCoroutine(read(name)))
         await env.sleep(0.01)
@@ -178,7 +180,8 @@ async def lost_answer(env: Environment) -> None:
     """The file is committed, and the leader's answer never comes. The upload succeeds and takes effect once, although
     the file is deleted before the writer asks the next leader (S26)."""
     _, client = await warmed(env)
-    other, leader = await env.cluster.client().enter(), await env.leader()
+    other = await env.cluster.client().enter()
+    leader = await env.leader()
     end = ending(Deferred.fromCoroutine(client.upload(env.content(MEDIUM), "d/brief")))
     await until_held(env, 7)
     env.world.partition(leader.host.name, env.client.host.name, both=False)
@@ -197,7 +200,8 @@ async def killed(victim: str, env: Environment) -> None:
     _, client = await warmed(env)
     for count in (1, 6):
         await leadership(env)
-        leader, before = await env.leader(), len(held(env))
+        leader = await env.leader()
+        before = len(held(env))
         appending = Deferred.fromCoroutine(client.upload(more := env.content(MEDIUM), "d/0", append=True))
         await until_held(env, before + count)
         node = leader if victim == "leader" else env.dice.pick(list(env.cluster.chunks.values()))

@@ -46,7 +46,8 @@ async def delete_all(env: Environment) -> None:
 
 async def every_source(env: Environment) -> None:
     """Paths, streams, parts and appended bytes are coded when they are acknowledged, and no copy of them is written."""
-    client, told = await coded_folder(env), list[Progress]()
+    client = await coded_folder(env)
+    told = list[Progress]()
     await env.put("d/path", CHUNK + 70_001, progress=told.append)
     check(told[-1].done == told[-1].total == max(each.done for each in told), f"the progress ends with {told[-1]}")
     env.stored["d/stream"] = content = env.content(3 * CHUNK + 10)
@@ -54,7 +55,8 @@ async def every_source(env: Environment) -> None:
     check(await forms(client, "d/stream") == "sssc", "only the short end of a stream has copies")
     await client.upload(more := env.content(2 * CHUNK), "d/stream", append=True, chunk_size=CHUNK)
     env.stored["d/stream"] += more
-    upload, env.stored["d/parts"] = await client.multipart.begin("d/parts"), env.content(CHUNK)
+    upload = await client.multipart.begin("d/parts")
+    env.stored["d/parts"] = env.content(CHUNK)
     part = await client.multipart.upload_part(upload, 1, env.stored["d/parts"], chunk_size=CHUNK)
     await client.multipart.complete(upload, [part])
     shards = sum(each.length for each in held(env) if is_shard(each.index))
@@ -62,7 +64,8 @@ async def every_source(env: Environment) -> None:
     check(stored_bytes(env) - shards < 2000, "copies were written besides the short end and the recipes")
     await env.put("d/own", CHUNK, replication=3)
     await env.put("elsewhere", CHUNK)
-    upload, env.stored["d/own parts"] = await client.multipart.begin("d/own parts", None, 3), env.content(CHUNK)
+    upload = await client.multipart.begin("d/own parts", None, 3)
+    env.stored["d/own parts"] = env.content(CHUNK)
     part = await client.multipart.upload_part(upload, 1, env.stored["d/own parts"], chunk_size=CHUNK)
     await client.multipart.complete(upload, [part])
     check(sum(each.length for each in held(env) if is_shard(each.index)) == shards, "a wish for copies was ignored")
@@ -120,9 +123,13 @@ async def killed_at_each_step(victim: str, env: Environment) -> None:
     """The upload goes on or is resumed, and its file is whole."""
     await coded_folder(env)
     for step in range(4):
-        name, content, writer = f"d/{step}", env.content(2 * CHUNK), env.cluster.client()
-        files, path = await writer.enter(), writer.put_local(content)
-        leader, is_reached = await env.leader(), steps(env)[step]
+        name = f"d/{step}"
+        content = env.content(2 * CHUNK)
+        writer = env.cluster.client()
+        files = await writer.enter()
+        path = writer.put_local(content)
+        leader = await env.leader()
+        is_reached = steps(env)[step]
         end = ending(writer.run(files.upload(path, name, chunk_size=CHUNK, parallel=1)))
         while not is_reached():
             check(not end, f"the upload ended before step {step}: {end}")
@@ -148,7 +155,8 @@ async def killed_at_each_step(victim: str, env: Environment) -> None:
 async def rebuilt(env: Environment) -> None:
     """All metadata and two disks are lost right after the uploads.  The labels of the shards give the files back."""
     env.durability.stop()  # it watches one history of the metadata
-    client, kept = await coded_folder(env), Properties(7, 0o640, "text/plain")
+    client = await coded_folder(env)
+    kept = Properties(7, 0o640, "text/plain")
     await env.put("d/path", CHUNK + 70_001, properties=kept)
     env.stored["d/stream"] = content = env.content(2 * CHUNK)
     await client.upload(io.BytesIO(content), "d/stream", chunk_size=CHUNK)

@@ -69,7 +69,8 @@ def is_in(env: Environment, name: str, state: NodeState) -> bool:
 
 async def check_ranges(env: Environment, name: str) -> None:
     """Ranges within a shard, across shards and across chunks."""
-    file, content = await (await env.cluster.client().enter()).open(name), env.stored[name]
+    file = await (await env.cluster.client().enter()).open(name)
+    content = env.stored[name]
     for offset, length in ((5, 10), (CHUNK // 4 - 3, 7), (CHUNK - 9, 40_000), (len(content) - 1, 9), (1, len(content))):
         check(await file.read_range(offset, length) == content[offset : offset + length], f"{offset}+{length} differs")
 
@@ -135,7 +136,8 @@ async def changed_meanwhile(env: Environment) -> None:
     await (await env.client.enter()).folders.set_redundancy("d", "4+2")
     leader = env.cluster.leader()
     assert leader is not None
-    file_id, store = chunks(env)[0].ref.file_id, store_of(leader.program)
+    file_id = chunks(env)[0].ref.file_id
+    store = store_of(leader.program)
     while not (chunk := conversions.pieces(store, file_id, 0)) or sum(map(_is_held, chunk.by_index.values())) < 7:
         await env.sleep(0.001)
     await env.sleep(0.01)
@@ -270,8 +272,10 @@ async def plainly(env: Environment) -> None:
 async def disk_fills(env: Environment) -> None:
     """A disk is full while chunks are coded: they keep their copies, and the cluster says why, until there is room."""
     await fill(env)
-    client, disk = await env.client.enter(), env.cluster.chunks["chunk-4"].host.disk
-    capacity, disk.capacity = disk.capacity, disk.used + 1000
+    client = await env.client.enter()
+    disk = env.cluster.chunks["chunk-4"].host.disk
+    capacity = disk.capacity
+    disk.capacity = disk.used + 1000
     await client.folders.set_redundancy("d", "4+2")
     await env.sleep(12.0)
     coding = await client.folders.coding()
@@ -302,7 +306,8 @@ async def rebuilt_from_shards(env: Environment) -> None:
     """All metadata and two disks are lost.  A multipart object and plain files come back from their shards."""
     env.durability.stop()  # it watches one history of the metadata
     await env.put("d/odd", CHUNK + 70_001)
-    client, parts = await env.client.enter(), [env.content(CHUNK + 1), env.content(90_000)]
+    client = await env.client.enter()
+    parts = [env.content(CHUNK + 1), env.content(90_000)]
     upload = await client.multipart.begin("d/parts")
     sent = [await client.multipart.upload_part(upload, at, part, chunk_size=CHUNK) for at, part in enumerate(parts, 1)]
     await client.multipart.complete(upload, sent)

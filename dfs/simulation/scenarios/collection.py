@@ -23,7 +23,8 @@ def short_chunks(env: Environment, wanted: int = 0) -> int:
     leader = env.cluster.leader()
     if leader is None:
         return -1
-    store, states = store_of(leader.program), chunk_server_states(leader.program)
+    store = store_of(leader.program)
+    states = chunk_server_states(leader.program)
     alive = {number for number, record in queries.nodes_page(store) if states.get(record.name) is NodeState.ALIVE}
     return sum(
         len(alive.intersection(chunk.record.nodes)) < chunk.wanted

@@ -117,7 +117,8 @@ async def written_wrongly(env: Environment) -> None:
         await converted(env, "3")
         await env.put(name := f"d/{index}", CHUNK)
         await (client := env.client.files).folders.set_redundancy("d", "2+2")
-        file_id, found = (await client.stat(name)).file_id, list[tuple[str, ChunkRef]]()
+        file_id = (await client.stat(name)).file_id
+        found = list[tuple[str, ChunkRef]]()
         while not found:
             await env.sleep(LOOK / 8)
             found = [(node, ref) for node, ref in _held(stores) if (ref.file_id, ref.index) == (file_id, index)]
@@ -245,10 +246,12 @@ def _progress(env: Environment) -> object:
 
 async def _kill_at(env: Environment, step: int, victims: Victims) -> bool:
     """Returns whether the work had so many steps."""
-    seen, idle = _progress(env), 0.0
+    seen = _progress(env)
+    idle = 0.0
     while step and idle < 5.0:
         await env.sleep(LOOK)
-        former, seen = seen, _progress(env)
+        former = seen
+        seen = _progress(env)
         step, idle = (step, idle + LOOK) if former == seen else (step - 1, 0.0)
     for node in () if step else victims(env):
         env.dice.pick([node.kill, node.crash])()

@@ -132,7 +132,8 @@ async def one_after_the_other(env: Environment) -> None:
 
 async def restored_from_a_backup(env: Environment) -> None:
     """Files have rotted everywhere.  Uploading the same local files again stores them, and does not skip them."""
-    files, ended = await env.client.enter(), list[Ended]()
+    files = await env.client.enter()
+    ended = list[Ended]()
     contents = {"alone": env.content(200_000), "large": env.content(2_000_000), "small": env.content(1000)}
     pairs = [Pair(env.client.put_local(content), name) for name, content in contents.items()]
     for pair in pairs:

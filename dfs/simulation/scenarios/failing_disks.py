@@ -49,7 +49,8 @@ async def _status(env: Environment) -> dict[str, Any]:
 
 async def _alarm(env: Environment, node: str, seconds: float, what: str = "has failed") -> None:
     """Wait for an alarm that names the node and its folder, and says what is wrong."""
-    end, words = env.world.clock.now + seconds, f"{node}: the disk of {DATA} {what}"
+    end = env.world.clock.now + seconds
+    words = f"{node}: the disk of {DATA} {what}"
     while not any(each.startswith(words) for each in (await _status(env))["alarms"]):
         check(env.world.clock.now < end, f"no alarm says {words!r} after {seconds:g} s")
         await env.sleep(0.5)

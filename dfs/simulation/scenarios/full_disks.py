@@ -361,7 +361,8 @@ async def runaway_program(env: Environment) -> None:
     for name in "abcd":
         await env.put(name)
     await env.sleep(2.0)
-    files, running = await env.client.enter(), run_away(env, disks(env))
+    files = await env.client.enter()
+    running = run_away(env, disks(env))
     await goes_on(env, "a", "b")
     changes = await change_until_refused(env, "c")
     check(changes * MAX_PROPERTIES > MARKS.step // 4, f"the reserve lasted for only {changes} changes")

@@ -20,15 +20,19 @@ from dfs.simulation.scenarios.scenario import Environment, Scenario, check
 
 HANG = 25.0
 WATCHED = 12.0  # seconds of the hang in which requests begin; by then the leader suspects the disks
-SMALL, MEDIUM, CHUNK = 4096, 100_000, 256 << 10
+SMALL = 4096
+MEDIUM = 100_000
+CHUNK = 256 << 10
 
 
 class User:
     """A client that repeats one kind of request.  Each has its own connections, so none learns from another."""
 
     def __init__(self, env: Environment) -> None:
-        self._env, self._machine = env, env.cluster.client()
-        host, options = self._machine.host, ClientOptions(state_folder="/state", login=env.cluster.login)
+        self._env = env
+        self._machine = env.cluster.client()
+        host = self._machine.host
+        options = ClientOptions(state_folder="/state", login=env.cluster.login)
         self._files: Client = connect(
             env.cluster.meta_addresses, None, runtime=host.runtime, disk=host.disk, options=options
         )
@@ -40,7 +44,8 @@ class User:
 
     async def put(self, folder: str, length: int) -> None:
         """A new name is refused if the put takes effect twice."""
-        name, content = self._name(folder), self._env.content(length)
+        name = self._name(folder)
+        content = self._env.content(length)
         source = content if length < CHUNK else self._machine.put_local(content)
         await self._files.upload(source, name, chunk_size=CHUNK)
         self._env.stored[name] = content

@@ -17,8 +17,10 @@ DAY = 86_400.0
 
 async def _user(env: Environment, name: str, rights: str) -> Client:
     """The client of a new user who has these rights in photos/."""
-    admin, env.cluster.login = env.cluster.login, await env.client.files.users.add(name, [f"photos/:{rights}"])
-    client, env.cluster.login = env.cluster.client(), admin
+    admin = env.cluster.login
+    env.cluster.login = await env.client.files.users.add(name, [f"photos/:{rights}"])
+    client = env.cluster.client()
+    env.cluster.login = admin
     return await client.enter()
 
 
@@ -58,7 +60,8 @@ async def slip_of_the_hand(env: Environment) -> None:
     files = await _fill(env)
     before = await _tree(files)
     await _wreck(files)
-    wrecked, moment = await _tree(files), await files.history.moment("photos/")
+    wrecked = await _tree(files)
+    moment = await files.history.moment("photos/")
     kinds = [each.kind.value async for each in files.history.diff("photos/", "1.5s")]
     check(kinds == ["deleted", "replaced", "replaced", "deleted", "added", "properties"], f"the diff is {kinds}")
     result = await files.history.undo("photos/", "1.5s", delete=True)
@@ -77,7 +80,8 @@ async def slip_of_the_hand(env: Environment) -> None:
 
 async def stored_again(env: Environment) -> None:
     """A file whose bytes only the past still shows is stored anew when the same local file is uploaded again."""
-    files, path = await _fill(env), env.client.put_local(content := env.content(150_000))
+    files = await _fill(env)
+    path = env.client.put_local(content := env.content(150_000))
     await files.upload(path, "photos/a")
     await files.history.create_snapshot("photos", "first")
     await files.set_properties("photos/a", Properties(mode=0o600))
@@ -93,7 +97,9 @@ async def stolen_key(env: Environment) -> None:
     await files.history.configure("photos", keep=DAY)
     await files.versions.enable("photos")
     await files.history.create_snapshot("photos", "clean")
-    before, moment, thief = await _tree(files), await files.history.moment("photos/"), await _user(env, "eve", "all")
+    before = await _tree(files)
+    moment = await files.history.moment("photos/")
+    thief = await _user(env, "eve", "all")
     await _wreck(thief)
     for version in [each async for each in thief.versions.list("photos/")]:
         await thief.versions.erase(version.name, version.version_id)
@@ -125,7 +131,8 @@ async def locked_backup(env: Environment) -> None:
     files = await _fill(env)
     await files.versions.enable("photos")
     await files.versions.set_locking("photos")
-    writer, manager = await _user(env, "backup", "all"), await _user(env, "boss", "all,manage")
+    writer = await _user(env, "backup", "all")
+    manager = await _user(env, "boss", "all,manage")
     until_ms = int((env.client.host.wall_time() + 40) * 1000)
     lock = Lock(LockMode.COMPLIANCE, until_ms)
     await writer.upload(b"small", "photos/a", lock=lock)

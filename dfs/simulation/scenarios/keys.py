@@ -41,7 +41,8 @@ async def _traffic(env: Environment) -> AsyncIterator[None]:
 
 async def rotation(env: Environment) -> None:
     """Nothing fails; nodes that were down catch up; all start again with their first key file."""
-    cluster, first_admin = env.cluster, env.client
+    cluster = env.cluster
+    first_admin = env.client
     await _become_user(env)
     away = [(await env.followers())[0], cluster.chunks["chunk-1"]]
     async with _traffic(env):
@@ -90,7 +91,8 @@ async def protection_changes(env: Environment) -> None:
 
 async def policy_changes(env: Environment) -> None:
     """A changed policy and a disabled user hold at once, and under the next leader."""
-    users, admin = (await env.client.enter()).users, env.cluster.login
+    users = (await env.client.enter()).users
+    admin = env.cluster.login
     await env.put("box/file")
     await users.set_policy("team", "box/:read")
     env.cluster.login = await users.add("ann", policies=["team"])
@@ -112,9 +114,11 @@ async def policy_changes(env: Environment) -> None:
 async def temporary_keys(env: Environment) -> None:
     """They work under each leader and cluster key, keep to their prefix, and end by their time or with their user."""
     await _become_user(env)
-    users, operator = (await env.client.enter()).users, env.cluster.login
+    users = (await env.client.enter()).users
+    operator = env.cluster.login
     env.cluster.login = await users.add("ann", ["box/:all"])
-    ann, clients = await env.cluster.client().enter(), []
+    ann = await env.cluster.client().enter()
+    clients = []
     for lifetime in (10, None):
         env.cluster.login = await ann.users.temporary_key(lifetime, "box/in/:all")
         clients.append(await env.cluster.client().enter())
@@ -134,7 +138,8 @@ async def temporary_keys(env: Environment) -> None:
 
 async def long_read(env: Environment) -> None:
     """A download takes longer than its grant and its ticket last.  Chunk servers end it once the key is revoked."""
-    users, admin = (await env.client.enter()).users, env.cluster.login
+    users = (await env.client.enter()).users
+    admin = env.cluster.login
     await env.put("file", 24 * env.cluster.settings.chunk_size)
     await _become_user(env)
     env.cluster.login = admin

@@ -40,7 +40,8 @@ async def one_left(scheme: str, env: Environment) -> None:
         await _until(env, node.name, NodeState.DEAD)
     for length in (1000, 60_000, 300_000):
         check((await env.put(f"file of {length}", length)).degraded, "an upload with one copy is not called degraded")
-    upload, parts = await client.multipart.begin("parts"), [env.content(200_000), env.content(1000)]
+    upload = await client.multipart.begin("parts")
+    parts = [env.content(200_000), env.content(1000)]
     sent = [await client.multipart.upload_part(upload, at, part) for at, part in enumerate(parts, 1)]
     await client.multipart.complete(upload, sent)
     await client.upload(b"more", "parts", append=True)
@@ -59,7 +60,8 @@ async def one_left(scheme: str, env: Environment) -> None:
 async def under_way(env: Environment) -> None:
     """An upload that began with two disks goes on with one, and so does one that failed and is resumed."""
     await _begin(env)
-    content, other = env.content(3_000_000), env.cluster.client()
+    content = env.content(3_000_000)
+    other = env.cluster.client()
     path = env.client.put_local(content)
     env.cluster.settings = evolve(env.cluster.settings, patience=5.0)
     env.client.open()
@@ -77,7 +79,8 @@ async def under_way(env: Environment) -> None:
 async def back_again(env: Environment) -> None:
     """An upload that began with one disk asks for two again once the other one is back."""
     await _begin(env)
-    client, second = env.client.files, env.cluster.chunks["chunk-2"]
+    client = env.client.files
+    second = env.cluster.chunks["chunk-2"]
     second.kill()
     await _until(env, second.name, NodeState.DEAD)
     creating = partial(CreateUpload, name="long", size=None, chunk_size=TWO.chunk_size, replication=2, count=1)
@@ -94,7 +97,8 @@ async def not_dead(env: Environment) -> None:
     """A disk that is full, silent or in maintenance does not lower the write quorum."""
     await _begin(env)
     second = env.cluster.chunks["chunk-2"]
-    capacity, second.host.disk.capacity = second.host.disk.capacity, 1 << 20
+    capacity = second.host.disk.capacity
+    second.host.disk.capacity = 1 << 20
     await env.sleep(7.0)
     await refused(env.put("full"), DFSError)
     second.host.disk.capacity = capacity

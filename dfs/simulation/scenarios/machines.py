@@ -85,7 +85,8 @@ async def as_the_guide_says(scheme: str, disks: int, machines: int, has_spare: b
     await env.put("d/some", 3 * CHUNK)
     await converted(env)
     check(schemes(env) == ({scheme} if "+" in scheme else set()), f"auto chose {schemes(env)}, not {scheme}")
-    parts, count = [part async for part in env.client.files.survey()], len(env.cluster.chunks)
+    parts = [part async for part in env.client.files.survey()]
+    count = len(env.cluster.chunks)
     by_machine = [[node.name for node in machine] for machine in env.cluster.machines()]
     for groups, survived in (([[name] for name in env.cluster.chunks], disks), (by_machine, machines)):
         for lost in (survived, survived + 1):

@@ -23,13 +23,16 @@ class Writers:
     """Uploads go on, one after the other, from several clients; every one must succeed."""
 
     def __init__(self, env: Environment, pause: float = 0.3, count: int = 2) -> None:
-        self._stage, self._pause, self._going = env, pause, True
+        self._stage = env
+        self._pause = pause
+        self._going = True
         self.done = 0
         self.longest = 0.0
         self._ended = [Deferred.fromCoroutine(self._write(number)) for number in range(count)]
 
     async def _write(self, number: int) -> None:
-        env, turn = self._stage, 0
+        env = self._stage
+        turn = 0
         client = env.cluster.client()
         while self._going:
             began = env.world.clock.now
@@ -73,7 +76,8 @@ async def shrink(env: Environment, name: str) -> SimulatedNode:
 
 async def address_is_free(env: Environment) -> None:
     """That of a member that was removed, although it has not heard of that.  That of a present one is not."""
-    files, leader = await env.client.enter(), await env.leader()
+    files = await env.client.enter()
+    leader = await env.leader()
     gone = next(name for name in env.cluster.meta if name != leader.name)
     addresses = dict(env.cluster.peers)
     env.cluster.meta[gone].kill()
@@ -126,8 +130,10 @@ async def all_founders_go(env: Environment) -> None:
 
 async def flags_name_a_follower(env: Environment) -> None:
     """A chunk server is started with an old list of members, of which only a follower is left."""
-    follower, cluster = (await env.followers())[0].name, env.cluster
-    peers, cluster.peers = cluster.peers, {follower: cluster.peers[follower]}
+    follower = (await env.followers())[0].name
+    cluster = env.cluster
+    peers = cluster.peers
+    cluster.peers = {follower: cluster.peers[follower]}
     cluster.add_chunk_server("chunk-4").start()
     cluster.peers = peers
     await cluster.wait_ready(15.0)

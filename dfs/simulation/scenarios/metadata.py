@@ -174,7 +174,8 @@ async def very_large_file(env: Environment) -> None:
     files = await env.client.enter()
     await files.upload(stream(160), "large", chunk_size=chunk, parallel=1)
     await files.delete("large")
-    early, late = changed[21], changed[158]
+    early = changed[21]
+    late = changed[158]
     check(0 < late < 2 * early, f"the 22nd chunk changed {early} bytes of records, the 159th {late}")
     for number in range(60):
         await env.put(f"n{number:03}", 0)

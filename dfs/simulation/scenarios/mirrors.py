@@ -10,8 +10,10 @@ from dfs.simulation.scenarios.scenario import Environment, Scenario, check, refu
 
 
 async def _reader(env: Environment, name: str) -> Client:
-    admin, env.cluster.login = env.cluster.login, await env.client.files.users.add(name, ["photos/:read,list"])
-    client, env.cluster.login = env.cluster.client(), admin
+    admin = env.cluster.login
+    env.cluster.login = await env.client.files.users.add(name, ["photos/:read,list"])
+    client = env.cluster.client()
+    env.cluster.login = admin
     return await client.enter()
 
 
@@ -29,7 +31,8 @@ async def dead_mirror(env: Environment) -> None:
     files = await env.client.enter()
     await env.sleep(2.0)
     await files.upload(content := env.content(150_000), "photos/a")
-    reader, stranger = await _reader(env, "site2"), await _reader(env, "eve")
+    reader = await _reader(env, "site2")
+    stranger = await _reader(env, "eve")
     await refused(reader.mirrors.add("m", "photos"), PermissionDenied)
     await refused(files.mirrors.add("m", "other", user="site2"), BadRequest)
     await files.mirrors.add("m", "photos", user="site2", alarm_after=20)

@@ -239,7 +239,8 @@ async def rebalanced(env: Environment) -> None:
 async def healed_as_announced(env: Environment) -> None:
     """While a dead node's chunks are copied at a set rate, each estimate of the time that is left proves right."""
     await env.put("film", 100 * env.cluster.settings.chunk_size)
-    operator, clock = (await env.client.enter()).operator, env.world.clock
+    operator = (await env.client.enter()).operator
+    clock = env.world.clock
     estimates: list[tuple[float, float]] = []
     env.cluster.chunks["chunk-4"].kill()
     while (found := await operator.redundancy()).chunks or not estimates:

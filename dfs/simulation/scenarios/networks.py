@@ -21,14 +21,16 @@ FAR = ("chunk-3", "chunk-4")
 
 def links(env: Environment, here: Iterable[str], there: Iterable[str] | None = None) -> list[Link]:
     """Both directions between two groups of machines; without a second group, between the first and all others."""
-    hosts, network = env.world.hosts, env.world.network
+    hosts = env.world.hosts
+    network = env.world.network
     pairs = product(here, [name for name in hosts if name not in here] if there is None else there)
     return [network.link(hosts[one].ip, hosts[other].ip) for pair in pairs for one, other in (pair, pair[::-1])]
 
 
 def shape(chosen: Iterable[Link], bandwidth: float, latency: float = 0.0002) -> None:
     for link in chosen:
-        link.bandwidth, link.latency = bandwidth, latency
+        link.bandwidth = bandwidth
+        link.latency = latency
 
 
 def lose_large(chosen: Iterable[Link]) -> None:

@@ -252,7 +252,8 @@ async def nothing_to_rebuild(env: Environment) -> None:
 
 async def compose_all_kinds(env: Environment) -> None:
     """Files that were appended to, copied, renamed, made of parts and of more rows than one recipe has."""
-    files, stored = await env.client.enter(), env.stored
+    files = await env.client.enter()
+    stored = env.stored
     await env.put("log", 70_000)
     for number, name in enumerate(("log", "log", "log", "fork", "log")):
         if name not in stored:
@@ -323,7 +324,8 @@ async def made_up_recipe(env: Environment) -> None:
     env.client.host.kill()  # before it has stored the recipe
     requests = (await env.cluster.client().enter())._requests
     recipe = await requests.context.ask(GetRecipe("b"), Recipe)
-    true, false = recipe_codec.encode(recipe), recipe_codec.encode(evolve(recipe, parts=7))
+    true = recipe_codec.encode(recipe)
+    false = recipe_codec.encode(evolve(recipe, parts=7))
 
     async def store(announced: bytes) -> None:
         key = PartKey(recipe.file.file_id, 0, 0, hashlib.sha256(announced).digest())
@@ -338,8 +340,10 @@ async def made_up_recipe(env: Environment) -> None:
 
 async def properties_come_back(env: Environment) -> None:
     """Small and large files keep time, mode and content type, a link its target, and no file a key of its own."""
-    kept, link = Properties(10**18, 0o750, "text/é"), Properties().changed({LINK: "a1.0.0.0."})
-    files, size = env.client.files, env.cluster.settings.chunk_size
+    kept = Properties(10**18, 0o750, "text/é")
+    link = Properties().changed({LINK: "a1.0.0.0."})
+    files = env.client.files
+    size = env.cluster.settings.chunk_size
     await env.sleep(5.0)
     check((await files.upload(b"small", "small", properties=kept)).file_id % 2, "its put under a reserved id failed")
     for name, length, properties in (("large", 20 * size, kept), ("link", 9, link)):

@@ -47,14 +47,16 @@ async def restored(env: Environment, name: str, cuts: tuple[float, ...] = ()) ->
 
     :param cuts: each step is first killed after so many seconds.
     """
-    cluster, said = env.cluster, list[str]()
+    cluster = env.cluster
+    said = list[str]()
     env.durability.stop()  # it watches one history of the metadata
     node = cluster.joiner(name)
     for other in [each for each in cluster.meta if each != name]:
         cluster.removed(other).kill()
     cluster.peers.clear()
     cluster.peers[name] = cluster.joined.pop(name)
-    host, running = node.host, [each for each in cluster.chunks.values() if each.up]
+    host = node.host
+    running = [each for each in cluster.chunks.values() if each.up]
     known = restore.Cluster(read_key_file(host.disk, KEY_FILE), tuple(f"{each.host.ip}:{PORT}" for each in running))
 
     def place() -> restore.Destination:
@@ -76,7 +78,8 @@ async def restored(env: Environment, name: str, cuts: tuple[float, ...] = ()) ->
         each.start()
     for patience in (*cuts, None):
         env.client = client = cluster.client()
-        meta, files = tuple(cluster.peers.values()), await client.enter()
+        meta = tuple(cluster.peers.values())
+        files = await client.enter()
         finishing = client.run(restore.finish(client.host.runtime, known, place(), meta, files, said.append))
         if patience is None:
             said.append(await finishing)
@@ -88,8 +91,10 @@ async def restored(env: Environment, name: str, cuts: tuple[float, ...] = ()) ->
 
 
 async def as_user(env: Environment, login: Login) -> Client:
-    admin, env.cluster.login = env.cluster.login, login
-    client, env.cluster.login = env.cluster.client(), admin
+    admin = env.cluster.login
+    env.cluster.login = login
+    client = env.cluster.client()
+    env.cluster.login = admin
     return await client.enter()
 
 
@@ -209,7 +214,8 @@ async def late_full_disks(env: Environment) -> None:
 async def nothing_is_deleted(env: Environment) -> None:
     """After the backup, all that its tables would end is given a new life.  The restore keeps every replica, for longer
     than the trash, the window, uploads and expiry rules last, though it is killed in each step."""
-    files, stored = await env.client.enter(), env.stored
+    files = await env.client.enter()
+    stored = env.stored
     await env.sleep(2.0)
     await files.history.configure("window", keep=2 * TRASH)
     for name in ("window/undone", "trash/restored", "old/kept", "renamed", "deleted", "log"):
@@ -253,7 +259,8 @@ async def nothing_is_deleted(env: Environment) -> None:
     await env.sleep(5.0)
     stored.update(parts=b"part", small=b"opens a range of ids", reserved=b"has a reserved id", copy=stored["log"])
     stored["log"] += b"more"
-    before, highest = held(env), (await files.stat("newer")).file_id
+    before = held(env)
+    highest = (await files.stat("newer")).file_id
 
     said = await restored(env, "meta-9", cuts=(0.01, 0.05))
     check("the chunks of 'deleted' are gone" in said and "restored from its backup" in said[-1], f"it says {said}")

@@ -47,7 +47,8 @@ async def opened_by_reads(env: Environment, client: Client, names: list[str]) ->
 
 async def every_length(env: Environment) -> None:
     """Copies and shards go through shared memory, survive a power cut, and are read from the servers' files."""
-    machine, client = env.cluster.machine, await beside(env)
+    machine = env.cluster.machine
+    client = await beside(env)
     for length in LENGTHS:
         for prefix, pieces in (f"d/{length}/", 6 if length > MAX_SMALL else 3), (f"copies/{length}/", 3):
             before = machine.copied
@@ -56,7 +57,8 @@ async def every_length(env: Environment) -> None:
     await power_cut(env)
     check(not machine.memories, "an idle client keeps its shared memory")
     for name in env.stored:
-        opened, wanted = await opened_by_reads(env, client, [name]), 4 if await forms(client, name) == "s" else 1
+        opened = await opened_by_reads(env, client, [name])
+        wanted = 4 if await forms(client, name) == "s" else 1
         check(opened == wanted, f"{opened} files were opened for {name}")
     check(not await findings(env), "fsck finds fault with what came from shared memory")
     await delete_all(env)
@@ -64,9 +66,11 @@ async def every_length(env: Environment) -> None:
 
 async def long_files(env: Environment) -> None:
     """Each chunk is one request, and each piece is read from its server's file.  Empty files need no memory."""
-    machine, client = env.cluster.machine, await beside(env)
+    machine = env.cluster.machine
+    client = await beside(env)
     for prefix, pieces in ("d/long/", 6), ("copies/long/", 3):
-        before, name = machine.copied, f"{prefix}0"
+        before = machine.copied
+        name = f"{prefix}0"
         env.stored[name] = env.content(2 * LONG + 300_001)
         await client.upload(env.stored[name], name, chunk_size=LONG)
         check(machine.copied - before == 3 * pieces, f"{machine.copied - before} servers read the memory for {prefix}")
@@ -81,7 +85,8 @@ async def long_files(env: Environment) -> None:
 async def long_file_meets_trouble(env: Environment) -> None:
     """A chunk whose disk hangs goes over sockets, and a damaged one is read from its servers."""
     _, client = await warmed(env)
-    known, disk = env.replicas.all_names(), env.cluster.chunks["chunk-3"].host.disk
+    known = env.replicas.all_names()
+    disk = env.cluster.chunks["chunk-3"].host.disk
     disk.freeze()
     env.stored["d/long"] = env.content(2 * LONG)
     await client.upload(env.stored["d/long"], "d/long", chunk_size=LONG)
@@ -112,7 +117,8 @@ async def without_the_key(env: Environment) -> None:
 
 async def memory_unreadable(env: Environment) -> None:
     """The servers cannot read the memory, as when they run as another user.  It is tried again after a minute."""
-    machine, client = env.cluster.machine, await beside(env)
+    machine = env.cluster.machine
+    client = await beside(env)
     before = machine.copied
     machine.memories.clear()
     for prefix in ("d/refused/", "d/held off/"):
@@ -127,7 +133,8 @@ async def late_server(env: Environment) -> None:
     """One server reads the memory late, when other bytes are in it.  It stores none of them."""
     _, client = await warmed(env)
     (disk := env.cluster.chunks["chunk-3"].host.disk).freeze()
-    began, first = env.world.clock.now, Deferred.fromCoroutine(put_all(env, client, [MEDIUM], "d/first/"))
+    began = env.world.clock.now
+    first = Deferred.fromCoroutine(put_all(env, client, [MEDIUM], "d/first/"))
     await env.sleep(DISK_TIMEOUT / 2)
     (memory,) = env.cluster.machine.memories.values()
     await env.sleep(DISK_TIMEOUT / 2 + 0.5)
@@ -145,7 +152,8 @@ async def disk_hangs(env: Environment) -> None:
     """Uploads that meet a hanging disk end within seconds, and do not wait for each other.  Nothing is left when the
     disk has done its late writes."""
     _, client = await warmed(env)
-    disk, uploads = env.cluster.chunks["chunk-3"].host.disk, []
+    disk = env.cluster.chunks["chunk-3"].host.disk
+    uploads = []
 
     async def timed(prefix: str) -> float:
         began = env.world.clock.now
@@ -175,7 +183,8 @@ async def copy_hangs(env: Environment) -> None:
     (name,) = await put_all(env, client, [MEDIUM], "copies/")
     file = await client.open(name)
     assert file._placed is not None
-    disk, began = env.cluster.chunks[file._placed.places[0].node].host.disk, env.world.clock.now
+    disk = env.cluster.chunks[file._placed.places[0].node].host.disk
+    began = env.world.clock.now
     disk.inject("pread", count=1)  # a frozen disk holds up only the threads of its own host
     disk.freeze()
     check(await file.read() == env.stored[name], "other bytes were returned")

@@ -10,7 +10,8 @@ from dfs.simulation.scenarios.moves import whole_without
 from dfs.simulation.scenarios.replicas import state
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check
 
-OLD, NEW = (1, 1), (1, 2)
+OLD = (1, 1)
+NEW = (1, 2)
 
 
 async def restarted(env: Environment, node: SimulatedNode, versions: tuple[int, int]) -> None:
@@ -77,7 +78,8 @@ async def packs(env: Environment, node: SimulatedNode, wanted: bool) -> None:
     await env.until(lambda: env.replicas.is_open(node.name), 20.0, "it has gone through its folder")
 
 
-FILE, SEGMENT = "file", "segment"
+FILE = "file"
+SEGMENT = "segment"
 
 
 def layouts(env: Environment) -> dict[str, set[str]]:

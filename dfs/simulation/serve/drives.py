@@ -72,7 +72,8 @@ class Drive:
 
     def fail(self) -> None:
         """Every program that uses it gets errors from now on.  If it is mounted again, it has what was written."""
-        former, self.files = self.files, self._format()
+        former = self.files
+        self.files = self._format()
         self.files.volume.foreign = former.volume.foreign
         clone(former, self.files, ROOT)
         former.shut_down()
@@ -156,7 +157,9 @@ class SimulatedSystem:
         self.mounts: dict[str, SimulatedDisk] = {}
         self.memory: dict[str, str] = {}
         self.outage: ServeOutage | None = None
-        self._ip, self._own, self._devices = host.ip, host.disk, count(1)
+        self._ip = host.ip
+        self._own = host.disk
+        self._devices = count(1)
         self._own.make_folders(ROOT)
 
     def mount(self, path: str, drive: Drive) -> None:

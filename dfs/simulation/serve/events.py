@@ -19,7 +19,8 @@ from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import Owner
 from dfs.simulation.world.dice import Dice
 
-MAX_MACHINES, MAX_DRIVES = 3, 7
+MAX_MACHINES = 3
+MAX_DRIVES = 7
 RECOVERY_IS_OFFERED = 20.0  # seconds without a leader, after which the log must have printed the command
 HEALING = 60.0  # seconds in which lost tables must be back
 YEAR = 365 * 86_400.0

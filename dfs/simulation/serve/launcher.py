@@ -59,8 +59,10 @@ class SimulatedLauncher:
         self.member_config = MetaConfig
         self.lifetimes = Lifetimes()
         self.on_new_host: Callable[[], None] = lambda: None
-        self._machine, self._system = machine, system
-        self._key, self._count = b"", 0
+        self._machine = machine
+        self._system = system
+        self._key = b""
+        self._count = 0
         self._neighbours: LocalServers = {}  # the members of a machine see each other, as those of one process do
 
     def put(self, key: bytes) -> None:
@@ -75,14 +77,18 @@ class SimulatedLauncher:
         mount, _, folder = flags["data"].rpartition("/")
         files = self._system.mounts.get(mount)
         if files is None or files.is_shut_down or files.tree.find(requires.replace(mount, ROOT, 1)) is None:
-            start.has_ended, start.words = True, f"{requires} is missing"
+            start.has_ended = True
+            start.words = f"{requires} is missing"
             return start
-        world, host_name = self._machine.world, f"{self._machine.name} {name}"
+        world = self._machine.world
+        host_name = f"{self._machine.name} {name}"
         if host_name not in world.hosts:
             world.host(host_name)
             self.on_new_host()
         host = world.hosts[host_name]
-        host.disk, host.power_cut, host.wall_offset = files, self._machine.power_cut, self._machine.wall_offset
+        host.disk = files
+        host.power_cut = self._machine.power_cut
+        host.wall_offset = self._machine.wall_offset
         host.restart()
         world.network.forwarded[self._machine.ip, parse_address(flags["advertise"]).port] = host.ip, PORT
         build = partial(_member, self.member_config, self._neighbours) if plugin == "dfs-meta" else _chunk_server

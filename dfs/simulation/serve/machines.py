@@ -41,12 +41,14 @@ class ServedMachine:
     """
 
     def __init__(self, world: World, name: str) -> None:
-        self.name, self.host = name, world.host(name)
+        self.name = name
+        self.host = world.host(name)
         self.host.power_cut = self.cut_power
         self.system = SimulatedSystem(self.host)
         self.launcher = SimulatedLauncher(self.host, self.system)
         self.drives: dict[str, Drive] = {}
-        self.metadata, self.leaves_out = "", False
+        self.metadata = ""
+        self.leaves_out = False
         self.peers: tuple[str, ...] = ()
         self.hints: tuple[str, ...] = ()
         self.index_memory: int | None = None
@@ -175,7 +177,8 @@ class ServedMachine:
 
     def kill(self) -> None:
         """kill -9 of `dfs serve`, with which its servers end."""
-        self.state, self.is_announced = None, False
+        self.state = None
+        self.is_announced = False
         for node in self.launcher.nodes():
             node.kill()
         self.host.kill()
@@ -183,7 +186,8 @@ class ServedMachine:
         self.launcher.poll()
 
     def cut_power(self) -> None:
-        self.state, self.is_announced = None, False
+        self.state = None
+        self.is_announced = False
         for node in self.launcher.nodes():
             node.crash()
         self.host.crash()

@@ -56,7 +56,8 @@ class Changes:
 
     def __init__(self, faults: FaultContext, violated: Callable[[str], None]) -> None:
         self.history = VersionHistory[State](None)
-        self._faults, self._violated = faults, violated
+        self._faults = faults
+        self._violated = violated
         self._stamps = count(1)
         self._versions: dict[int, Version] = {}  # that were read, by file id
         self._latest: dict[str, tuple[int, Version]] = {}  # that was read, by name
@@ -81,7 +82,8 @@ class Changes:
         except FileNotFound:
             self.history.saw(look, "nothing", is_absent)
             return
-        properties, file_id = file.info.properties or Properties(), file.info.file_id
+        properties = file.info.properties or Properties()
+        file_id = file.info.file_id
         found = Version(int(properties.content_type or 0), await file.read(), properties.mode)
         text = f"{found.stamp}, {len(found.content)} bytes, mode {found.mode}"
         self.history.saw(look, text, lambda state: state in (found, evolve(found, mode=None)))
@@ -116,7 +118,9 @@ class Changes:
         await self._change(name, f"compose {new.stamp} {options}", composing, condition, lambda _: new, FileExists)
 
     async def parts(self, files: Client, dice: Dice, name: str) -> None:
-        multipart, stamp, parts = files.multipart, next(self._stamps), {}
+        multipart = files.multipart
+        stamp = next(self._stamps)
+        parts = {}
         upload = await multipart.begin(name, _stamped(stamp))
         for number in [1 + dice.below(3) for _ in range(3)]:
             if self._latest and dice.chance(0.3):
@@ -152,19 +156,22 @@ class Changes:
             file_id, seen = dice.pick(known)
             with suppress(*REFUSALS):
                 await self.remove(files, dice, name)
-            restoring, back = files.restore(file_id, name), evolve(seen, mode=None)
+            restoring = files.restore(file_id, name)
+            back = evolve(seen, mode=None)
             await self._change(name, f"restore {back.stamp}", restoring, is_absent, lambda _: back, FileExists)
 
     async def read_on(self, files: Client, dice: Dice, name: str) -> None:
         """Open a file, replace or delete it, and read a range.  Only a full disk may cut its time of grace short."""
         clock, grace = self._faults.world.clock, self._faults.cluster.settings.keep_deleted / 2  # clocks drift
         await self.read(files, name)
-        began, file = clock.now, await files.open(name)
+        began = clock.now
+        file = await files.open(name)
         if (seen := self._versions.get(file.info.file_id)) is None:
             return
         await dice.pick([self.replace, self.remove])(files, dice, name)
         await pause(files._context.runtime.reactor, dice.between(0.0, grace))
-        offset, length = dice.below(file.size + 1), 1 + dice.below(file.size + 1)
+        offset = dice.below(file.size + 1)
+        length = 1 + dice.below(file.size + 1)
         try:
             if await file.read_range(offset, length) != seen.content[offset : offset + length]:
                 self._violated(f"a reader of {name!r} got other bytes than those that it opened")

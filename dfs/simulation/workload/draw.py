@@ -44,7 +44,8 @@ def _plan_of(seed: int) -> Plan:
         any_member=dice.pick([0.0, 0.0, 0.5, 1.0]),
         latency=min(dice.pick([0.0003, 0.0003, 0.003, 0.02]), settings.election_ticks * settings.tick / ROUND_TRIPS),
     )
-    settings, changers = evolve(settings, segments=dice.chance(0.5)), dice.pick([0, 0, 0, 3])
+    settings = evolve(settings, segments=dice.chance(0.5))
+    changers = dice.pick([0, 0, 0, 3])
     settings = evolve(settings, encrypted=Dice(World(seed).random("encryption")).chance(0.25))
     settings = evolve(settings, shares_disks=Dice(World(seed).random("shared disks")).chance(0.5))
     settings = evolve(settings, has_holes=Dice(World(seed).random("holes")).chance(0.75))

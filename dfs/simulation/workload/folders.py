@@ -74,7 +74,8 @@ class FolderChanges:
 
     async def put(self, files: Client, dice: Dice, folder: str) -> None:
         """The file's expiry is a change whose outcome nobody hears: it may come at any time from now on."""
-        name, size = folder + dice.pick(FILES), next(self._sizes)
+        name = folder + dice.pick(FILES)
+        size = next(self._sizes)
         self._history.begin(REGISTER, f"expire {size}", always, lambda tree: tree.expired(size))
         upload = files.upload(dice.content(size), name, replace=True)
         await self._record(f"put {name} {size}", upload, lambda tree: tree.put(name, size))
@@ -84,7 +85,8 @@ class FolderChanges:
         await self._record(f"delete {name}", files.delete(name), lambda tree: tree.delete(name))
 
     async def tag(self, files: Client, dice: Dice, folder: str) -> None:
-        name, is_on = dice.pick([folder, EXPIRING]) + dice.pick(FILES), dice.chance(0.6)
+        name = dice.pick([folder, EXPIRING]) + dice.pick(FILES)
+        is_on = dice.chance(0.6)
         tagging = files.set_properties(name, Properties().changed({f"{TAG}old": "yes" if is_on else "no"}))
         await self._record(f"tag {name} {is_on}", tagging, lambda tree: tree.tag(name, is_on))
 
@@ -114,7 +116,9 @@ class FolderChanges:
         await self._record(f"quota {quota}", setting, lambda tree: (None, evolve(tree, quota=quota)))
 
     async def expiry(self, files: Client, dice: Dice, folder: str) -> None:
-        expires, needs_tag, spared = dice.chance(0.7), dice.chance(0.4), next(self._sizes) if dice.chance(0.3) else 0
+        expires = dice.chance(0.7)
+        needs_tag = dice.chance(0.4)
+        spared = next(self._sizes) if dice.chance(0.3) else 0
         only = ExpiryFilter.of([("old", "yes")] * needs_tag, spared or None)
         rules = [ExpiryRule(EXPIRING, 1, enabled=expires, filter=only), ExpiryRule(FREE, YEAR_MS)]
         await self._record(

@@ -54,7 +54,8 @@ class HistoryChanges:
 
     async def read(self, files: Client, name: str) -> None:
         before = await files.history.moment(name)
-        present, then = await _tree(files, name), await self._compare(files, before)
+        present = await _tree(files, name)
+        then = await self._compare(files, before)
         if present != then and not (await files.history.changes(name, before.stamp)).changes:
             self._violated(f"{name} showed {then} at {before}, then {present}, and its feed has no change")
 
@@ -73,7 +74,8 @@ class HistoryChanges:
     # ---- the acts
 
     async def put(self, files: Client, dice: Dice, folder: str) -> None:
-        name, content = folder + dice.pick(NAMES), dice.content(dice.pick([0, 100, 100, 100_000]))
+        name = folder + dice.pick(NAMES)
+        content = dice.content(dice.pick([0, 100, 100, 100_000]))
         if dice.chance(0.2):
             await files.upload(content, name, append=True)
             return
@@ -123,7 +125,8 @@ class HistoryChanges:
 
     async def _compare(self, files: Client, moment: Moment) -> Tree:
         """Read a moment whole, and compare it with what it showed before.  Raises HistoryGone."""
-        past, key = files.at(moment), (moment.folder, moment.stamp)
+        past = files.at(moment)
+        key = (moment.folder, moment.stamp)
         tree = await _tree(past, moment.folder)
         if (first := self._seen.setdefault(key, (moment, tree))[1]) != tree:
             self._violated(f"{moment} showed {first}, and later {tree}")

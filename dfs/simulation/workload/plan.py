@@ -98,6 +98,7 @@ def result_of(
     schedule: Iterable[Decision] = (),
 ) -> Result:
     """The result of a run that has ended; ``began`` is what time.perf_counter() said at its start."""
-    wall, clock = time.perf_counter() - began, world.clock
+    wall = time.perf_counter() - began
+    clock = world.clock
     counts = dict(sorted(faults.items())), dict(sorted(operations.items()))
     return Result(world.seed, world.digest, clock.now, wall, clock.events, *counts, tuple(violations), tuple(schedule))

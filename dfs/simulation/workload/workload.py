@@ -66,7 +66,8 @@ class Workload:
         self.changes = Changes(self.faults.context, self.durability.violated)
         self.folders = FolderChanges(self.durability.violated)
         self.past = HistoryChanges(self.durability.violated)
-        rot_map, context = self.faults.rot_map, self.faults.context
+        rot_map = self.faults.rot_map
+        context = self.faults.context
         rot_map.has_one_victim = plan.codes
         self.durability.damaged = ChainMap(rot_map.spoilt, rot_map.unread, context.retired)
         self.counts: Counter[str] = Counter()
@@ -186,7 +187,8 @@ class Workload:
         return b"".join(block if block[0] % 4 else bytes(len(block)) for block in blocks)
 
     async def _upload(self, client: ClusterClient, dice: Dice) -> None:
-        name, content = self._name(client, dice), self._content(dice)
+        name = self._name(client, dice)
+        content = self._content(dice)
         chunk_size = self.plan.settings.chunk_size
         if self.plan.large_chunks and dice.chance(0.5):
             self._contents[digest_of(content, self.plan.settings.large_chunk)] = hashlib.sha256(content).hexdigest()
@@ -227,7 +229,8 @@ class Workload:
         chunk_size = self.plan.settings.chunk_size
         medium = min(200_000, chunk_size - 1) if chunk_size > MAX_SMALL else 200_000  # one chunk, where that can be
         for _ in range(2 + dice.below(8)):
-            name, length = self._name(client, dice), dice.pick([0, 1, 4096, MAX_SMALL - 1, MAX_SMALL, medium])
+            name = self._name(client, dice)
+            length = dice.pick([0, 1, 4096, MAX_SMALL - 1, MAX_SMALL, medium])
             content = dice.content(dice.below(2) if self.plan.small else length)
             upload = client.files.upload(_hashed(content) if len(uploads) % 2 else content, name, chunk_size=chunk_size)
             uploads.append(Deferred.fromCoroutine(self._try_upload(client, name, content, upload)))
@@ -252,10 +255,14 @@ class Workload:
 
     async def _rename(self, client: ClusterClient, dice: Dice) -> None:
         """Rename a file, maybe to a name that is taken."""
-        name, target, replace = self._name(client, dice), self._name(client, dice), dice.chance(0.5)
+        name = self._name(client, dice)
+        target = self._name(client, dice)
+        replace = dice.chance(0.5)
         if name == target:
             return
-        history, client_name, now = self.history, client.host.name, self.world.clock.now
+        history = self.history
+        client_name = client.host.name
+        now = self.world.clock.now
         left = history.begin(client_name, Kind.LEAVE, name, "", now)
         came = history.begin(client_name, Kind.REPLACE if replace else Kind.ARRIVE, target, ANY, now)
 
@@ -384,7 +391,8 @@ class Workload:
 
     async def _write_soon(self, client: ClusterClient) -> None:
         """Upload one more file, now that the cluster is whole again."""
-        settings, began = self.plan.settings, self.world.clock.now
+        settings = self.plan.settings
+        began = self.world.clock.now
         content = Dice(self.world.random("last write")).content(settings.chunk_size + 1)
         path = client.put_local(content)
         if await self._enter(client):

@@ -236,7 +236,8 @@ class SimulatedClock:
 
     def run_until_true(self, condition: Callable[[], Any], limit: float) -> bool:
         """Run calls due at or before ``limit`` until a condition, asked before each, is true; whether it became so."""
-        heap, at_once = self._heap, self._at_once
+        heap = self._heap
+        at_once = self._at_once
         while not condition():
             while True:  # to the next that is to run: stale ones and those of dead owners are gone
                 if at_once and (not heap or heap[0][0] > self.now or heap[0][1] > at_once[0][1]):

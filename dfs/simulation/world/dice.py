@@ -45,7 +45,8 @@ class Dice:
 
     def shuffled(self, things: Iterable[T]) -> list[T]:
         """All of them, in any order."""
-        left, order = list(things), []
+        left = list(things)
+        order = []
         while left:
             order.append(left.pop(self.below(len(left))))
         return order

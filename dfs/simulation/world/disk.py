@@ -316,7 +316,8 @@ class SimulatedDisk:
         self.held = self.held or []
 
     def thaw(self) -> None:
-        held, self.held = self.held or [], None
+        held = self.held or []
+        self.held = None
         for resume in held:
             resume()
 
@@ -341,7 +342,8 @@ class SimulatedDisk:
 
     def take_cost(self) -> float:
         """Seconds that the operations since the last call took."""
-        cost, self._cost = self._cost, 0.0
+        cost = self._cost
+        self._cost = 0.0
         return cost * self.slowness
 
     @property
@@ -478,7 +480,8 @@ class SimulatedDisk:
         for name in split(path):
             if not isinstance(place, Folder):
                 break
-            parent, step = place, f"{step}/{name}"
+            parent = place
+            step = f"{step}/{name}"
             if name not in parent.entries:
                 self.tree.put(step, Folder())
                 self.tree.sync(parent)

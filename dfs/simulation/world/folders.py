@@ -136,7 +136,8 @@ class Tree:
 
     def crash(self, random: random.Random) -> None:
         """Keep what was synced and any subset of the rest; open handles lose their names with it."""
-        pending, self._pending = self._pending, []
+        pending = self._pending
+        self._pending = []
         for change in pending:
             if random.random() < 0.5:
                 _set(change.changes, durable=True)

@@ -139,7 +139,8 @@ class SimulatedHost:
         if self.reactor.running:
             self.world.note(f"{how} {self.name}")
             self.reactor.running = False
-            listeners, self.on_down = self.on_down, []
+            listeners = self.on_down
+            self.on_down = []
             for listener in listeners:
                 listener()
 
@@ -208,7 +209,8 @@ class World:
             self._hash.update(text.encode())
             if self._write_trace is not None:
                 self._write_trace(text)
-            self._former, self._lines = (self._former + self._lines)[-LAST_LINES:], []
+            self._former = (self._former + self._lines)[-LAST_LINES:]
+            self._lines = []
 
     @property
     def last_lines(self) -> list[str]:

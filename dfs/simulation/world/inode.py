@@ -146,7 +146,8 @@ class Inode:
     def crash(self, random: random.Random) -> None:
         """Keep what was synced and, of the rest, whatever the random draws."""
         self._sums.clear()
-        changes, self._changes = self._changes, []
+        changes = self._changes
+        self._changes = []
         _undo(self.content, changes)
         for change in changes:
             if change.fate == "durable":

@@ -18,7 +18,8 @@ from dfs.simulation.world.host import SimulatedHost
 @implementer(ISharedMemory)
 class SimulatedMemory:
     def __init__(self, machine: SimulatedMachine, address: str, length: int) -> None:
-        self.address, self.view = address, memoryview(mmap.mmap(-1, length, mmap.MAP_PRIVATE))
+        self.address = address
+        self.view = memoryview(mmap.mmap(-1, length, mmap.MAP_PRIVATE))
         self._machine = machine
 
     def close(self) -> None:
@@ -29,7 +30,8 @@ class ForeignFile:
     """A file of another host, for reading.  It is opened for each read, because that host may go down in between."""
 
     def __init__(self, host: SimulatedHost, path: str) -> None:
-        self.path, self._host = path, host
+        self.path = path
+        self._host = host
 
     def pread(self, length: int, offset: int) -> bytes:
         try:
@@ -47,7 +49,8 @@ class ForeignDisk:
     """As much of another host's disk as a reader needs."""
 
     def __init__(self, machine: SimulatedMachine, host: SimulatedHost) -> None:
-        self._machine, self._host = machine, host
+        self._machine = machine
+        self._host = host
 
     def open(self, path: str, create: bool = False, exclusive: bool = False, writable: bool = True) -> ForeignFile:
         assert not (create or exclusive or writable), "only its server changes a data folder"

@@ -188,14 +188,16 @@ class SimulatedNetwork:
     def slow(self, source: str, target: str, latency: float, bandwidth: float = 0.0) -> None:
         """Make one direction slow; packets already on their way are not."""
         link = self.link(source, target)
-        link.latency, link.bandwidth = latency, bandwidth
+        link.latency = latency
+        link.bandwidth = bandwidth
 
     def restore(self, source: str | None = None, target: str | None = None) -> None:
         """End the slowness of one direction, or of all."""
         for (one, other), link in self._links.items():
             if source is None or (one, other) == (source, target):
                 scale = 0.1 if one == other else 1.0
-                link.latency, link.bandwidth = self.latency * scale, 0.0
+                link.latency = self.latency * scale
+                link.bandwidth = 0.0
 
     def partition(self, source: str, target: str, both: bool = True) -> None:
         """Hold what goes from ``source`` to ``target``, and with ``both`` also what comes back."""
@@ -216,7 +218,8 @@ class SimulatedNetwork:
         self._trace(f"{self.clock.now:.9f} heal {source} {target}")
         for ends, link in self._links.items():
             if (link.blocked or link.mtu) and (source is None or set(ends) == {source, target}):
-                link.blocked, link.mtu = False, 0
+                link.blocked = False
+                link.mtu = 0
                 self._drain_later(*ends)
 
     def reset(self, one: str, other: str) -> None:
@@ -234,7 +237,8 @@ class SimulatedNetwork:
         """Keep-alive: after a fault, an idle end finds out whether its peer is still there."""
         if end.state != "connected" or not end.keep_alive or end.peer is None:
             return
-        here, there = end.local[0], end.remote[0]
+        here = end.local[0]
+        there = end.remote[0]
         if not (self._passes(here, there) and self._passes(there, here)):
             end.fail(errno.ETIMEDOUT)
         elif end.peer.state == "closed":
@@ -293,7 +297,8 @@ class SimulatedNetwork:
 
     def _drop_held(self, link: Link) -> None:
         for packet in link.held:
-            stall, packet.source.stall = packet.source.stall, None
+            stall = packet.source.stall
+            packet.source.stall = None
             if stall is not None:
                 stall.cancel()
         link.held = []
@@ -308,7 +313,8 @@ class SimulatedNetwork:
         link.drain = None
         if not self._passes(source, target):
             return
-        packets, link.held = link.held, []
+        packets = link.held
+        link.held = []
         for packet in packets:
             if packet.source.stall is not None:
                 packet.source.stall.cancel()

@@ -90,18 +90,22 @@ class SimulatedSocket:
         if (level, option) == (socket.IPPROTO_TCP, TCP_INFO):
             return LAYOUT.pack(*self._tcp_info())
         if (level, option) == (socket.SOL_SOCKET, socket.SO_ERROR):
-            number, self._error = self._error, 0
+            number = self._error
+            self._error = 0
             return number
         return self._options.get((level, option), 0)
 
     def _tcp_info(self) -> TcpInfo:
         """Acknowledgements are no packets here: bytes count when they arrive, if the way back is open."""
-        here, there = self.local[0], self.remote[0]
-        out, back = self.network.link(here, there), self.network.link(there, here)
+        here = self.local[0]
+        there = self.remote[0]
+        out = self.network.link(here, there)
+        back = self.network.link(there, here)
         if not back.blocked:
             self._acknowledged = (self._arrived, self._busy)
         count, busy = self._acknowledged
-        latency, queued = out.latency + back.latency, max(0.0, self.last_arrival - self.network.clock.now)
+        latency = out.latency + back.latency
+        queued = max(0.0, self.last_arrival - self.network.clock.now)
         return TcpInfo(
             probes=0,
             unacked=self._sent - count,
@@ -212,7 +216,8 @@ class SimulatedSocket:
                 self.network.send(self, self.remote[0], "fin")
 
     def close(self) -> None:
-        was, self.state = self.state, "closed"
+        was = self.state
+        self.state = "closed"
         if was == "connected" and not self._error:
             linger = (socket.SOL_SOCKET, socket.SO_LINGER) in self._options
             if linger or self.received_size:
@@ -252,7 +257,8 @@ class SimulatedSocket:
         """So many of the bytes that it sent have arrived."""
         now = self.network.clock.now
         self._arrived += length
-        self._busy, self._busy_since = self._busy + now - self._busy_since, now
+        self._busy = self._busy + now - self._busy_since
+        self._busy_since = now
 
     def deliver_end(self) -> None:
         """The peer sends no more."""
@@ -283,7 +289,8 @@ class SimulatedSocket:
 
     def take_credit(self) -> int:
         """The credit packet arrives at the peer: how many bytes it may send more."""
-        credit, self._credit = self._credit, 0
+        credit = self._credit
+        self._credit = 0
         self._credit_underway = False
         return credit
 

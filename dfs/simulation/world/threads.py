@@ -83,7 +83,8 @@ class SimulatedWorkers:
         if self._idle and self._calls:
             self._idle -= 1
             self._running = self._calls[0][2]
-            wait, self.delay = self._threads.wait() + self.delay, 0.0
+            wait = self._threads.wait() + self.delay
+            self.delay = 0.0
             self._threads.later(wait, self._execute, *self._calls.popleft())
 
     def _execute(self, function: Callable[..., Any], arguments: tuple[Any, ...], done: Deferred[Any]) -> None:
@@ -112,7 +113,8 @@ class SimulatedWorkers:
             self._tell_ended()
 
     def _tell_ended(self) -> None:
-        waiters, self._waiters = self._waiters, []
+        waiters = self._waiters
+        self._waiters = []
         for waiter in waiters:
             waiter.callback(None)
 
@@ -133,7 +135,8 @@ class SimulatedThreads:
         size: int = POOL_THREADS,
     ) -> None:
         self.crashed = crashed
-        self.later, self.seconds = reactor.post, reactor.seconds
+        self.later = reactor.post
+        self.seconds = reactor.seconds
         self._cost = disk.take_cost
         self.disk = disk
         self._draw = random.random
@@ -144,7 +147,8 @@ class SimulatedThreads:
     def wait(self) -> float:
         """Seconds until a thread gets its turn, and then until the disk gets to what it asks, up to a sync's time: a
         crash may come before it."""
-        disk, draw = self.disk, self._draw
+        disk = self.disk
+        draw = self._draw
         return draw() * SWITCH + draw() * disk.costs.sync * disk.slowness
 
     def rest(self) -> float:

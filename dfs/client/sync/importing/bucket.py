@@ -50,8 +50,12 @@ class BucketImport:
     def __init__(
         self, route: FromBucket, made_ms: int, deployment: str, options: ImportOptions, observer: ImportObserver
     ) -> None:
-        self._route, self._options, self._observer = route, options, observer
-        self._client, self._folder, self.name = route.client, route.prefix, route.bucket.name
+        self._route = route
+        self._options = options
+        self._observer = observer
+        self._client = route.client
+        self._folder = route.prefix
+        self.name = route.bucket.name
         self._record = ImportRecord(int.from_bytes(route.runtime.entropy(8)) or 1, made_ms)
         self._source = SourceBucket(route.bucket, False, False)
         self._wanted: list[tuple[Setting[Any], Any]] = []
@@ -60,7 +64,8 @@ class BucketImport:
         self._mode: Versioning | None = None  # at the source, or before its move
         self._exists = self._follows = False
         self.scheme = Scheme.copies(1)
-        self.totals, self.erased = Totals(), 0
+        self.totals = Totals()
+        self.erased = 0
         self.echoes: list[str] = []
 
     @property
@@ -75,7 +80,8 @@ class BucketImport:
 
     async def survey(self, default: Scheme) -> None:
         """Read both sides, and tell what is to be copied.  ``default`` is the scheme of a folder that has none."""
-        folder, made_ms = await self._client.folders.info(self._folder), self._record.made_ms
+        folder = await self._client.folders.info(self._folder)
+        made_ms = self._record.made_ms
         self._exists, record = folder.exists, ImportRecord.of(folder.settings.properties) or self._record
         policy = None if self._options.transfer.replication else folder.settings.policy
         self.scheme = policy.scheme if policy else default
@@ -142,7 +148,8 @@ class BucketImport:
 
     async def copy(self, advance: Callable[[int], None]) -> None:
         """Import the bucket.  A dry run only reports the settings that it would make."""
-        is_real, known = not self._options.dry_run, set(self._record.settings)
+        is_real = not self._options.dry_run
+        known = set(self._record.settings)
         if is_real:
             made = Provenance(self._record.made_ms) if self._record.made_ms else None
             with suppress(FileExists):
@@ -187,7 +194,8 @@ class BucketImport:
 
         self._source = evolve(self._source, has_versions=True)
         may_expire = await self._client.folders.expiry(self._folder) == self._at_source(table.LIFECYCLE)
-        versions, may_delete = await self._pass(), self._follows or self._options.delete
+        versions = await self._pass()
+        may_delete = self._follows or self._options.delete
         move = BucketMove(
             self._source, self._route, versions, self._observer, may_expire, may_delete, self.totals.dropped, advance
         )
@@ -218,8 +226,10 @@ class BucketImport:
         return record is not None and record.mark == self._surveyed.mark
 
     async def _pass(self) -> VersionImport:
-        source, folders = self._source, self._client.folders
-        past, rules = (await folders.info(self._folder)).past, await folders.expiry(self._folder)
+        source = self._source
+        folders = self._client.folders
+        past = (await folders.info(self._folder)).past
+        rules = await folders.expiry(self._folder)
         planner = Planner(
             self._folder, self._record.import_id, self._mode is not None, source.has_locks, rules, self._options.force,
             self.is_moved, self._options.move, (self._at_source(table.LIFECYCLE) or ()) if self._options.move else (),
@@ -238,8 +248,10 @@ class BucketImport:
     async def _read_modes(self, left_out: Callable[[str], None]) -> list[tuple[Setting[Any], Any]]:
         """Read the source's versioning and object lock, without which versions cannot be copied faithfully."""
         shared = self._route.bucket, self._client, left_out
-        versioning, locking = settings.VersioningSetting(*shared), settings.LockSetting(*shared)
-        mode, locks = await versioning.there(), await locking.there()
+        versioning = settings.VersioningSetting(*shared)
+        locking = settings.LockSetting(*shared)
+        mode = await versioning.there()
+        locks = await locking.there()
         self._source = SourceBucket(self._route.bucket, mode is not None, locks is not None)
         self._mode = (self._record.moved or None) if self.is_half_moved else mode
         return [(versioning, self._mode), (locking, locks)]
@@ -297,7 +309,8 @@ class BucketImport:
 
     async def _make(self, setting: Setting[Any], wanted: Any) -> None:
         """Apply a setting if it has changed at the source.  Otherwise what the owner has set here stays."""
-        options, last = self._options, self._record.settings.get(setting.name, _digest(None))
+        options = self._options
+        last = self._record.settings.get(setting.name, _digest(None))
         if _digest(wanted) == last and not (options.force and wanted is not None):
             return
         if (present := await setting.here() if self._exists else None) != wanted:

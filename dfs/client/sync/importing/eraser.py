@@ -39,7 +39,8 @@ class Eraser:
     async def erase(self, versions: Sequence[SourceVersion]) -> dict[str, str]:
         """Erase up to 1,000 versions of different keys, in any order.  Returns by key why one was refused."""
         assert all(each.version_id for each in versions) and len({each.key for each in versions}) == len(versions)
-        call, refused = self.bucket.service.call, {}
+        call = self.bucket.service.call
+        refused = {}
         if objects := [{"Key": each.key, "VersionId": each.version_id} for each in versions if each.key.isprintable()]:
             answer = await call("delete_objects", Bucket=self.bucket.name, Delete={"Objects": objects, "Quiet": True})
             refused = {each.get("Key", ""): each.get("Message", "no reason") for each in answer.get("Errors", ())}

@@ -80,7 +80,8 @@ class Drives:
 
     def has(self, disk: Disk) -> bool:
         """Whether a disk of dfs is one of them.  Containers hide the paths, so equal space counts too."""
-        free, slack = disk.free + watermarks_of(disk.size).uploads, disk.size // SLACK_PART
+        free = disk.free + watermarks_of(disk.size).uploads
+        slack = disk.size // SLACK_PART
         is_alike = any(abs(size - disk.size) <= slack and abs(left - free) <= slack for size, left in self.spaces)
         return is_alike or os.path.basename(disk.path).startswith(BESIDE_MINIO)
 

@@ -61,7 +61,8 @@ def read_export(archive: bytes) -> IamExport:
     denial.
     """
     files = _unpack(archive)
-    policies, gaps = [], []
+    policies = []
+    gaps = []
     for name in files["policies"].names():
         policy, lost = nearest_policy(name, files["policies"].policy(name) or b"")
         policies.append(policy)
@@ -102,7 +103,8 @@ def _mapped(mappings: Fields, name: str) -> tuple[str, ...]:
 def _groups(files: dict[str, Fields]) -> tuple[Group, ...]:
     found = []
     for name in files["groups"].names():
-        group, policies = files["groups"].inner(name), _mapped(files["group_mappings"], name)
+        group = files["groups"].inner(name)
+        policies = _mapped(files["group_mappings"], name)
         found.append(Group(name, tuple({*group.texts("members")}), policies, group.text("status") not in _ENABLED))
     if sum(len(group.members) for group in found) > MAX_MEMBERSHIPS:
         raise BadRequest(f"the groups may have at most {MAX_MEMBERSHIPS} members in all")
@@ -116,7 +118,8 @@ def _users(files: dict[str, Fields], groups: tuple[Group, ...]) -> tuple[SourceU
             of_users[member].append(group)
     found = []
     for name, own in of_users.items():
-        fields, policies = files["users"].inner(name), _mapped(files["user_mappings"], name)
+        fields = files["users"].inner(name)
+        policies = _mapped(files["user_mappings"], name)
         terms = fields.text("status") not in _ENABLED, policies, tuple(group.name for group in own)
         found.append(SourceUser(name, fields.text("secretKey"), *terms, any(group.disabled for group in own)))
     return tuple(found)
@@ -128,7 +131,8 @@ def _service_account(name: str, fields: Fields) -> tuple[ServiceAccount, tuple[s
     if text := fields.policy("sessionPolicy"):
         policy, lost = nearest_policy("", text)
     elif text is None and fields.inner("claims").text("sa-policy") == "embedded-policy":
-        policy, lost = NamedPolicy(""), ("which the export lacks; the key may do nothing",)
+        policy = NamedPolicy("")
+        lost = ("which the export lacks; the key may do nothing",)
     terms = KeyTerms("", fields.text("status") not in _ENABLED, fields.text("name"), fields.text("description"))
     settings = KeySettings(terms, fields.time_ms("expiration"), policy)
     return ServiceAccount(name, fields.text("secretKey"), fields.text("parent"), settings), lost

@@ -131,7 +131,8 @@ def parse_page(body: bytes) -> Page:
 
 
 def _version(listed: Element, key: str) -> SourceVersion:
-    version_id, time = listed.findtext("VersionId") or NULL, time_ms(listed.findtext("LastModified", ""))
+    version_id = listed.findtext("VersionId") or NULL
+    time = time_ms(listed.findtext("LastModified", ""))
     if key and listed.tag == "DeleteMarker":
         return SourceVersion(key, version_id, time, None, "", TagsAndLock())
     if not key or not re.fullmatch("[0-9]{1,18}", size := listed.findtext("Size", "")):

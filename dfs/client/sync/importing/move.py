@@ -91,10 +91,17 @@ class BucketMove:
         self, source: SourceBucket, route: FromBucket, versions: VersionImport, observer: ImportObserver,
         may_expire: bool, may_delete: bool, may_drop: Container[tuple[str, int]], advance: Callable[[int], None],
     ) -> None:  # fmt: skip
-        self._source, self._route, self._versions, self._observer = source, route, versions, observer
-        self._may_expire, self._may_delete, self._advance = may_expire, may_delete, advance
+        self._source = source
+        self._route = route
+        self._versions = versions
+        self._observer = observer
+        self._may_expire = may_expire
+        self._may_delete = may_delete
+        self._advance = advance
         self._may_drop = may_drop
-        self._eraser, self._service, self._reactor = Eraser(source.bucket), source.bucket.service, route.runtime.reactor
+        self._eraser = Eraser(source.bucket)
+        self._service = source.bucket.service
+        self._reactor = route.runtime.reactor
         self._began_ms = self._service.now_ms + 1000  # the source tells its time in whole seconds
         self._metrics_fresh_at = self._reactor.seconds() + METRICS_CACHE_SECONDS
         self._have_early_uploads_ended = False
@@ -224,7 +231,9 @@ class BucketMove:
 
     async def _unchanged(self, after: str, proven: dict[str, list[SourceVersion]]) -> list[Name]:
         """The uploads are listed first, so each is either among them or has ended before the second listing."""
-        unfinished, last, same = await self._eraser.unfinished(), max(proven), set()
+        unfinished = await self._eraser.unfinished()
+        last = max(proven)
+        same = set()
         async for theirs in self._source.keys(after):
             self._check_quiet(theirs)
             if (key := theirs[0].key) in proven and theirs == proven[key]:
@@ -294,7 +303,8 @@ class BucketMove:
         await pause(self._reactor, POLL)
 
     async def _wait(self, lacking: Callable[[], Awaitable[str]]) -> None:
-        began, told = self._reactor.seconds(), ""
+        began = self._reactor.seconds()
+        told = ""
         while what := await lacking():
             if (waited := self._reactor.seconds() - began) > WAIT_TIMEOUT:
                 kind = ClusterFull if what == FOR_ROOM else Unavailable

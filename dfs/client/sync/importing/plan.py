@@ -151,7 +151,8 @@ class Planner:
         self, theirs: Sequence[SourceVersion], ours: Sequence[Version]
     ) -> tuple[list[Pair], Sequence[SourceVersion], list[Version]]:
         """A version can only be stored on top.  So those above the first gap count as missing too."""
-        matched, rest = list[Pair](), []
+        matched = list[Pair]()
+        rest = []
         for version in ours:
             if len(matched) < len(theirs) and self.fingerprint(version) == theirs[len(matched)].fingerprint:
                 matched.append((theirs[len(matched)], version))
@@ -200,7 +201,8 @@ class Planner:
         name = self.folder + theirs[0].key if theirs else ""
         if not (rules := [rule for rule in rules if rule.enabled and name.startswith(rule.prefix)]):
             return set()
-        found, latest = set(), theirs[-1]
+        found = set()
+        latest = theirs[-1]
         for rank, (newer, older) in enumerate(pairwise(reversed(theirs)), 1):
             ages = [rule.older_after_ms for rule in rules if rank > rule.keep_older and _matches(rule, older)]
             is_locked = older.mutable is not None and _is_locked(older.mutable.lock, now_ms)

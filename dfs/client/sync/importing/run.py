@@ -87,12 +87,16 @@ class _Import:
     def __init__(
         self, client: BaseClient, service: Service, options: ImportOptions, runtime: Runtime, observer: ImportObserver
     ) -> None:
-        self._client, self._service, self._options = client, service, options
-        self._runtime, self._observer = runtime, observer
+        self._client = client
+        self._service = service
+        self._options = options
+        self._runtime = runtime
+        self._observer = observer
         self._buckets: list[BucketImport] = []
 
     async def run(self, confirm: Confirm | None = None) -> ImportResult:
-        options, names = self._options, await self._open()
+        options = self._options
+        names = await self._open()
         scheme = (await self._space())[1].scheme
         await self._each(lambda bucket: bucket.survey(scheme))
         has_work = options.move or any(bucket.totals.has_work for bucket in self._buckets)
@@ -134,7 +138,8 @@ class _Import:
         from dfs.client.sync.importing.bucket import BucketImport
         from dfs.client.sync.s3 import FromBucket
 
-        service, options = self._service, self._options
+        service = self._service
+        options = self._options
         try:
             host_id = await service.host_id(next(iter(options.buckets), ""))
         except DFSError as error:
@@ -197,7 +202,8 @@ class _Import:
         """Refuse a move that could lose files or could not end, and ask."""
         if not self._service.is_minio:
             raise UsageError("--move erases only in MinIO", "import without it")
-        drives, buckets = Drives.parse(await self._info()), self._buckets
+        drives = Drives.parse(await self._info())
+        buckets = self._buckets
         if problem := obstacle(health):
             message = f"dfs must not get the only copy while it has a problem. {problem.summary}"
             raise Unavailable(message, "see `dfs status`")
@@ -216,7 +222,8 @@ class _Import:
             raise UsageError(message, "give dfs all the disks")
         buckets.sort(key=lambda bucket: (not bucket.totals.here_bytes, bool(bucket.totals.locked_cost)))
         totals = [bucket.totals for bucket in buckets]
-        size, versions = sum(each.movable_bytes for each in totals), sum(each.movable for each in totals)
+        size = sum(each.movable_bytes for each in totals)
+        versions = sum(each.movable for each in totals)
         await self._check_room(space.beside(drives), drives)
         waits = FREES_EVERY * (cost // max(space.room(), *(each.largest for each in totals), 1))
         length = rounded(max(60, size / BYTE_RATE + versions / VERSION_RATE, waits))
@@ -273,7 +280,8 @@ class _Import:
     async def _users(self) -> None:
         from dfs.client.sync.importing.settings import ADMIN_API
 
-        service, observer = self._service, self._observer
+        service = self._service
+        observer = self._observer
         if not service.is_minio:
             observer.left_out("users, which only MinIO hands out; `dfs user add --access-key` keeps a key")
             return

@@ -95,7 +95,8 @@ class SourceBucket:
         """The version with its tags and its lock, which are fetched if missing."""
         if version.mutable is not None:
             return version
-        version_id, tags = self.entry(version).version, []
+        version_id = self.entry(version).version
+        tags = []
         with suppress(*UNSUPPORTED):
             answer = await self.bucket.service.call("get_object_tagging", **self.bucket.at(version.key, version_id))
             tags = [(tag["Key"], tag["Value"]) for tag in answer.get("TagSet", ())]

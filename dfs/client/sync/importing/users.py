@@ -74,7 +74,9 @@ class _Run:
         self, fs: BaseClient, accounts: list[Account], groups: list[Group], policies: list[NamedPolicy],
         notes: dict[str, str], origin: str, dry_run: bool,
     ) -> None:  # fmt: skip
-        self._users, self._origin, self._dry_run = fs.users, origin, dry_run
+        self._users = fs.users
+        self._origin = origin
+        self._dry_run = dry_run
         self._accounts = {account.user.name: account for account in accounts}
         self._keys = {key.access_key: (each.user.name, key) for each in accounts for key in each.keys if key.access_key}
         self._policies = {policy.name: policy for policy in policies}
@@ -90,7 +92,8 @@ class _Run:
         self._left_out: list[str] = []
         self._failed: list[str] = []
         self._conflicts: list[str] = []
-        self._unchanged, self._notes = 0, notes
+        self._unchanged = 0
+        self._notes = notes
 
     async def bring(self, export: IamExport, root: str, now_ms: int) -> UsersReport:
         unused = BUILT_IN.keys() - {name for user in export.users for name in user.policies}
@@ -151,7 +154,8 @@ class _Run:
 
     async def _policy(self, policy: NamedPolicy) -> None:
         name = self._name_for(policy)
-        wanted, present = evolve(policy, name=name, origin=self._origin), self._policies.get(name)
+        wanted = evolve(policy, name=name, origin=self._origin)
+        present = self._policies.get(name)
         if present is not None and present.means(policy):
             self._unchanged += 1
         else:
@@ -199,7 +203,8 @@ class _Run:
         found.sort(key=lambda policy: not (policy.denied or policy.denies_admin))
         if beyond := found[MAX_ATTACHED:]:
             kept = 0 if beyond[0].denied or beyond[0].denies_admin else MAX_ATTACHED
-            names, found = ", ".join(each.name for each in found[kept:]), found[:kept]
+            names = ", ".join(each.name for each in found[kept:])
+            found = found[:kept]
             self._left_out.append(f"the policies {names} of {user.name}, who may have {MAX_ATTACHED}; merge some")
             if not kept:
                 return None
@@ -210,7 +215,8 @@ class _Run:
         name = group.name if is_policy_name(group.name) else _other_name(group.name)
         if name in self._groups and self._groups[name].origin != self._origin and f"group {name}" not in self._notes:
             name = _other_name(name)
-        present, state = self._groups.get(name), ENDED if group.disabled else _digest(self._origin, group.policies)
+        present = self._groups.get(name)
+        state = ENDED if group.disabled else _digest(self._origin, group.policies)
         if f"group {name}" in self._notes and (present is None or present.origin != self._origin):
             disable = partial(self._users.change_group, name, disabled=True)
             await self._keep(f"group {name}", state, disable if present and not present.disabled else None)
@@ -240,7 +246,8 @@ class _Run:
             if group is None:
                 self._failed.append(f"{user.name} gets no rights, because the group {there!r} is missing")
                 return False
-            add, drop = [user.name] * is_joining, [user.name] * (not is_joining)
+            add = [user.name] * is_joining
+            drop = [user.name] * (not is_joining)
             change = partial(self._users.change_group, group.name, add=add, drop=drop, origin=group.origin)
             sentence = f"put {user.name} into" if is_joining else f"take {user.name} out of"
             if not await self._do(f"{sentence} the group {group.name}", change):
@@ -278,9 +285,12 @@ class _Run:
         if account is None and not self._is_free(name, name, user.secret):
             return False
         found = self._attached(user, account.terms.policies if account else ())
-        policies, is_off = found or (), user.disabled or (found is None and bool(user.groups))
-        terms, users = UserTerms(policies, is_off, self._origin), self._users
-        what, former = f"the user {name} ({_shown(is_off, policies)})", account.terms if account else terms
+        policies = found or ()
+        is_off = user.disabled or (found is None and bool(user.groups))
+        terms = UserTerms(policies, is_off, self._origin)
+        users = self._users
+        what = f"the user {name} ({_shown(is_off, policies)})"
+        former = account.terms if account else terms
         if account is None:
             former = evolve(terms, disabled=True) if user.groups else terms  # until their denials hold
             add = partial(users.add, name, policies=policies, disabled=former.disabled, origin=self._origin)
@@ -288,7 +298,8 @@ class _Run:
                 return False
         has_groups = not is_changed or await self._join(user, True)
         terms = terms if has_groups else evolve(terms, disabled=True)
-        is_same, change = former == terms, partial(users.set_terms, name, terms, former)
+        is_same = former == terms
+        change = partial(users.set_terms, name, terms, former)
         sentence = f"change {what}" if account and has_groups else ""
         if not (is_same or await self._do(sentence, change)) or not has_groups:
             return False
@@ -299,7 +310,9 @@ class _Run:
         return True
 
     async def _service_account(self, account: ServiceAccount, owner: str | None) -> None:
-        name, settings, failures = account.access_key, account.settings, len(self._failed)
+        name = account.access_key
+        settings = account.settings
+        failures = len(self._failed)
         state = ENDED if settings.terms.disabled else _digest(self._origin, account.secret, _meaning(settings))
         holder, key = self._keys.get(name, ("", None))
         if f"key {name}" in self._notes and (key is None or (holder, key.terms.origin) != (owner, self._origin)):
@@ -335,7 +348,8 @@ class _Run:
         """Import an access key.  Returns whether it was already up to date."""
         if not self._is_free(owner, access_key, secret):
             return False
-        what, users = f"the key {access_key} of {owner}", self._users
+        what = f"the key {access_key} of {owner}"
+        users = self._users
         marked = evolve(settings, terms=evolve(settings.terms, origin=self._origin))
         advice = _proxy_advice(settings.own_policy)
         if access_key not in self._keys:
@@ -348,7 +362,8 @@ class _Run:
         return False
 
     async def _end_missing(self, users: set[str], service_accounts: set[str]) -> None:
-        gone, off = "which the source no longer has", UserTerms((), True, self._origin)
+        gone = "which the source no longer has"
+        off = UserTerms((), True, self._origin)
         for name, account in self._accounts.items():
             if account.terms.origin == self._origin and name not in users and account.terms != off:
                 await self._do(

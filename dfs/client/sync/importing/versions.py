@@ -164,9 +164,15 @@ class VersionImport:
         self, source: SourceBucket, route: FromBucket, planner: Planner, observer: ImportObserver, has_past: bool,
         scheme: Scheme,
     ) -> None:  # fmt: skip
-        self._source, self._route, self._planner, self._observer = source, route, planner, observer
-        self._client, self._folder, self._service = route.client, route.prefix, source.bucket.service
-        self._has_past, self._scheme = has_past, scheme
+        self._source = source
+        self._route = route
+        self._planner = planner
+        self._observer = observer
+        self._client = route.client
+        self._folder = route.prefix
+        self._service = source.bucket.service
+        self._has_past = has_past
+        self._scheme = scheme
         self._large = Semaphore(route.options.at_once)
         self._totals = Totals()
 
@@ -260,7 +266,8 @@ class VersionImport:
         return all([await self._is_whole(await self._open(each)) for each in copies])
 
     async def _open(self, copy: Copy) -> RemoteFile:
-        client, version_id = self._client, copy.version_id
+        client = self._client
+        version_id = copy.version_id
         if not copy.is_on_top:
             client = client.at_version(await client.versions.id_of(copy.file_id) if version_id is None else version_id)
         file = await client.open(self._folder + copy.original.key)
@@ -321,7 +328,8 @@ class VersionImport:
         return sum(cost_of(each.size or 0, self._scheme) for each in name.theirs if each.fingerprint not in here)
 
     async def plan(self, name: Name) -> Plan:
-        theirs, planner = name.theirs, self._planner
+        theirs = name.theirs
+        planner = self._planner
         if name.ours or planner.rules or planner.source_rules or planner.is_moved:
             theirs = [await self._source.described(each) for each in theirs]
         plan = planner.plan(theirs, name.ours, self._service.now_ms)
@@ -332,7 +340,9 @@ class VersionImport:
 
     async def names(self, only_theirs: bool = False) -> AsyncIterator[Name]:
         """Merges the two listings."""
-        stored, last, has_rights = self._stored(""), "", False
+        stored = self._stored("")
+        last = ""
+        has_rights = False
         here = await anext(stored, None)
         async for theirs in self._source.keys():
             if not has_rights and theirs[0].size is not None:
@@ -341,7 +351,8 @@ class VersionImport:
             if (key := theirs[0].key) <= last:  # the service does not sort as S3 does
                 yield Name(key, theirs, await self.ours(key))
                 continue
-            last, ours = key, []
+            last = key
+            ours = []
             while here is not None and here.key <= key:
                 if here.key == key:
                     ours = here.ours
@@ -374,7 +385,8 @@ class VersionImport:
 
     async def _store(self, version: SourceVersion, present: int, advance: Callable[[int], None]) -> Copy | None:
         """Store a version as the successor of the file ``present``.  A delete marker has no Copy."""
-        name, age_ms = self._folder + version.key, max(0, self._service.now_ms - version.time_ms)
+        name = self._folder + version.key
+        age_ms = max(0, self._service.now_ms - version.time_ms)
         is_null = version.is_null or not self._planner.has_versions
         provenance = Provenance(version.time_ms, age_ms, self._planner.import_id, version.fingerprint, is_null)
         downloads: list[Download] = []
@@ -398,7 +410,8 @@ class VersionImport:
 
     async def _update(self, original: SourceVersion, copy: Version) -> None:
         assert original.mutable is not None and copy.info is not None
-        versions, former = self._client.versions, properties_of(copy.info)
+        versions = self._client.versions
+        former = properties_of(copy.info)
         wanted, lock = (in_force(each, self._service.now_ms) for each in (original.mutable.lock, copy.info.lock))
         if self._source.has_locks and wanted != lock:
             is_same = (wanted.mode, wanted.until_ms) == (lock.mode, lock.until_ms)
@@ -420,7 +433,8 @@ class VersionImport:
         Erase a version, which moves it to the trash.  The fence keeps a null version that an application has written
         since.
         """
-        info, force = version.info, self._planner.force
+        info = version.info
+        force = self._planner.force
         versions = (self._client.fenced_by(present) if present else self._client).versions
         try:
             if force and info and info.lock and info.lock.legal_hold:

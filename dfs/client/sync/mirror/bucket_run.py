@@ -34,7 +34,10 @@ class BucketRunner(Runner):
 
     def __init__(self, setup: Setup, options: MirrorOptions, folder: str, cluster: str, number: int) -> None:
         super().__init__(setup, options)
-        self._setup, self._folder, self._cluster, self._number = setup, folder, cluster, number
+        self._setup = setup
+        self._folder = folder
+        self._cluster = cluster
+        self._number = number
         self._former_owners: Collection[str] = ()
         self._settings: dict[str, Any] = {}
         self._rest_until = 0.0
@@ -42,7 +45,8 @@ class BucketRunner(Runner):
 
     def is_due(self, bucket: MirrorBucket) -> bool:
         """Whether a round would get any further now."""
-        mirror, now = bucket.mirror, self._reactor.seconds()
+        mirror = bucket.mirror
+        now = self._reactor.seconds()
         if now < self._rest_until:
             return False
         if bucket.has_changed or mirror.report.problem:
@@ -53,8 +57,10 @@ class BucketRunner(Runner):
 
     async def catch_up(self, client: BaseClient, place: Place, former_owners: Collection[str]) -> list[RoundResult]:
         """Run a round, and one more if that had an old snapshot.  An error is reported to the cluster, and raised."""
-        source, began = SourceView.of_bucket(client, self._folder), self._reactor.seconds()
-        self._former_owners, self.is_gone = former_owners, False
+        source = SourceView.of_bucket(client, self._folder)
+        began = self._reactor.seconds()
+        self._former_owners = former_owners
+        self.is_gone = False
         results = []
         try:
             await self._check_not_a_backup(source, place)

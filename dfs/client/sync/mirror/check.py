@@ -30,8 +30,11 @@ class Check:
     """Compares the present folder with the target.  A name that has changed since the last round is only *pending*."""
 
     def __init__(self, client: BaseClient, mirror: Mirror, observer: SyncObserver) -> None:
-        self._client, self._folder, self._observer = client, mirror.folder, observer
-        self._after, self._changed = mirror.position, set[int]()
+        self._client = client
+        self._folder = mirror.folder
+        self._observer = observer
+        self._after = mirror.position
+        self._changed = set[int]()
         self.counts: Counter[str] = Counter()
 
     async def wrong(self, steps: AsyncIterator[Step]) -> AsyncIterator[Change]:
@@ -131,7 +134,8 @@ async def _check_buckets(
     """Check each bucket of a whole mirror.  One that cannot be checked counts as missing, and the others go on."""
     counts: Counter[str] = Counter()
     async for usage in client.folders.usage():
-        source, place = SourceView.of_bucket(client, usage.folder), top.below(path_of(usage.folder))
+        source = SourceView.of_bucket(client, usage.folder)
+        place = top.below(path_of(usage.folder))
         mirror = (await source.mirrors.find(name)).mirror
         if not mirror.position:
             counts["pending"] += usage.files

@@ -38,7 +38,8 @@ async def check_descent(client: BaseClient, name: str, state: State | None) -> L
 
     :param state: it was loaded before the call, so another process cannot have taken it beyond what is read here.
     """
-    mirror, served = (await client.mirrors.find(name)).mirror, await lineage_of(client)
+    mirror = (await client.mirrors.find(name)).mirror
+    served = await lineage_of(client)
     if state is None or not may_be_newer(state, mirror, served):
         return served
     refusal = waiting(name)

@@ -21,7 +21,8 @@ from dfs.protocol import messages as m
 from dfs.protocol.messages.permits import MAX_STATEMENTS
 from dfs.protocol.messages.public import PublicBlock
 
-STORED, NARROWED = "stored", "narrowed"
+STORED = "stored"
+NARROWED = "narrowed"
 STORED_CODEC = Codec(Stored, version=1)
 
 PUBLIC_ROWS = (table.POLICY, table.ACL, table.BLOCK)
@@ -52,7 +53,8 @@ def for_mixed_copy(former: Stored, present: Stored, folder: str) -> dict[str, An
     if former.settings.locking is not None and settings.locking is None:
         settings = evolve(settings, locking=former.settings.locking, versioning=m.Versioning.ENABLED)
 
-    before, now = former.settings.public, settings.public
+    before = former.settings.public
+    now = settings.public
     if before == now:
         return document_of(evolve(present, settings=settings), folder)
     denials = dict.fromkeys(each for each in (*now.statements, *before.statements) if each.denies)
@@ -64,8 +66,10 @@ def for_mixed_copy(former: Stored, present: Stored, folder: str) -> dict[str, An
 async def set_first(client: BaseClient, folder: str, saved: Stored) -> NotApplied:
     """Set what must hold before the first file arrives.  Raises DFSError."""
     own = await Stored.read(client, folder)
-    public, own_public = saved.settings.public, own.settings.public
-    own_policy, denials = table.POLICY.get(own), _denials_of(public.policy)
+    public = saved.settings.public
+    own_public = own.settings.public
+    own_policy = table.POLICY.get(own)
+    denials = _denials_of(public.policy)
     if table.POLICY.get(saved) and own_policy not in (None, table.POLICY.get(saved), table.granted_by(denials)):
         raise FileExists("a bucket of this name has another policy", "remove that policy, and restore again")
 
@@ -108,7 +112,8 @@ async def _set_rows(
 ) -> NotApplied:
     rest = NotApplied()
     for row in rows:
-        wanted, present = row.get(saved), row.get(own)
+        wanted = row.get(saved)
+        present = row.get(own)
         if wanted is None or wanted == present or (row is table.REDUNDANCY and wanted.automatic):
             continue
         if _is_own(row, present):

@@ -94,7 +94,8 @@ async def as_of(place: Place, when: str) -> tuple[Place, State]:
 async def _bucket_as_of(place: BucketPlace, when: str) -> tuple[Place, State]:
     """A round saves its state last, so the time of that version is the end of the round.  Those that were saved at
     the beginning of one are passed over."""
-    now, bucket = datetime.fromtimestamp(place.setup.runtime.wall_time(), UTC), place.bucket
+    now = datetime.fromtimestamp(place.setup.runtime.wall_time(), UTC)
+    bucket = place.bucket
     if (time := parse_time(when, now)) > now:
         raise BadTime(f"{time.isoformat()} lies in the future", "check the date and the time zone")
     until_ms = round(time.timestamp() * 1000)
@@ -108,7 +109,8 @@ async def _bucket_as_of(place: BucketPlace, when: str) -> tuple[Place, State]:
 
 
 async def _folder_as_of(place: FolderPlace, when: str) -> tuple[Place, State]:
-    folder, history = top_folder(place.prefix), place.client.history
+    folder = top_folder(place.prefix)
+    history = place.client.history
     wanted = await history.moment(folder, when, partial=True)
     snapshots = [each for each in reversed(await history.snapshots(folder)) if each.stamp <= wanted.stamp]
     earlier = [Moment(folder, each.stamp, each.wall_ms, True, 0) for each in snapshots]
@@ -137,7 +139,8 @@ async def _of_a_round(loading: Awaitable[State | None]) -> State | None:
 
 async def _end_of_round(place: FolderPlace, state: State, moment: Moment) -> Moment | None:
     """The moment itself, or if it lies within a round, the end of the one before.  None if the history cannot tell."""
-    own, ended = [place.prefix + name for name in OWN_FILES], evolve(moment, stamp=state.own_stamp)
+    own = [place.prefix + name for name in OWN_FILES]
+    ended = evolve(moment, stamp=state.own_stamp)
     if not state.own_stamp or not state.is_of(await place.epoch()):
         return moment if state.is_promoted else None
     try:
@@ -151,7 +154,8 @@ async def _end_of_round(place: FolderPlace, state: State, moment: Moment) -> Mom
 
 async def count_newer(place: FolderPlace, saved_ms: int) -> int:
     """How many files were written after the state, which the last round saved at ``saved_ms``."""
-    own, newer = [place.prefix + name for name in OWN_FILES], 0
+    own = [place.prefix + name for name in OWN_FILES]
+    newer = 0
     async for info in place.client.list(place.prefix):
         newer += info.last_change_ms > saved_ms and info.name not in own and not is_repaired(info)
     return newer

@@ -46,7 +46,8 @@ def comparison(
     route: FlatRoute, source: Callable[[], Listing], target: Callable[[], Listing], delete: bool
 ) -> FlatComparison:
     """A comparison of two listings that leaves out the mirror's own files."""
-    excludes, reactor = Excludes([f"/{name}" for name in OWN_FILES]), route.runtime.reactor
+    excludes = Excludes([f"/{name}" for name in OWN_FILES])
+    reactor = route.runtime.reactor
     return FlatComparison(source, target, route.is_same, delete, excludes, "", reactor, route.options.at_once)
 
 
@@ -196,7 +197,8 @@ class BucketPlace:
         return 0
 
     async def site(self) -> Site:
-        service, url = self.bucket.service, urlsplit(self.bucket.service.url)
+        service = self.bucket.service
+        url = urlsplit(self.bucket.service.url)
         host = url.netloc.rpartition("@")[2]  # without a password
         return Site(await service.host_id(self.bucket.name), f"{self.bucket.name}/", f"{self.title} at {host}")
 

@@ -70,7 +70,9 @@ class Inventory:
     """Compares a copy with what its mirror recorded."""
 
     def __init__(self, state: State) -> None:
-        self._state, self._found, self._names = state, census.Census(), 0
+        self._state = state
+        self._found = census.Census()
+        self._names = 0
 
     async def count(self, listing: Listing) -> Listing:
         """Pass a listing through, and count its names."""
@@ -133,7 +135,9 @@ async def _torn_round(place: FolderPlace, state: State) -> list[Difference] | No
     A repair belongs to that round: it is kept, and where a later round has replaced it, it is what comes back."""
     if not state.is_of(await place.epoch()):
         return None
-    own, history, torn = [place.prefix + name for name in OWN_FILES], place.client.history, []
+    own = [place.prefix + name for name in OWN_FILES]
+    history = place.client.history
+    torn = []
     try:
         async for each in history.diff(place.prefix, _last_round(place, state)):
             if each.name not in own and not is_repaired(each.after):
@@ -146,7 +150,8 @@ async def _torn_round(place: FolderPlace, state: State) -> list[Difference] | No
 
 async def _shut_out_mirror(place: FolderPlace, state: State) -> State:
     """Mark the copy as promoted, and delete its fence.  Returns the state, which may be of a later round by now."""
-    was_promoted, warn = state.is_promoted, place.setup.observer.warn
+    was_promoted = state.is_promoted
+    warn = place.setup.observer.warn
     while not state.is_promoted:
         try:
             state = await place.save(evolve(state, is_promoted=True))
@@ -168,7 +173,8 @@ async def _undo_torn_round(place: FolderPlace, state: State, saved_ms: int, ask:
 
     :param saved_ms: when the last finished round saved its state.
     """
-    client, prefix = place.client, place.prefix
+    client = place.client
+    prefix = place.prefix
     if (torn := await _torn_round(place, state)) is None:
         past.warn_of_newer(place, await past.count_newer(place, saved_ms), "the history is too short")
         return 0
@@ -192,7 +198,8 @@ async def promote(setup: Setup, copy: str, keep_newer: bool = False, ask: Ask | 
     prefix = prefix_of(copy)
     async with setup.copy_cluster() as client:
         place = FolderPlace(setup, client, prefix, copy)
-        state, undone = await _state_of(place), 0
+        state = await _state_of(place)
+        undone = 0
         saved_ms = state.round_end_ms
         if ask and state.own_stamp and not keep_newer and (torn := await _torn_round(place, state)):
             await ask(len(torn))
@@ -224,7 +231,8 @@ async def restore(
     :param at: take the copy as it was at this time, or in this snapshot.
     :param without_locks: go on although the mirrored folder had object lock, and this one does not lock new files.
     """
-    prefix, observer = prefix_of(folder), setup.observer
+    prefix = prefix_of(folder)
+    observer = setup.observer
     async with setup.folder_cluster() as client, open_place(setup, copy) as present:
         place, then = (present, None) if at is None else await past.as_of(present, at)
         state, site = await _state_of(place, then), await present.site()
@@ -270,7 +278,8 @@ async def fetch(
             else:
                 yield step
 
-    route, inventory = place.route_to(client, prefix), Inventory(state)
+    route = place.route_to(client, prefix)
+    inventory = Inventory(state)
     stored = partial(stored_listing, client, prefix)
     steps = comparison(route, lambda: inventory.count(place.listing()), stored, delete=True).changes()
     await route.transfer(wanted(steps), ended, progress)

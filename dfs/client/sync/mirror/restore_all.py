@@ -73,8 +73,13 @@ async def restore_all(
 
 class _Restore:
     def __init__(self, setup: Setup, client: BaseClient, top: Place, state: State, force: bool, at: str | None) -> None:
-        self._setup, self._observer, self._client = setup, setup.observer, client
-        self._top, self._state, self._force, self._at = top, state, force, at
+        self._setup = setup
+        self._observer = setup.observer
+        self._client = client
+        self._top = top
+        self._state = state
+        self._force = force
+        self._at = at
         self._catalog = Catalog.of(state, top.title)
         self._meter = Meter(setup.runtime.reactor.seconds, self._catalog.size, setup.observer.progress)
         self._copy_lies_in: str | None = None  # the bucket of this cluster that holds the copy
@@ -83,7 +88,8 @@ class _Restore:
         self._buckets = self._versioned = self._failures = self._missing = 0
 
     async def run(self, key: BackupKey | None) -> RestoreResult:
-        client, catalog = self._client, self._catalog
+        client = self._client
+        catalog = self._catalog
         saved = None if key is None else await self._open_users(key)  # a wrong key ends it before anything changes
         await self._prepare()
         users = None if saved is None or self._was_configured else UserRestore(client, saved, self._observer)
@@ -136,7 +142,8 @@ class _Restore:
         return saved
 
     async def _prepare(self) -> None:
-        client, catalog = self._client, self._catalog
+        client = self._client
+        catalog = self._catalog
         access = await client.users.whoami()
         if not access.user.admin or access.user.name == m.GUEST.name:
             raise PermissionDenied("only an admin with a login may restore all buckets", "run `dfs login` as admin")
@@ -290,7 +297,8 @@ class _Restore:
             await self._client.versions.set_lock(info.name, retention=retention, legal_hold=legal_hold, bypass=bypass)
 
     def _name_gaps(self, folder: str, state: State, missing: int) -> None:
-        title, warn = title_of(folder), self._observer.warn
+        title = title_of(folder)
+        warn = self._observer.warn
         self._missing += missing
         if not state.position:
             self._fail(title, DFSError("the mirror never finished its first round, so files are missing"))

@@ -40,7 +40,9 @@ class UserRestore:
     """:ivar failures: how many things the observer was told of.  ``users`` came back with all their keys."""
 
     def __init__(self, client: BaseClient, saved: SavedUsers, observer: SyncObserver) -> None:
-        self._client, self._saved, self._observer = client, saved, observer
+        self._client = client
+        self._saved = saved
+        self._observer = observer
         self._lacking: set[str] = set()  # policies
         self.failures = self.users = 0
 
@@ -55,7 +57,8 @@ class UserRestore:
             await self._try(f"the {target.kind} target {target.name}".rstrip(), adding)
 
     async def bring_users(self) -> None:
-        saved, users = self._saved, self._client.users
+        saved = self._saved
+        users = self._client.users
         policies = {each.name: each for each in await users.policies()}
         for policy in saved.policies:
             if not await self._try(f"the policy {policy.name}", self._bring_policy(policy, policies.get(policy.name))):

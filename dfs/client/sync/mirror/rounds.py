@@ -70,8 +70,13 @@ class Round:
     def __init__(
         self, setup: Setup, client: BaseClient, mirror: Mirror, place: Place, state: State, retries: bool
     ) -> None:
-        self._setup, self._client, self._mirror, self._place, self._state = setup, client, mirror, place, state
-        self._folder, self._retries = mirror.folder, retries
+        self._setup = setup
+        self._client = client
+        self._mirror = mirror
+        self._place = place
+        self._state = state
+        self._folder = mirror.folder
+        self._retries = retries
         self._source = client.at(self._moment(mirror.round))
         self._route = place.route_from(self._source, mirror.folder)
         self._sizes: dict[str, int] = {}  # of the files under way
@@ -100,7 +105,8 @@ class Round:
 
     async def run(self) -> None:
         """Run the round.  Raises DFSError if either side cannot be used."""
-        mirror, state = self._mirror, self._state
+        mirror = self._mirror
+        state = self._state
         changes = await self._changes(0)
         retried = state.owed if self._retries else {}
         is_in_step = 0 < mirror.position <= state.position <= mirror.round and mirror.doubted <= mirror.position
@@ -129,7 +135,9 @@ class Round:
 
     def next_state(self) -> State:
         """What the target is to say after a round without an obstacle."""
-        mirror, found, peak = self._mirror, self._census, self._peak()
+        mirror = self._mirror
+        found = self._census
+        peak = self._peak()
         state = evolve(self._state, position=mirror.round, position_ms=mirror.round_ms, owed=self.owed, ended_ms=0)
         if self.held:
             kept = found | census.decode(state.census) if self._later is None else found
@@ -145,7 +153,8 @@ class Round:
 
     async def _changes(self, since: int) -> dict[str, ChangeKind] | None:
         """The last change of each path since the position, or a later stamp.  None if the feed does not reach back."""
-        after, found = max(since, self._mirror.position, self._state.first), dict[str, ChangeKind]()
+        after = max(since, self._mirror.position, self._state.first)
+        found = dict[str, ChangeKind]()
         while after < self._mirror.round:
             try:
                 page = await self._client.history.changes(self._folder, after)
@@ -159,7 +168,8 @@ class Round:
 
     async def _count(self, changes: dict[str, ChangeKind] | None) -> None:
         """Take the census of the round's snapshot: from the last one and the changes, or else from a listing."""
-        mirror, state = self._mirror, self._state
+        mirror = self._mirror
+        state = self._state
         if changes is None or self.is_full or state.census_at != mirror.position:
             self._census = await census.take(stored_listing(self._source, self._folder))
         else:
@@ -268,7 +278,8 @@ class Round:
 
     def _peak(self) -> tuple[int, int]:
         """The most files that the folder had within a day, and when.  A slow `rm -r` spans several rounds."""
-        state, now_ms = self._state, self._mirror.round // 1000
+        state = self._state
+        now_ms = self._mirror.round // 1000
         is_valid = state.is_holding or 0 < state.peak_ms > now_ms - DAY_MS
         return (state.peak, min(state.peak_ms, now_ms)) if is_valid else (state.files, now_ms)
 
@@ -279,7 +290,8 @@ class Round:
         """
         left = self._census.total()
         if self._state.is_holding and self._mirror.position:
-            former, kept = self._client.at(self._moment(self._mirror.position)), self._state.files
+            former = self._client.at(self._moment(self._mirror.position))
+            kept = self._state.files
             kept -= await _count_files(self._looked_up(vanished, partial(stored_entry, former, self._folder)))
             left = min(left, kept)
         return self._peak()[0] - left >= max(MASS_DELETE, left + 1)
@@ -287,8 +299,11 @@ class Round:
     async def _is_emptied(self, vanished: Paths) -> bool:
         """Whether no file of the last round is left.  That is so too if the folder was removed and made again."""
         former = self._client.at(self._moment(self._mirror.position or self._mirror.round))
-        gone, after, had_any = vanished(), "", not self._mirror.position
-        path, own = await anext(gone, None), [self._folder + name for name in OWN_FILES]
+        gone = vanished()
+        after = ""
+        had_any = not self._mirror.position
+        path = await anext(gone, None)
+        own = [self._folder + name for name in OWN_FILES]
         delimiter = "" if self._folder else "/"  # the folder "" has only the files outside buckets
         while True:
             page = await former.folders.page(self._folder, delimiter=delimiter, after=after, limit=100)

@@ -37,7 +37,8 @@ TAKE_OVER = "choose another target; to overwrite this one, run the command once 
 
 async def check_apart(client: BaseClient, mirror: Mirror, place: Place, observer: SyncObserver) -> tuple[str, str]:
     """The id of the source cluster, and the words that name the target.  Raises UsageError if the sides overlap."""
-    cluster, site = (await client.status()).cluster_id.hex(), await place.site()
+    cluster = (await client.status()).cluster_id.hex()
+    site = await place.site()
     if site.cluster == cluster[:16]:
         if mirror.is_whole or site.top_folder == mirror.folder:
             raise UsageError(f"{site.title} lies in the mirrored folder itself", "name the other cluster or service")
@@ -61,7 +62,9 @@ class Runner:
     """
 
     def __init__(self, setup: Setup, options: MirrorOptions) -> None:
-        self._options, self._observer, self._reactor = options, setup.observer, setup.runtime.reactor
+        self._options = options
+        self._observer = setup.observer
+        self._reactor = setup.runtime.reactor
         self._setup = evolve(setup, limit=RateLimit(self._reactor, options.limit) if options.limit else None)
         self._number = int.from_bytes(setup.runtime.entropy(8)) | 1
         self._has_begun = self._renews = False
@@ -102,7 +105,8 @@ class Runner:
     async def _rounds(self, client: BaseClient, place: Place) -> RoundResult:
         while True:
             mirror, is_behind = await self._find(client)
-            began, settings = self._reactor.seconds(), await settings_of(client, mirror.folder)
+            began = self._reactor.seconds()
+            settings = await settings_of(client, mirror.folder)
             if is_behind or settings != self._saved_settings or self._options.once or self._is_due(mirror):
                 is_resumed = bool(mirror.round) and not self._renews
                 done, result = await self._round(client, mirror, place, settings)
@@ -118,7 +122,8 @@ class Runner:
 
     def _is_due(self, mirror: Mirror) -> bool:
         """Whether a round is needed although the folder has not changed."""
-        now, report = self._reactor.seconds(), mirror.report
+        now = self._reactor.seconds()
+        report = mirror.report
         is_open = mirror.round or mirror.doubted > mirror.position or report.problem or now >= self._unkept_at
         return bool(is_open or (report.refused and now >= self._retry_at) or now > self._round_at + LONGEST_REST)
 
@@ -146,7 +151,9 @@ class Runner:
     async def _round(
         self, client: BaseClient, mirror: Mirror, place: Place, settings: dict[str, Any]
     ) -> tuple[Round, RoundResult]:
-        run_id, state, began = await place.run_id(), await self._load(mirror, place), self._reactor.seconds()
+        run_id = await place.run_id()
+        state = await self._load(mirror, place)
+        began = self._reactor.seconds()
         if state is not None and not state.source:  # its stamps are all that can tell, and a new snapshot hides that
             await check_descent(client, mirror.name, state)
         step = MirrorStep.RENEW if self._renews and mirror.round else MirrorStep.BEGIN
@@ -166,7 +173,8 @@ class Runner:
                 ended = await self._ending_state(work, mirror, place, settings)
                 await place.save(evolve(ended, own_stamp=await place.own_stamp(), version=version))
                 keeps_past = await self._keep(work, place)
-            renews, problem = not work.is_finished, work.obstacle.message if work.obstacle else ""
+            renews = not work.is_finished
+            problem = work.obstacle.message if work.obstacle else ""
             await self._report(
                 client, mirror, MirrorStep.REPORT if renews else MirrorStep.FINISH,
                 problem=cut_text(problem), refused=len(work.owed), held_deletes=work.held, keeps_past=keeps_past,
@@ -178,7 +186,10 @@ class Runner:
             if isinstance(error, PreconditionFailed):
                 await self._load(mirror, place)  # it raises the better sentence if the target was promoted
             raise
-        self._renews, self._saved_settings, self._round_at, self._backoff = renews, settings, began, 0.0
+        self._renews = renews
+        self._saved_settings = settings
+        self._round_at = began
+        self._backoff = 0.0
         if retries:
             self._retry_after = min(max(2 * self._retry_after, self._options.interval), LONGEST_REST) * bool(work.owed)
             self._retry_at = self._reactor.seconds() + self._retry_after

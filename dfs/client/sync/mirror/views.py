@@ -42,7 +42,8 @@ def may_have_lost_lock(info: FileInfo) -> bool:
 
 def _with_lock_property(info: FileInfo) -> FileInfo:
     """A property that the file has itself is dropped: it is left from a restore, or a writer has made it up."""
-    lock, properties = info.lock or Lock(), properties_of(info)
+    lock = info.lock or Lock()
+    properties = properties_of(info)
     text = "" if lock == Lock() else f"{lock.mode:d} {lock.until_ms} {lock.legal_hold:d}"
     if properties.get(LOCK) == text:
         return info

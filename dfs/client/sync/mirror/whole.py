@@ -113,8 +113,10 @@ class MirrorRunner(Runner):
 
     async def _whole_round(self, client: BaseClient, whole: Mirror, place: Place) -> RoundResult:
         began = self._reactor.seconds()
-        owes_snapshot, self._round_at = began >= self._unkept_at, began
-        target_run, found = await place.run_id(), await self._load_top(whole, place)
+        owes_snapshot = began >= self._unkept_at
+        self._round_at = began
+        target_run = await place.run_id()
+        found = await self._load_top(whole, place)
         state, catalog = await self._own_state(client, whole, place, found)
         page = await client.mirrors.buckets(whole.name)
 
@@ -151,7 +153,8 @@ class MirrorRunner(Runner):
         self, client: BaseClient, whole: Mirror, place: Place, state: State, is_in_step: bool
     ) -> Counter[str]:
         """Save the catalog and end the round.  Returns the counts of the buckets that have ended."""
-        counts, self._counts = self._counts, Counter()
+        counts = self._counts
+        self._counts = Counter()
         catalog = Catalog.of(state, place.title)
         catalog = evolve(catalog, buckets=[each for each in catalog.buckets if each not in self._gone])
         self._gone.clear()
@@ -169,7 +172,8 @@ class MirrorRunner(Runner):
     def _sums(
         self, whole: Mirror, time_ms: int, is_full: bool, began: float, counts: Counter[str] | None = None
     ) -> RoundResult:
-        counts, report = counts or Counter(), whole.report
+        counts = counts or Counter()
+        report = whole.report
         return RoundResult(
             ALL_BUCKETS, time_ms, counts["files"], counts["bytes"], counts["deleted"], report.refused,
             report.held_deletes, is_full, not (counts["unfinished"] or report.held_deletes),
@@ -241,7 +245,8 @@ class MirrorRunner(Runner):
             self._gone.difference_update(wanted)
             catalog = evolve(catalog, buckets=sorted({*catalog.buckets, *wanted}))
             if not is_saved or catalog.document() | {"size": 0} != state.settings | {"size": 0}:
-                state, is_saved = await self._save(client, place, state, catalog), True
+                state = await self._save(client, place, state, catalog)
+                is_saved = True
 
             for folder in wanted:
                 if not await self._wait_for_fewer(place, BUCKETS_AT_ONCE, SLOT_TIMEOUT):
@@ -279,11 +284,14 @@ class MirrorRunner(Runner):
         work.addCallback(ended)  # type: ignore[unused-awaitable]
 
     async def _run_bucket(self, client: BaseClient, place: Place, folder: str, catalog: Catalog) -> None:
-        runner, is_finished, is_complete = self._runner_of(folder), False, False
+        runner = self._runner_of(folder)
+        is_finished = False
+        is_complete = False
         try:
             for result in await runner.catch_up(client, place, catalog.former_owners):
                 self._counts.update(files=result.files, bytes=result.bytes, deleted=result.deleted)
-                is_finished, is_complete = result.finished, result.is_complete
+                is_finished = result.finished
+                is_complete = result.is_complete
         except CancelledError:
             return
         except DFSError as error:

@@ -49,8 +49,10 @@ def forecast(samples: list[SpaceSample], room: Room | None, can_upload: bool | N
 
 
 async def overview(call: Call) -> Document:
-    health, trends = await call.services.health(), await call.fs.monitor.trends()
-    layout, now = health.layout, call.services.runtime.wall_time()
+    health = await call.services.health()
+    trends = await call.fs.monitor.trends()
+    layout = health.layout
+    now = call.services.runtime.wall_time()
     present = SpaceSample(int(now // HOUR), used_space(layout, health.healing.bytes if health.healing else 0))
     samples = [*(each for each in trends.space if each.hour < present.hour), present]
     headline, detail = forecast(samples, health.room, health.can_upload)
@@ -93,7 +95,8 @@ def disk_steps(layout: Layout, host: str, folder: str) -> list[Document]:
     """The instructions for adding a disk to a machine.  Raises HttpError."""
     if host not in layout.machines:
         raise HttpError(400, "This machine does not belong to the cluster. Reload the page.")
-    name, paths = layout.machine_name(host), [disk.path for disk in layout.machines[host]]
+    name = layout.machine_name(host)
+    paths = [disk.path for disk in layout.machines[host]]
     if folder in paths:
         raise HttpError(400, f"{folder} is a disk of {name} already. Name the folder of the new disk.")
     if layout.starter is not Starter.SERVE:
@@ -115,7 +118,8 @@ def disk_steps(layout: Layout, host: str, folder: str) -> list[Document]:
 
 async def add_disk(call: Call) -> Document:
     """Show the commands that add a disk.  This changes nothing."""
-    host, folder = call.text("host"), _folder(call.text("folder").strip())
+    host = call.text("host")
+    folder = _folder(call.text("folder").strip())
     return {"steps": disk_steps((await call.fs.monitor.health()).layout, host, folder)}
 
 
@@ -130,7 +134,8 @@ async def add_machine(call: Call) -> Document:
         text = "Copy the cluster's key file to the new machine. Run this there, with its address in place of ADDRESS:"
         return {"steps": [_step(text, *_chunk_server(layout, "ADDRESS", folder))]}
     login = await make_invitation(call.fs.users, call.services.runtime)
-    join, revoke = ("dfs", "serve", "--join", invitation_line(login), folder), ("dfs", "user", "remove", login.user)
+    join = ("dfs", "serve", "--join", invitation_line(login), folder)
+    revoke = ("dfs", "user", "remove", login.user)
     steps = [
         _step("Install dfs on the new machine, and run this there within an hour. Append its other disks.", *join),
         _step("The line works once, and gives access to all files. This takes it back:", *revoke),

@@ -146,11 +146,13 @@ class SafetyPage:
         overview = await fs.monitor.overview() if health.healing else None
         if overview is not None:
             self._picture, self._mirrors = self._draw(health, overview), picture.mirrors(health)
-        self._is_stale, self._health = overview is None, health
+        self._is_stale = overview is None
+        self._health = health
 
     def _draw(self, health: Health, overview: Overview) -> Document:
         assert health.healing is not None and health.room is not None
-        layout, scheme = health.layout, health.room.scheme
+        layout = health.layout
+        scheme = health.room.scheme
         if health.census is not None:
             note = "Chunks of files at the last count" if health.counted_ago else "Chunks of files"
             lines = picture.drawing(picture.counted_bands(picture.groups_of(health.census)), layout, note)
@@ -193,9 +195,11 @@ async def what_if(call: Call) -> Document:
     if max(health.files, (await call.fs.monitor.overview()).chunks) > MAX_SURVEYED:
         command = shlex.join(["dfs", "whatif", "--lose", ",".join(sorted(names))])
         return {"headline": "Counting so many chunks takes a while.", "detail": "Use this command:", "command": command}
-    fold, groups = WhatIf(lambda node: node.name in names, places=0), Counter[picture.Group]()
+    fold = WhatIf(lambda node: node.name in names, places=0)
+    groups = Counter[picture.Group]()
     failed = {disk.name for disk in layout.disks if disk.is_lost and not disk.is_counted}
-    lost, in_doubt = names | failed, {disk.name for disk in layout.disks if disk.is_in_doubt}
+    lost = names | failed
+    in_doubt = {disk.name for disk in layout.disks if disk.is_in_doubt}
     async for part in _paced_survey(call.fs, call.services.runtime.reactor):
         fold.take(part.without(failed) if failed else part)
         groups.update(picture.group_after(part, chunk, lost, in_doubt) for chunk in part.chunks)

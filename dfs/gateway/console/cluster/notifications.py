@@ -35,12 +35,14 @@ async def targets(call: Call) -> Document:
 
 
 async def add(call: Call) -> None:
-    name, token = call.optional("name").strip(), call.optional("token").strip()
+    name = call.optional("name").strip()
+    token = call.optional("token").strip()
     await call.fs.notify.add(call.text("url").strip(), heartbeat=_is_heartbeat(call), name=name, token=token)
 
 
 async def remove(call: Call) -> None:
-    is_command, name = argument(call.arguments, "is_command", bool), call.optional("name")
+    is_command = argument(call.arguments, "is_command", bool)
+    name = call.optional("name")
     await call.fs.notify.remove(NotifyTarget(call.text("target"), is_command, _is_heartbeat(call), name))
 
 

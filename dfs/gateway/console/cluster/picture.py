@@ -99,7 +99,9 @@ def estimated_bands(debt: Redundancy, layout: Layout, chunks: int, usual: Scheme
     Estimate the bands from the leader's totals.  They count missing shards and not their chunks, so the worst case is
     drawn.
     """
-    wanted, lost, single = usual.parity + 1, debt.lost, debt.single
+    wanted = usual.parity + 1
+    lost = debt.lost
+    single = debt.single
     rest = max(0, chunks - debt.chunks)
     silent = [disk for disk in layout.disks if disk.is_in_doubt]
     in_doubt = min(rest, sum(disk.chunks for disk in silent))

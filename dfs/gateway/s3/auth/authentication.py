@@ -53,7 +53,9 @@ class _Proof:
     """Around the check of a signature: a wrong one goes to the audit log, and is slowed."""
 
     def __init__(self, services: Services, request: Request, access_key: str) -> None:
-        self._refusals, self._request, self._access_key = services.refusals, request, access_key
+        self._refusals = services.refusals
+        self._request = request
+        self._access_key = access_key
 
     async def __aenter__(self) -> None:
         await self._refusals.before_secret(self._request, self._access_key)
@@ -158,7 +160,8 @@ async def _signer(services: Services, signature: Signature, *places: Mapping[str
 
 
 async def _check_v2(services: Services, access_key: str, texts: Iterable[bytes], signature: str) -> str:
-    users, tried = (await services.client()).users, []
+    users = (await services.client()).users
+    tried = []
     for text in texts:
         if known := await _of_known_key(users.check_signature(access_key, text, signature)):
             return known

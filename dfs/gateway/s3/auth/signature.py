@@ -93,7 +93,8 @@ def _same(ours: str, theirs: str) -> bool:
 
 def read_signature(request: Request, now: float, service: str = "s3") -> Signature:
     """The request's claim, if it is well formed and in time.  Raises S3Error."""
-    headers, query = request.headers, request.query
+    headers = request.headers
+    query = request.query
     scheme, _, rest = headers.get("authorization", "").partition(" ")
     is_link = query.get("X-Amz-Algorithm") == ALGORITHM
     if is_link:
@@ -126,7 +127,8 @@ def read_form_signature(fields: Mapping[str, str]) -> Signature:
     """The claim of a form that has all four fields.  Its policy says how long it is good.  Raises S3Error."""
     if fields["x-amz-algorithm"] != ALGORITHM:
         raise S3Error("InvalidArgument", f"the field x-amz-algorithm must be {ALGORITHM}")
-    moment, credential = fields["x-amz-date"], _CREDENTIAL.fullmatch(fields["x-amz-credential"])
+    moment = fields["x-amz-date"]
+    credential = _CREDENTIAL.fullmatch(fields["x-amz-credential"])
     if not credential or credential[2] != moment[:8] or credential[4] != "s3":
         raise S3Error(
             "InvalidArgument", "x-amz-credential must be KEY/DAY/REGION/s3/aws4_request, with x-amz-date's day"
@@ -155,7 +157,8 @@ def read_date(date: str) -> tuple[float, str]:
 
 def check_time(signed_at: float, now: float, expires: str | None) -> None:
     if signed_at > now + MAX_SKEW or (expires is None and signed_at < now - MAX_SKEW):
-        theirs, ours = moment_of(signed_at), moment_of(now)
+        theirs = moment_of(signed_at)
+        ours = moment_of(now)
         sentence = f"the request was signed at {theirs}, and the gateway's time is {ours}: set the clock that is wrong"
         raise S3Error("RequestTimeTooSkewed", sentence, RequestTime=theirs, ServerTime=ours)
     if expires is not None:
@@ -212,7 +215,9 @@ class ChunkVerifier:
     """The signatures of a body's chunks, each of which covers the one before."""
 
     def __init__(self, signature: Signature, key: bytes) -> None:
-        self._signature, self._key, self._previous = signature, key, signature.value
+        self._signature = signature
+        self._key = key
+        self._previous = signature.value
 
     def chunk(self, digest: str, claimed: str) -> None:
         self._check(claimed, "-PAYLOAD", EMPTY, digest)

@@ -42,7 +42,8 @@ class Claim:
 
 def read_link(request: Request, operation: str, now: float, hosted_bucket: str = "", external_url: str = "") -> Claim:
     """The link's claim, if it is well formed and has not expired.  Raises S3Error."""
-    query, expires = request.query, request.query.get("Expires", "")
+    query = request.query
+    expires = request.query.get("Expires", "")
     if not {"AWSAccessKeyId", "Signature"} <= set(query) or not re.fullmatch("[0-9]{1,11}", expires):
         raise S3Error("AccessDenied", "a link of Signature Version 2 needs AWSAccessKeyId, Signature and Expires")
     if now >= int(expires):
@@ -66,7 +67,8 @@ def read_header(request: Request, now: float, hosted_bucket: str = "", external_
     if not (found := re.fullmatch("AWS +([!-~]{1,128}):([!-~]+)", headers["authorization"])):
         raise S3Error("InvalidArgument", "write the Authorization header as AWS ACCESS-KEY:SIGNATURE")
     check_time(read_date(headers.get("x-amz-date") or headers.get("date", ""))[0], now, None)
-    date, paths = "" if headers.get("x-amz-date") else headers["date"], _paths(request, hosted_bucket, external_url)
+    date = "" if headers.get("x-amz-date") else headers["date"]
+    paths = _paths(request, hosted_bucket, external_url)
     if not hosted_bucket and re.fullmatch("/[^/]+", request.path):  # botocore signs a bucket with a slash behind it
         paths += [f"{path}/" for path in paths]
     content = {name: headers.get(name, "") for name in CONTENT}
@@ -100,7 +102,8 @@ def _texts(request: Request, content: dict[str, str], time: str, signed: str, pa
 
 def _paths(request: Request, hosted_bucket: str, external_url: str) -> list[str]:
     """The forms of the path that the client may have signed."""
-    paths, front = [request.raw_path, quote(request.path)], urlsplit(external_url).path
+    paths = [request.raw_path, quote(request.path)]
+    front = urlsplit(external_url).path
     if hosted_bucket:
         return [f"/{hosted_bucket}{path}" for path in paths]
     if front and request.path.startswith(f"{unquote(front)}/"):  # a link to the external /s3/b/k is for the bucket b

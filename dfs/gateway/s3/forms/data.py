@@ -66,7 +66,8 @@ class FormData:
         async for event in self._events:
             if isinstance(event, MultipartSegment):
                 if (name := (event.name or "").lower()) == "file":
-                    self._in_file, self._outside = True, 0
+                    self._in_file = True
+                    self._outside = 0
                     return _expanded(values, (event.filename or "").replace("\\", "/").rpartition("/")[2])
                 if name in values:
                     raise S3Error("InvalidArgument", f"the form has the field {name[:100]} twice")

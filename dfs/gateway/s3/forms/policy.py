@@ -90,7 +90,8 @@ def parse_form_policy(encoded: str) -> FormPolicy:
             case {**pairs} if pairs:
                 conditions += [Condition("eq", str(name).lower(), _text(value, each)) for name, value in pairs.items()]
             case [str(kind), low, high] if kind.lower() == "content-length-range":
-                least, most = max(least, _size(low, each)), min(most, _size(high, each))
+                least = max(least, _size(low, each))
+                most = min(most, _size(high, each))
             case [str(kind), str(name), value] if kind.lower() in ("eq", "starts-with") and name.startswith("$"):
                 conditions.append(Condition(kind.lower(), name[1:].lower(), _text(value, each)))
             case _:

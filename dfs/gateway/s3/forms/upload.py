@@ -78,11 +78,13 @@ async def read_form(services: Services, request: Request, bucket: str) -> Form:
     least, most = policy.sizes if policy else ANY_SIZE
     if request.length is not None and request.length > most + 2 * (MAX_FIELDS + STEP):
         raise _too_large(most)
-    file, headers = _limited(data.file(), least, most), await _headers(fields)
+    file = _limited(data.file(), least, most)
+    headers = await _headers(fields)
     headers["host"] = request.headers.get("host", "")
     if request.length is not None and request.length <= MAX_SMALL:  # so that it can travel together with others
         content = b"".join([piece async for piece in file])
-        file, headers["content-length"] = _once(content), str(len(content))
+        file = _once(content)
+        headers["content-length"] = str(len(content))
     else:
         headers["transfer-encoding"] = "chunked"
     return Form(sender, evolve(request, method="PUT", query={}, headers=headers, body=lambda: file), fields)

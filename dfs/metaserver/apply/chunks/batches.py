@@ -184,7 +184,8 @@ def create_coded_files(state: Transaction, command: commands.CreateCodedFiles) -
 
 
 def _create_coded(state: Transaction, file: commands.CodedFile, wall_ms: int) -> FinishOutcome:
-    reserved, item = file.reserved, file.chunk
+    reserved = file.reserved
+    item = file.chunk
     if reserved is None:
         return FinishOutcome.GONE
 
@@ -206,7 +207,8 @@ def _create_coded(state: Transaction, file: commands.CodedFile, wall_ms: int) ->
 
 def create_stored_files(state: Transaction, command: commands.CreateStoredFiles) -> FilesStored:
     """The writer never hears the id of a file that is refused, so what is left of it ends here."""
-    by_id, wall_ms = {each.file_id: each for each in command.reserved}, command.wall_ms
+    by_id = {each.file_id: each for each in command.reserved}
+    wall_ms = command.wall_ms
     outcomes: dict[int, FinishOutcome] = {}
     if command.copies:
         finished = create_files(state, CreateFiles(wall_ms, command.copies, command.reserved))
@@ -238,7 +240,8 @@ def abandon(state: Transaction, command: commands.AbandonReserved) -> ReservedAb
     """The order to delete its chunk reaches copies and shards alike, also those that are still on their way."""
     aborted = ranges.abort(state, command)
     if aborted.in_time and state.garbage(command.file_id) is None:
-        generation, nodes = ranges.generation_of(state, command.file_id), tuple(filter(state.has_node, command.nodes))
+        generation = ranges.generation_of(state, command.file_id)
+        nodes = tuple(filter(state.has_node, command.nodes))
         if nodes:
             state.put_chunk(command.file_id, 0, ChunkRecord(generation, 1, False, 0, NO_HASH, (), nodes))
             uploads.mark_garbage(state, command.file_id, was_committed=False)
@@ -255,7 +258,8 @@ def add_ordinary(
     state: Transaction, reserved: ReservedUpload, item: ChunkCommit, steady: set[NodeNumber], wall_ms: int
 ) -> bool:
     """Make the file if it has as many replicas at steady nodes as are wanted, a free name, and room in its quota."""
-    upload, nodes = reserved.upload, tuple(map(attrgetter("node"), item.replicas))
+    upload = reserved.upload
+    nodes = tuple(map(attrgetter("node"), item.replicas))
     if not reserved.replication <= len(nodes) == len(steady.intersection(nodes)):
         return False
     if upload.replaces not in (NOTHING, ANYTHING) or state.name(upload.name) is not None:

@@ -93,7 +93,8 @@ def _record(
     state: Transaction, item: ChunkCommit, chunk: ChunkRecord, replicas: tuple[DurableReplica, ...], replication: int
 ) -> None:
     """Add replicas to the record of a committed chunk."""
-    nodes, has_died = chunk.nodes, False
+    nodes = chunk.nodes
+    has_died = False
     for replica in replicas:
         known = replica.node in nodes
         if not known and len(nodes) >= MAX_NODES_OF_A_CHUNK:
@@ -132,7 +133,8 @@ def _may_return(state: Transaction, item: ChunkCommit, replica: DurableReplica) 
 def wanted(state: Transaction, file_id: int, index: int) -> int | None:
     """How many replicas a chunk or a shard needs.  None if its file has ended; 0 if it lives but does not belong to the
     scheme in force."""
-    owner, whole = state.upload(file_id) or state.file(file_id), state.chunk(file_id, chunk_of(index))
+    owner = state.upload(file_id) or state.file(file_id)
+    whole = state.chunk(file_id, chunk_of(index))
     if owner is None:
         return None
     return 0 if whole is None else whole.wants(chunk_of(index), index, owner.replication)

@@ -48,7 +48,8 @@ def set_copies(state: Transaction, command: SetCopies) -> Changed:
     """Files get another number of copies.  The healer is told of each chunk, and copies or trims it as usual."""
     Scheme.copies(command.copies).check()
     for place in command.places:
-        file, chunk = state.file(place.file_id), state.chunk(place.file_id, place.index)
+        file = state.file(place.file_id)
+        chunk = state.chunk(place.file_id, place.index)
         if file is None:
             continue
         if file.replication != command.copies:
@@ -85,9 +86,11 @@ def begin(state: Transaction, command: BeginPieces) -> Changed:
 
 def switch(state: Transaction, command: SwitchScheme) -> Changed:
     """Changed(0) if the proof does not hold any more."""
-    file_id, scheme = command.file_id, command.scheme
+    file_id = command.file_id
+    scheme = command.scheme
     scheme.check()
-    chunk, file = _living(state, file_id, command.index), state.file(file_id)
+    chunk = _living(state, file_id, command.index)
+    file = state.file(file_id)
     if chunk is None or file is None or not _is_proven(state, command):
         return Changed(0)
     if not scheme.is_coded and scheme.pieces != file.replication:
@@ -111,10 +114,13 @@ def switch(state: Transaction, command: SwitchScheme) -> Changed:
 
 def adopt(state: Transaction, command: AdoptScheme) -> Changed:
     """Changed(0) if the proof does not hold any more.  Repair makes the pieces that are missing."""
-    file_id, scheme = command.file_id, command.scheme
+    file_id = command.file_id
+    scheme = command.scheme
     scheme.check()
-    chunk, file = _living(state, file_id, command.index), state.file(file_id)
-    kept, proven = scheme.indexes(command.index), {piece.index for piece in command.pieces}
+    chunk = _living(state, file_id, command.index)
+    file = state.file(file_id)
+    kept = scheme.indexes(command.index)
+    proven = {piece.index for piece in command.pieces}
     if chunk is None or file is None or len(proven) < scheme.data or not proven <= set(kept):
         return Changed(0)
     if not all(_is_recorded(state, file_id, piece) for piece in command.pieces):
@@ -145,11 +151,13 @@ def _living(state: Transaction, file_id: int, index: int) -> ChunkRecord | None:
 
 def _is_proven(state: Transaction, command: SwitchScheme) -> bool:
     """Whether every piece is recorded as it was read, on different nodes that stay, and no machine has too many."""
-    pieces, machines = command.pieces, Counter[str]()
+    pieces = command.pieces
+    machines = Counter[str]()
     if tuple(piece.index for piece in pieces) != command.scheme.indexes(command.index):
         return False
     for piece in pieces:
-        replica, node = state.replica(piece.node, command.file_id, piece.index), state.node(piece.node)
+        replica = state.replica(piece.node, command.file_id, piece.index)
+        node = state.node(piece.node)
         if replica is None or replica.number != piece.number:
             return False
         if node is None or not stays(state, piece.node):

@@ -59,8 +59,10 @@ def commit(state: Transaction, command: CodedCommit) -> CommitOutcomes:
 
 
 def _commit(state: Transaction, command: CodedCommit) -> CommitOutcome:
-    file_id, index = command.file_id, command.index
-    upload, chunk = state.upload(file_id), state.chunk(file_id, index)
+    file_id = command.file_id
+    index = command.index
+    upload = state.upload(file_id)
+    chunk = state.chunk(file_id, index)
     if upload is None and state.file(file_id) is None:
         chunks.add(state, _as_replicas(command))  # they may have been written after the garbage was collected
         return CommitOutcome.GONE
@@ -83,7 +85,8 @@ def _commit(state: Transaction, command: CodedCommit) -> CommitOutcome:
 
 
 def _is_safe(state: Transaction, upload: UploadRecord, chunk: ChunkRecord, command: CodedCommit) -> bool:
-    policy, nodes = policy_for_writer(state, upload), tuple(shard.node for shard in command.shards)
+    policy = policy_for_writer(state, upload)
+    nodes = tuple(shard.node for shard in command.shards)
     if policy is None or not policy.scheme == chunk.scheme == command.scheme:
         return False
     if command.length > upload.chunk_size or not can_be_coded(command.index, command.length, upload.name):
@@ -97,6 +100,7 @@ def _is_safe(state: Transaction, upload: UploadRecord, chunk: ChunkRecord, comma
 def _as_replicas(command: CodedCommit) -> AddReplicas:
     commits = []
     for index, shard in zip(command.scheme.indexes(command.index), command.shards, strict=False):
-        length, durable = piece_length(index, command.length), (DurableReplica(shard.node, shard.number),)
+        length = piece_length(index, command.length)
+        durable = (DurableReplica(shard.node, shard.number),)
         commits.append(ChunkCommit(command.file_id, index, command.generation, length, shard.sha256, durable))
     return AddReplicas(tuple(commits))

@@ -49,7 +49,8 @@ def _retire(state: Transaction, item: Retirement) -> bool:
 
 def take_off(state: Transaction, node: int, file_id: int, index: int) -> tuple[int, ...]:
     """Retire a recorded replica.  Returns the nodes of those that are left."""
-    chunk, replica = state.chunk(file_id, index), state.replica(node, file_id, index)
+    chunk = state.chunk(file_id, index)
+    replica = state.replica(node, file_id, index)
     assert chunk is not None and replica is not None
     state.remove_replica(node, file_id, index)
     nodes = tuple(each for each in chunk.nodes if each != node)
@@ -78,7 +79,8 @@ def _recorded(state: Transaction, item: Retirement, chunk: ChunkRecord) -> dict[
 
 def trimmed(state: Transaction, command: TrimmedReplicas) -> Changed:
     """The orders were carried out: nothing is left to be told there.  Said again after KEEP_MS, the record goes too."""
-    count, now = 0, state.head.time_ms
+    count = 0
+    now = state.head.time_ms
     for item in command.trimmed:
         retired = state.retired(item.node, item.file_id, item.index)
         if retired is None or retired.number != item.number:

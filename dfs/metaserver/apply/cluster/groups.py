@@ -17,7 +17,8 @@ from dfs.protocol.messages.users import ADMIN, MAX_GROUPS, MAX_OF_GROUPS, is_use
 
 
 def change(state: Transaction, command: ChangeGroup) -> Done:
-    name, others = command.name, [each for each in state.groups() if each.name != command.name]
+    name = command.name
+    others = [each for each in state.groups() if each.name != command.name]
     if not is_policy_name(name):
         raise BadRequest(f"no group can be called {quoted(name)}", hint="use up to 128 bytes, without blanks or commas")
     former = (state.get(GROUPS, name) or Group(name)) if command.may_create else _group(state, name)

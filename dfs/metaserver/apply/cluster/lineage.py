@@ -46,7 +46,8 @@ def read(state: Transaction) -> LineageRecord:
 def begin_run(state: Transaction, command: BeginRun) -> Changed:
     """The tables may have been put back to an earlier state, after which ids were issued.  So each run but the first
     skips some, and chance decides how many."""
-    head, record = state.head, read(state)
+    head = state.head
+    record = read(state)
     lineage = with_run(lineage_of(head, record.runs), command, state.index)
     after = head.incarnation << 48 | head.file_counter
     if record.runs or head.file_counter:
@@ -83,7 +84,8 @@ def note_evidence(state: Transaction, command: ReportWitness) -> Changed:
 def end_forks(state: Transaction, command: EndForks) -> Changed:
     """A fork that has appeared or grown since the owner looked stays open."""
     record = read(state)
-    forks, served = record.forks, lineage_of(state.head, record.runs)
+    forks = record.forks
+    served = lineage_of(state.head, record.runs)
     for each in command.forks:
         ended = evolve(each, lineage=each.lineage.tail(), is_given_up=True)
         if not contains(served, each.lineage) and not any(fork.settles(each) for fork in forks):

@@ -166,7 +166,8 @@ def died(state: Transaction, command: NodeDied) -> Changed:
 
 def _return(state: Transaction, node: int) -> Changed:
     """Back from the dead, to what was wished of it.  Whoever comes back often of late is relied on later."""
-    life, now = state.life(node), state.head.time_ms
+    life = state.life(node)
+    now = state.head.time_ms
     returns = min(life.returns + 1, MAX_RETURNS) if now - life.returned_ms < OF_LATE_MS else 1
     state.put(schema.NODE_ADMIN, node, evolve(life, returned_ms=now, returns=returns, until_ms=0))
     standing = Standing.ALIVE if life.wish == DesiredState.STAY else Standing.DRAINING
@@ -209,7 +210,8 @@ def raise_incarnation(state: Transaction, command: RaiseIncarnation) -> Changed:
 
 
 def drain(state: Transaction, command: DrainNode) -> Changed:
-    record, life = _node(state, command.node), state.life(command.node)
+    record = _node(state, command.node)
+    life = state.life(command.node)
     if life.wish != DesiredState.STAY:
         return Changed(0)
     state.put(schema.NODE_ADMIN, command.node, evolve(life, wish=int(DesiredState.DRAIN), until_ms=0))
@@ -219,7 +221,8 @@ def drain(state: Transaction, command: DrainNode) -> Changed:
 
 
 def undrain(state: Transaction, command: UndrainNode) -> Changed:
-    record, life = _node(state, command.node), state.life(command.node)
+    record = _node(state, command.node)
+    life = state.life(command.node)
     if life.wish == DesiredState.STAY:
         return Changed(0)
     state.put(schema.NODE_ADMIN, command.node, evolve(life, wish=int(DesiredState.STAY)))
@@ -229,7 +232,8 @@ def undrain(state: Transaction, command: UndrainNode) -> Changed:
 
 def drained(state: Transaction, command: NodeDrained) -> Changed:
     """Judged anew: since the look began nothing may have been recorded here, nor lost elsewhere."""
-    record, life = _node(state, command.node), state.life(command.node)
+    record = _node(state, command.node)
+    life = state.life(command.node)
     if record.standing != Standing.DRAINING:
         return Changed(0)
     if max(life.disturbed, state.events_and_balance().loss, record.since) > command.since:
@@ -238,7 +242,8 @@ def drained(state: Transaction, command: NodeDrained) -> Changed:
 
 
 def begin_maintenance(state: Transaction, command: BeginMaintenance) -> Changed:
-    record, life = _node(state, command.node), state.life(command.node)
+    record = _node(state, command.node)
+    life = state.life(command.node)
     if record.standing not in (Standing.ALIVE, Standing.MAINTENANCE):
         raise BadRequest(f"{_standing(record)}: only what is alive can be away")
     if not state.head.time_ms < command.until_ms <= state.head.time_ms + MAX_MAINTENANCE_MS:
@@ -249,7 +254,8 @@ def begin_maintenance(state: Transaction, command: BeginMaintenance) -> Changed:
 
 
 def end_maintenance(state: Transaction, command: EndMaintenance) -> Changed:
-    record, life = _node(state, command.node), state.life(command.node)
+    record = _node(state, command.node)
+    life = state.life(command.node)
     if record.standing != Standing.MAINTENANCE or (command.lapsed and life.until_ms > state.head.time_ms):
         return Changed(0)
     state.put(schema.NODE_ADMIN, command.node, evolve(life, until_ms=0))
@@ -257,7 +263,8 @@ def end_maintenance(state: Transaction, command: EndMaintenance) -> Changed:
 
 
 def remove(state: Transaction, command: RemoveNode) -> Changed:
-    record, life = _node(state, command.node), state.life(command.node)
+    record = _node(state, command.node)
+    life = state.life(command.node)
     if record.standing not in (Standing.DRAINED, Standing.DEAD):
         raise BadRequest(
             f"{_standing(record)}: only a drained or dead node is removed",

@@ -21,12 +21,14 @@ SUFFIX = ":"
 
 
 def set_provider(state: Transaction, command: commands.SetProvider) -> Done:
-    provider, name = command.provider, command.provider.name + SUFFIX
+    provider = command.provider
+    name = command.provider.name + SUFFIX
     if not is_provider_name(provider.name) or not 0 < provider.lifetime_ms <= MAX_LIFETIME_MS:
         raise BadRequest(f"the name or the lifetime of the provider {quoted(provider.name)} is not allowed")
     named_policies.check_exist(state, [rule.policy for rule in provider.rules])
     _check_distinct(state, provider)
-    key, former = command.key, state.account(name)
+    key = command.key
+    former = state.account(name)
     if former is None:
         if sum(each.endswith(SUFFIX) for (each,) in state.keys(USERS, MAX_USERS + 1)) >= MAX_PROVIDERS:
             raise BadRequest(f"there are {MAX_PROVIDERS} providers already", hint="remove one with `dfs sso remove`")

@@ -54,7 +54,8 @@ NOBODY = Operation(bytes(16), 0, 0)
 
 def begin(state: Transaction, command: BeginRebuild) -> Changed:
     """Begin a rebuild, before anything has been issued or for the files of a fork.  It may be repeated."""
-    head, former = state.head, state.get(schema.REBUILD)
+    head = state.head
+    former = state.get(schema.REBUILD)
     if former is not None and not command.known_below:
         return Changed(0)
     has_issued = head.generation % (1 << HISTORY_SHIFT) if head.changes else head.file_counter  # a run skips ids
@@ -65,7 +66,8 @@ def begin(state: Transaction, command: BeginRebuild) -> Changed:
             hint="a rebuild wants metadata nodes that were started with empty folders",
         )
     issued = (last_id(head), head.generation) if is_in_use else (0, 0)
-    file_id, generation = max(command.file_id, issued[0]) + LEAP, command.generation + LEAP
+    file_id = max(command.file_id, issued[0]) + LEAP
+    generation = command.generation + LEAP
     if not command.file_id or not command.generation or max(file_id, generation) >= 1 << 64:
         raise BadRequest("a rebuild begins above a file id and a generation that a chunk server holds")
     generation = max(generation, issued[1])
@@ -175,7 +177,8 @@ def _forget_unfinished_chunk(state: Transaction, file_id: int, index: int) -> No
 
 def _is_ours(state: Transaction, file_id: int) -> bool:
     """Whether the bytes are of an upload of this side that is under way or given up, or of a file that has ended."""
-    upload, rebuild = state.upload(file_id), _begun(state)
+    upload = state.upload(file_id)
+    rebuild = _begun(state)
     was_recovered = rebuild.unknown_from <= file_id < rebuild.unknown_below  # it is refused, which tells the owner
     if (upload is not None and upload.epoch != RECOVERED) or (state.garbage(file_id) and not was_recovered):
         return True
@@ -245,7 +248,8 @@ def _put_chunks(state: Transaction, command: RecoverFile) -> tuple[UploadRecord,
 def _put_shards(state: Transaction, file_id: int, found: FoundShards) -> None:
     """Record the shards of a chunk at no node, as chunks are.  Those that are missing get their hash when repair has
     made them.  Raises BadRequest."""
-    chunk, hashes = state.chunk(file_id, found.index), {shard.index: shard.sha256 for shard in found.shards}
+    chunk = state.chunk(file_id, found.index)
+    hashes = {shard.index: shard.sha256 for shard in found.shards}
     assert chunk is not None
     if not hashes or not all(is_shard(index) and is_piece_of(index, found.index) for index in hashes):
         raise BadRequest(f"the shards that are given for chunk {found.index} are not its own")
@@ -256,7 +260,8 @@ def _put_shards(state: Transaction, file_id: int, found: FoundShards) -> None:
         state.put_chunk(file_id, found.index, evolve(chunk, scheme=found.scheme))
         state.put_short(file_id, found.index, 0, 0)
     for index in sorted({*hashes, *needed}):
-        length, sha256 = piece_length(index, chunk.length), hashes.get(index, NO_DIGEST)
+        length = piece_length(index, chunk.length)
+        sha256 = hashes.get(index, NO_DIGEST)
         state.put_chunk(file_id, index, evolve(chunk, committed=index in hashes, length=length, sha256=sha256))
         state.put_short(file_id, index, 0, needed.count(index))
 
@@ -275,7 +280,8 @@ def _is_new(state: Transaction, file_id: int, chunk: CommittedChunk) -> bool:
 
 def recover_recipe(state: Transaction, command: RecoverRecipe) -> Changed:
     """Whether anything was new.  A list has no holder until its first file is recovered, and is kept meanwhile."""
-    recipe, info = command.recipe, command.recipe.file
+    recipe = command.recipe
+    info = command.recipe.file
     if max(command.content, recipe.extents, info.file_id) > _begun(state).file_id:
         return Changed(0)  # this namespace made it
     if _begun(state).knew(command.content):
@@ -347,6 +353,7 @@ def _put_composed(state: Transaction, recipe: Recipe, name: str) -> None:
 
 def _hide(state: Transaction, file_id: int) -> None:
     """Content that a composed file holds leaves lost+found."""
-    file, place = _content(state, file_id), f"{LOST}/{file_id:016x}"
+    file = _content(state, file_id)
+    place = f"{LOST}/{file_id:016x}"
     if file.state is FileState.LIVE and file.name.startswith(place):
         names.hide(state, file_id, file, file.name[len(place) + 1 :] or place)

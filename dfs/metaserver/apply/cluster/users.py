@@ -153,7 +153,8 @@ def protect(state: Transaction, command: Protect) -> Done:
 
 def set_public(state: Transaction, command: SetPublic) -> Done:
     """The rules of guests lie with the folder's settings, and so end with the folder."""
-    folder, present = command.folder, state.folder(command.folder).settings.public
+    folder = command.folder
+    present = state.folder(command.folder).settings.public
     public = Public(command.policy or present.policy, present.acl if command.acl is None else command.acl)
     rules = public.rules(folder)
     public = evolve(public, block=present.block if command.block is None else command.block)

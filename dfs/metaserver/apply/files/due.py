@@ -41,7 +41,8 @@ def schedule_names(state: Transaction, command: ScheduleNames) -> Changed:
     record = state.get(EXPIRY, command.folder)
     if record is None or record.scheduled == ALL_COUNTED:
         return Changed(0)
-    prefix, after = expiry.common_prefix(record.expiry), record.scheduled.decode()
+    prefix = expiry.common_prefix(record.expiry)
+    after = record.scheduled.decode()
     after = after if after.startswith(prefix or "") else ""  # some of the rules have ended meanwhile
     names = [] if prefix is None else state.names(prefix, after, STEP)
     versions = [] if prefix is None else state.keys(VERSIONS, STEP, prefix, after=(after, NEVER) if after else ())
@@ -61,7 +62,8 @@ def postpone(state: Transaction, command: PostponeNames) -> Changed:
     for each in command.names:
         if (former := state.get(DUE_TIMES, each.name)) is None:
             continue
-        record, now_ms = state.get(EXPIRY, top_folder(each.name)), state.head.time_ms
+        record = state.get(EXPIRY, top_folder(each.name))
+        now_ms = state.head.time_ms
         rules = expiry.rules_for(record.expiry, each.name) if record else []
         rested_ms = now_ms + expiry.rest_ms(rules)
         file_ms = _file_due_ms(state, rules, _present(state, each.name))

@@ -81,7 +81,8 @@ def expire_versions(state: Transaction, command: ExpireVersions) -> Changed:
     Erase the versions that the leader has found too old by these rules.  One stays if it is locked, has become the
     latest, or has lost a tag that its rule asks for.
     """
-    record, count = state.get(schema.EXPIRY, command.folder), 0
+    record = state.get(schema.EXPIRY, command.folder)
+    count = 0
     for each in command.versions if record is not None and record.expiry == command.rules else ():
         state.begin(state.index)
         with suppress(FileNotFound, Locked, BadRequest):

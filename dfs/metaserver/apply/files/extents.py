@@ -70,7 +70,8 @@ def first_rows(state: Transaction, content: int, extents: int, offset: int, leng
         skip = offset - (record.end - record.length)
         taken = min(record.length - skip, length)
         found.append(Row(record.content, record.offset + skip, taken))
-        offset, length = offset + taken, length - taken
+        offset = offset + taken
+        length = length - taken
     return found
 
 

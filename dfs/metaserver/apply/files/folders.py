@@ -58,7 +58,8 @@ def set_versioning(state: Transaction, command: SetVersioning) -> Done:
 
 
 def set_locking(state: Transaction, command: SetLocking) -> Done:
-    folder, locking = command.folder, command.locking
+    folder = command.folder
+    locking = command.locking
     check_top_folder(folder)
     if bool(locking.mode) != bool(locking.default_ms):
         raise BadRequest("a default lock needs both a mode and a duration")

@@ -15,11 +15,14 @@ from dfs.protocol.messages.folders import top_folder
 
 def moved(state: Transaction, file_id: int, former_name: str, file: FileRecord) -> None:
     """The file has got another name.  A composed file may have many rows, so the leader goes through them later."""
-    source, target = top_folder(former_name), top_folder(file.name)
+    source = top_folder(former_name)
+    target = top_folder(file.name)
     if source == target or not file.size or not state.has_level(5):
         return
-    policies, record = Policies(state), state.get(FOLLOWED, file_id)
-    former, present = policies.of_folder(source), policies.of_folder(target)
+    policies = Policies(state)
+    record = state.get(FOLLOWED, file_id)
+    former = policies.of_folder(source)
+    present = policies.of_folder(target)
     if not file.extents:
         is_alone = policies.shows_alone(file, file_id, file)
         if record is None and (former == present or (is_alone and former.policy == present.policy)):
@@ -40,7 +43,9 @@ def restored(state: Transaction, file_id: int, file: FileRecord) -> None:
 
 
 def follow(state: Transaction, command: FollowFolder) -> Changed:
-    file, policies, count = state.file(command.file_id), Policies(state), 0
+    file = state.file(command.file_id)
+    policies = Policies(state)
+    count = 0
     if file is None:
         return Changed(0)
     for content in contents(state, file, command.first_row, MAX_ROWS) if file.extents else (command.file_id,):

@@ -73,7 +73,8 @@ def check_lock(state: Transaction, what: str, term: Term, bypass: bool) -> None:
 
 def _end(state: Transaction, term: Term) -> str:
     """The lock's date, or when its deadline comes if that is what ends it."""
-    end_ms, deadline_ms = term.lock.until_ms, term.deadline_ms + state.head.wall_offset_ms
+    end_ms = term.lock.until_ms
+    deadline_ms = term.deadline_ms + state.head.wall_offset_ms
     if _is_date_void(state, term) or (state.has_level(6) and deadline_ms > end_ms + clock.MINUTE_MS):
         end_ms = deadline_ms
     return f"{clock.date_of(end_ms):%Y-%m-%dT%H:%M:%SZ}"
@@ -168,7 +169,8 @@ def begin(state: Transaction, file: FileRecord) -> FileRecord:
 
 def changed(state: Transaction, what: str, term: Term, command: SetLock | LockSnapshot) -> Term:
     """The lock after the command.  A retention can always be extended.  Raises Locked, BadRequest."""
-    lock, deadline_ms = term.lock, term.deadline_ms
+    lock = term.lock
+    deadline_ms = term.deadline_ms
     new = lock if (wanted := command.retention) is None else Lock(wanted.mode, wanted.until_ms, lock.legal_hold)
     if new != lock or (wanted is not None and not state.has_level(6)):  # the same date by another clock is no change
         if (new.mode is not lock.mode or new.until_ms < lock.until_ms) and not _is_extension(state, term, new):

@@ -33,7 +33,8 @@ def check_new(state: Transaction, name: str) -> None:
 
 
 def add(state: Transaction, command: m.AddMirror) -> Mirror:
-    name, folder = command.name, command.folder
+    name = command.name
+    folder = command.folder
     check_top_folder(folder)
     check_new(state, name)
     former = state.folder(folder).settings.history
@@ -108,7 +109,9 @@ def stepped(state: Transaction, mirror: Mirror, command: m.MoveMirror) -> Mirror
         raise taken_over(mirror.name)
     if step is MirrorStep.RENEW or (step is MirrorStep.BEGIN and not mirror.round):
         _release(state, mirror, mirror.round)
-        stamp, wall_ms, files = state.stamp(), state.wall_ms(), quota.usage(state, mirror.folder).files
+        stamp = state.stamp()
+        wall_ms = state.wall_ms()
+        files = quota.usage(state, mirror.folder).files
         snapshot = m.Snapshot(f"mirror-{mirror.name}-{stamp}", stamp, wall_ms, mirror=mirror.name)
         snapshots.add(state, mirror.folder, snapshot)
         mirror = evolve(mirror, round=stamp, round_ms=wall_ms, round_files=files)

@@ -32,7 +32,8 @@ def begin(state: Transaction, command: BeginMultipart) -> MultipartUpload:
     check_properties(command.properties)
     check_shape(None, CHUNK_SIZE, command.replication, 1)
     locks.check_wanted(state, command.name, command.spec)
-    upload_id, began_ms = new_id(state), state.head.time_ms if state.has_level(6) else 0
+    upload_id = new_id(state)
+    began_ms = state.head.time_ms if state.has_level(6) else 0
     record = MultipartRecord(command.name, command.replication, command.properties, command.wall_ms, state.head.time_ms)
     state.put_multipart(upload_id, evolve(record, spec=command.spec, began_ms=began_ms))
     return describe(upload_id, record)
@@ -92,19 +93,22 @@ def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecor
 
 def _add_parts(state: Transaction, command: CompleteMultipart, assembly: Assembly) -> Assembly:
     """Go on where the last step stopped, which may be within a part that was copied from many rows."""
-    place, taken = assembly.place, assembly.taken
+    place = assembly.place
+    taken = assembly.taken
     rows: list[extents.Row] = []
     while 0 <= place - command.first < len(command.parts) and (room := extents.MAX_ROWS - len(rows)):
         chosen = command.parts[place - command.first]
         part = state.part(command.upload_id, chosen.number)
         if part is None or part.version != chosen.version or taken > part.length:
             raise BadRequest(f"part {chosen.number} is missing, or was sent again", hint="list the parts anew")
-        offset, length = part.offset + taken, part.length - taken
+        offset = part.offset + taken
+        length = part.length - taken
         for row in extents.first_rows(state, part.content, part.extents, offset, length, room):
             rows.append(evolve(row, part=place + 1))
             taken += row.length
         if taken == part.length:
-            place, taken = place + 1, 0
+            place = place + 1
+            taken = 0
     return Assembly(assembly.extents, place, taken, extents.add_rows(state, assembly.extents, rows, assembly.digest))
 
 
@@ -123,7 +127,8 @@ def _close(state: Transaction, upload_id: int, record: MultipartRecord) -> None:
 def end(state: Transaction, command: EndMultipart) -> Changed:
     """Take some parts of an upload away that has ended or is idle.  After the last one a completed upload is remembered
     for one more period, for callers that complete it again."""
-    upload_id, record = command.upload_id, state.get(schema.MULTIPARTS, command.upload_id)
+    upload_id = command.upload_id
+    record = state.get(schema.MULTIPARTS, command.upload_id)
     if record is None or record.active_ms > command.idle_since_ms:
         return Changed(0)
     _close(state, upload_id, record)

@@ -199,7 +199,8 @@ def _take_name(state: Transaction, file: FileRecord) -> None:
 
 def _lineage(file: FileRecord, stand_in: int) -> History | None:
     """What an id takes along into its next span."""
-    origin, stand_in = file.past.origin, stand_in or file.past.stand_in
+    origin = file.past.origin
+    stand_in = stand_in or file.past.stand_in
     if not (origin or stand_in):
         return None
     return History(origin=origin, stand_in=stand_in, origin_digest=file.past.origin_digest)

@@ -153,8 +153,11 @@ def _closed(state: Transaction, file: FileRecord) -> FileRecord:
 
 def _judge(state: Transaction, file: FileRecord, is_version: bool, wants_trash: bool) -> FileRecord:
     """The record with its next holder, or with ``ends_ms`` 0 if nothing holds it."""
-    holder, snapshot, ends_ms = Holder.TRASH, 0, HELD
-    record, until = state.folder(file.name), file.past.until
+    holder = Holder.TRASH
+    snapshot = 0
+    ends_ms = HELD
+    record = state.folder(file.name)
+    until = file.past.until
     later = bisect_left(record.snapshots, file.since)
     if is_version:
         holder = Holder.VERSION
@@ -163,7 +166,8 @@ def _judge(state: Transaction, file: FileRecord, is_version: bool, wants_trash: 
     elif until > window_start(state, record):
         holder = Holder.WINDOW
     elif later < len(record.snapshots) and record.snapshots[later] < until:
-        holder, snapshot = Holder.SNAPSHOT, record.snapshots[later]
+        holder = Holder.SNAPSHOT
+        snapshot = record.snapshots[later]
     else:
         ends_ms = 0
     return evolve(file, ends_ms=ends_ms, history=file.history and evolve(file.past, holder=holder, snapshot=snapshot))
@@ -191,8 +195,11 @@ def _forget(state: Transaction, file: FileRecord) -> None:
 
 def _hold(state: Transaction, file_id: int, file: FileRecord, step: int) -> None:
     """Add the row by which its holder finds the file, or with ``step`` -1 remove it, and count the file."""
-    head, history, folder = state.head, file.past, top_folder(file.name)
-    mark, size = MARK if step > 0 else None, step * file.size
+    head = state.head
+    history = file.past
+    folder = top_folder(file.name)
+    mark = MARK if step > 0 else None
+    size = step * file.size
     if history.holder is Holder.VERSION:
         row = VersionRecord(history.version_id, file_id, file.last_change_ms)
         put_version(state, file.name, file.order, row, step, file.size)

@@ -41,7 +41,8 @@ def reserve(state: Transaction, command: ReserveRange) -> RangeReserved:
     head = state.head
     head.file_counter = (max(head.file_counter, head.reserved) // SPAN + 1) * SPAN
     head.reserved = head.file_counter + SPAN - 1
-    first, generation = head.incarnation << 48 | head.file_counter, head.generation + 1
+    first = head.incarnation << 48 | head.file_counter
+    generation = head.generation + 1
     head.generation += RANGE_IDS
     none = bytes(RANGE_IDS // 8)
     state.put(schema.OPEN_RANGES, first, RangeRecord(generation, head.time_ms + 1000 * command.life, none, none))

@@ -51,7 +51,8 @@ def _overlap(one: str, other: str) -> bool:
 
 def rename_folder(state: Transaction, command: RenameFolder) -> FolderRename:
     """Begin a folder rename and take its first step, which for a small folder is the only one."""
-    folder, target = command.folder, command.target
+    folder = command.folder
+    target = command.target
     check_folder(folder)
     check_folder(target)
     if _overlap(folder, target):
@@ -101,7 +102,9 @@ def _step(state: Transaction, record: RenameRecord) -> RenameRecord:
     does not fit the quota.
     """
     step = state.names(record.folder, record.after, STEP + 1)
-    moved, size, left = record.progress.moved, record.progress.bytes, record.progress.left
+    moved = record.progress.moved
+    size = record.progress.bytes
+    left = record.progress.left
     for name in step[:STEP]:
         target = record.target + name.removeprefix(record.folder)
         state.begin(state.index)

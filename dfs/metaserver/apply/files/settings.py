@@ -126,7 +126,9 @@ def _settings_of(state: Transaction, folder: str) -> RemovalRecord:
 
 def _give(state: Transaction, given: RemovalRecord, target: str) -> bool:
     """The target gets those of these settings that it does not have yet.  Returns whether a quota is among them."""
-    ours, theirs, unset = given.settings, state.folder(target).settings, FolderSettings()
+    ours = given.settings
+    theirs = state.folder(target).settings
+    unset = FolderSettings()
     names = [each.name for each in fields(FolderSettings) if getattr(theirs, each.name) == getattr(unset, each.name)]
     # Neither a rename nor an undo needs the right to manage, so they make nothing public.
     change(state, target, **{name: getattr(ours, name) for name in names if name != "public"})
@@ -156,7 +158,8 @@ def name_came(state: Transaction, name: str) -> None:
 
 def name_left(state: Transaction, name: str) -> None:
     """The name was deleted or renamed, and no other file took it."""
-    folder, record = top_folder(name), state.folder(name)
+    folder = top_folder(name)
+    record = state.folder(name)
     if name == folder and state.has_level(5):
         state.put_folder(folder, evolve(record, is_closing=True))
     if name == folder or record.is_closing or (record.is_removed and not quota.has_versions(state, folder)):
@@ -170,7 +173,8 @@ def end_if_empty(state: Transaction, folder: str) -> bool:
     had_rules = subscriptions.end(state, folder)
     if quota.has_versions(state, folder):
         return (state.has_level(6) and _end_beside_versions(state, folder)) or had_rules
-    usage, record = quota.usage(state, folder), state.folder(folder)
+    usage = quota.usage(state, folder)
+    record = state.folder(folder)
     past_only = FolderSettings(history=record.settings.history)
     left = evolve(record, settings=past_only, is_closing=False, is_removed=False)
     ends_quota = usage.quota is not None and not _is_granted(state, folder)
@@ -188,7 +192,8 @@ def end_if_empty(state: Transaction, folder: str) -> bool:
 
 def _end_beside_versions(state: Transaction, folder: str) -> bool:
     """End all that does not govern the versions that are left.  Returns whether that has changed anything."""
-    record, before = state.folder(folder), _settings_of(state, folder)
+    record = state.folder(folder)
+    before = _settings_of(state, folder)
     left = evolve(record.settings, properties=None, public=Public())
     state.put_folder(folder, evolve(record, settings=left, is_closing=False, is_removed=True))
     if before.expiry is not None:
@@ -225,7 +230,8 @@ def _removals(state: Transaction, folder: str) -> list[int]:
 
 
 def _keep_for_undo(state: Transaction, ended: RemovalRecord) -> None:
-    folder, ended = ended.folder, evolve(ended, settings=evolve(ended.settings, history=HistorySettings()))
+    folder = ended.folder
+    ended = evolve(ended, settings=evolve(ended.settings, history=HistorySettings()))
     if ended != RemovalRecord(folder, FolderSettings(), None, None) and _can_be_undone(state, folder, state.stamp()):
         if len(stamps := _removals(state, folder)) == MAX_REMOVALS:
             state.put(REMOVALS, folder, stamps[0], None)

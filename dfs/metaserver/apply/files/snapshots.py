@@ -39,7 +39,8 @@ SHORTEST_PERIOD_MS = 1000
 
 
 def set_history(state: Transaction, command: SetHistory) -> Done:
-    folder, history = command.folder, command.history
+    folder = command.folder
+    history = command.history
     check_top_folder(folder)
     periods = [schedule.every_ms for schedule in history.schedules]
     if len(set(periods)) < len(periods) or any(period < SHORTEST_PERIOD_MS for period in periods):
@@ -94,17 +95,20 @@ def _labelled(state: Transaction, folder: str, label: str) -> SnapshotRecord:
 def create(state: Transaction, command: CreateSnapshot) -> Snapshot:
     check_top_folder(command.folder)
     if command.stamp is None:
-        stamp, wall_ms = state.stamp(), state.wall_ms()
+        stamp = state.stamp()
+        wall_ms = state.wall_ms()
     elif floor_of(state.get, command.folder, state.head) <= command.stamp <= present_stamp(state.head):
         clocks = [(key[0], row) for key in state.keys(CLOCKS, MAX_CLOCKS) if (row := state.get(CLOCKS, *key))]
-        stamp, wall_ms = command.stamp, wall_time(clocks, command.stamp)
+        stamp = command.stamp
+        wall_ms = wall_time(clocks, command.stamp)
     else:
         raise HistoryGone(f"not all files that {quoted(command.folder)} had at that moment are kept")
     return add(state, command.folder, Snapshot(command.label, stamp, wall_ms, 0, command.lock))
 
 
 def add(state: Transaction, folder: str, snapshot: Snapshot) -> Snapshot:
-    record, stamp = state.folder(folder), snapshot.stamp
+    record = state.folder(folder)
+    stamp = snapshot.stamp
     if not snapshot.label or "\0" in snapshot.label:
         raise BadRequest("a snapshot needs a label")
     for row in _all(state, folder):
@@ -156,7 +160,8 @@ def finish_round(state: Transaction, command: FinishRound) -> Done:
 
 def _run_schedules(state: Transaction, folder: str, after_round: bool = False) -> None:
     """Take the snapshots that are due, and drop the oldest beyond each schedule's count.  Locked ones stay."""
-    now_ms, due = state.head.time_ms, []
+    now_ms = state.head.time_ms
+    due = []
     for schedule in state.folder(folder).settings.history.schedules:
         if schedule.after_rounds != after_round:
             continue
@@ -220,7 +225,8 @@ def tend(state: Transaction, command: TendHistory) -> Changed:
     subscriptions.note_missed(state, folder)
     for stamp in settings.outdated_removals(state, folder):
         state.put(REMOVALS, folder, stamp, None)
-    record, due = state.folder(folder), _outside_window(state, folder, STEP)
+    record = state.folder(folder)
+    due = _outside_window(state, folder, STEP)
     if len(due) < STEP and not record.settings.history.window_ms:
         record = evolve(record, dropped_before=0)
     if record.dropped and (room := STEP - len(due)):

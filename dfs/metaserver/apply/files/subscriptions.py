@@ -123,7 +123,8 @@ def end(state: Transaction, folder: str) -> bool:
 def note_missed(state: Transaction, folder: str) -> None:
     """The feed was trimmed.  A target that had not got the rows goes on with the oldest one that is left."""
     if (record := state.get(SUBSCRIPTIONS, folder)) is not None:
-        first, now_ms = state.folder(folder).feed_from, state.head.time_ms
+        first = state.folder(folder).feed_from
+        now_ms = state.head.time_ms
         if moved := [evolve(each, stamp=first, missed_ms=now_ms) for each in record.positions if each.stamp < first]:
             _put(state, folder, record.rules, (*record.positions, *moved))
 

@@ -93,7 +93,9 @@ def set_time(state: Transaction, command: SetTrashTime) -> Changed:
 
 def purge(state: Transaction, command: PurgeTrash) -> Changed:
     """Files that were restored meanwhile, or wait for longer, are left alone."""
-    count, now_ms, cut_short = 0, state.head.time_ms, list[int]()
+    count = 0
+    now_ms = state.head.time_ms
+    cut_short = list[int]()
     for file_id in command.files:
         file = state.file(file_id)
         if file and file.state is FileState.TRASHED and (command.early or file.ends_ms <= now_ms):

@@ -208,7 +208,8 @@ def allocate(state: Transaction, command: AllocateChunks) -> Placements:
     upload = writer(state, command.file_id, command.epoch)
     if command.first_index + len(command.placements) > MAX_INDEX:
         raise BadRequest(f"a file has at most {MAX_INDEX} chunks")
-    first, proposed = command.first_index, command.placements
+    first = command.first_index
+    proposed = command.placements
     return Placements(allocate_range(state, command.file_id, upload, first, proposed, command.striped))
 
 
@@ -260,7 +261,8 @@ def _issue(
     because they may hold bytes."""
     nodes = tuple(filter(state.has_node, dict.fromkeys(proposed)))
     if scheme is None or len(nodes) != scheme.pieces:
-        nodes, scheme = nodes[: upload.replication], None
+        nodes = nodes[: upload.replication]
+        scheme = None
     if len(nodes) < upload.quorum:
         raise Unavailable(
             f"{len(nodes)} chunk servers can take the chunk; the write quorum is {upload.quorum}",

@@ -95,7 +95,8 @@ def confirm(state: Transaction, command: m.ConfirmDeletes) -> Mirror:
 
 
 def move(state: Transaction, command: m.MoveMirror) -> Mirror:
-    whole, step = mirrors.named(state, command.name), command.step
+    whole = mirrors.named(state, command.name)
+    step = command.step
     if not whole.is_whole:
         return mirrors.move(state, command)
     if whole.doubted == RESTORED and step not in (MirrorStep.REPORT, MirrorStep.WAIT):
@@ -131,7 +132,8 @@ def _begin_anew(state: Transaction, whole: Mirror) -> Mirror:
 
 
 def _move_whole(state: Transaction, whole: Mirror, command: m.MoveMirror) -> Mirror:
-    name, step = whole.name, command.step
+    name = whole.name
+    step = command.step
     if step in (MirrorStep.BEGIN, MirrorStep.RENEW):
         _list_buckets(state, name)
         mirror_work.cover(state, name, ALL_BUCKETS)
@@ -211,7 +213,8 @@ def _bucket(state: Transaction, whole: Mirror, folder: str) -> Mirror:
 
 
 def _move_bucket(state: Transaction, whole: Mirror, command: m.MoveMirror) -> Mirror:
-    name, folder = whole.name, command.folder
+    name = whole.name
+    folder = command.folder
     _check_bucket(folder)
     before = _bucket(state, whole, folder)
     bucket = mirrors.stepped(state, before, command)
