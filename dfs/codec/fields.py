@@ -32,7 +32,7 @@ a NewType                        as what it is made of
 after all others, whatever class they belong to, lower levels first; so bytes of before, which end earlier, are read
 with the defaults.  Where nothing but defaults would follow, nothing is written: a value has one encoding, and an older
 reader understands all that does not use the new fields.  It refuses the rest, so whoever sets such a field makes sure
-first that all who will read it know it.  Levels only rise: they are those of dfs.metaserver.cluster.feature_level.
+first that all who will read it know it.  Levels only rise: they are those of dfs.protocol.levels.
 """
 
 from __future__ import annotations

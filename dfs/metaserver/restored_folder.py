@@ -50,7 +50,7 @@ from dfs.metaserver.tables.records import UNENDING_MS, Head, MemberRecord, Rebui
 from dfs.metaserver.tables.table import Table
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.metaserver.tables.walks import first_unfinished
-from dfs.protocol.interfaces import LEVEL, OLDEST_LEVEL
+from dfs.protocol.levels import LEVEL, OLDEST_LEVEL
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.folders import Expiry
 from dfs.protocol.redundancy import DEFAULT_COPIES, is_shard

@@ -16,6 +16,7 @@
     values         ids, grants, targets: what messages, tables and files on disk share
     patterns       names with wildcards
     errors         one class a code, with its advice to the caller
+    levels         the feature levels: what each one brought, and which release has it
 
 Each knows only those below it.  Beside them are blocks (a chunk's bytes cut into checksummed blocks), digests
 (of bytes and of inventories), and backup_file, lineage and tally (of the metadata).

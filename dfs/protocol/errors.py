@@ -15,6 +15,8 @@ import enum
 import errno as numbers
 from typing import ClassVar
 
+from dfs.protocol.levels import LEVEL_5, LEVEL_6
+
 CHECK_MTU = "check the MTU of each interface, VPN and tunnel on the way"
 
 
@@ -252,21 +254,21 @@ class MalformedMessage(BadRequest):
     """The bytes are not a message that the peer knows; it may be older than one of the fields."""
 
     code = 28
-    since = 5
+    since = LEVEL_5
 
 
 class TooManyParts(BadRequest):
     """An append or a composition does not fit into one log entry."""
 
     code = 29
-    since = 5
+    since = LEVEL_5
 
 
 class NotReady(Unavailable):
     """The server will be able to answer in a moment; nothing is missing in the cluster."""
 
     code = 30
-    since = 5
+    since = LEVEL_5
 
     def __init__(self, message: str, hint: str = "ask again", nodes: tuple[str, ...] = (), leader: str = "") -> None:
         super().__init__(message, hint, nodes, leader)
@@ -276,14 +278,14 @@ class Locked(Forbidden):
     """A retention or a legal hold protects the version or the snapshot."""
 
     code = 40
-    since = 5
+    since = LEVEL_5
 
 
 class HistoryGone(DFSError):
     """Not all files or changes of that moment are kept any more."""
 
     code = 41
-    since = 5
+    since = LEVEL_5
     exit_code = 3
 
 
@@ -291,21 +293,21 @@ class DeleteMarker(FileNotFound):
     """The version is a delete marker, which has no bytes."""
 
     code = 42
-    since = 5
+    since = LEVEL_5
 
 
 class Fenced(PreconditionFailed):
     """The writer asked that its changes count only while a certain file is there, and that file is gone."""
 
     code = 43
-    since = 5
+    since = LEVEL_5
 
 
 class ClusterFull(NoSpace):
     """The disks take no more uploads, and no space is on its way back.  The hint says what frees the most."""
 
     code = 44
-    since = 6
+    since = LEVEL_6
     advice = Advice.FAIL
 
 
@@ -313,7 +315,7 @@ class FileTooLarge(NoSpace):
     """The file is larger than the room on the disks.  Smaller ones still fit."""
 
     code = 45
-    since = 6
+    since = LEVEL_6
     advice = Advice.FAIL
 
 

@@ -18,6 +18,7 @@ from zope.interface import Attribute, Interface
 
 from dfs.codec.record import record
 from dfs.protocol.errors import DFSError
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.messages.files import ReplicaPlace
 from dfs.protocol.messages.keys import Claim
 from dfs.protocol.messages.shared import SharedPiece
@@ -28,15 +29,6 @@ from dfs.runtime.tcp import TcpInfo
 
 SPOKEN = (1, 1)
 """The lowest and the highest version of the protocol that this program speaks."""
-
-LEVEL = 8
-"""This program's feature level: no ``Since`` in its messages is higher."""
-
-OLDEST_LEVEL = 7
-"""The floor: servers of a lower level are refused, clients are not.  See doc/adr/floor.md."""
-
-RELEASE_OF_LEVEL = {0: "0.1.0", 4: "0.2.0", 5: "0.3.0", 6: "0.4.0", 7: "0.5.0", 8: "0.6.0"}
-"""The first release of each level, for messages."""
 
 
 @record

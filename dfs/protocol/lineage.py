@@ -16,9 +16,9 @@ from attrs import evolve
 from dfs.codec.compile import Codec
 from dfs.codec.fields import U64, AtMost, Since
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_8
 from dfs.protocol.tally import Tallies
 
-LINEAGE_LEVEL = 7
 MAX_RUNS = 512
 """The tables keep so many.  A state that is older than all of them counts as forked."""
 
@@ -67,7 +67,7 @@ class Lineage:
     changes: U64 = 0
     changed_ms: U64 = 0
     term: U64 = 0
-    tallies: Annotated[Tallies, Since(8)] = ()
+    tallies: Annotated[Tallies, Since(LEVEL_8)] = ()
 
     @property
     def has_runs(self) -> bool:

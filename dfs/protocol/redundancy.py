@@ -47,8 +47,6 @@ MAX_PARITY = 4
 DEFAULT_COPIES = 3
 LABEL_ROOM = 1024  # bytes that the label of a shard may need besides the file's name
 PACKING = 0.95  # placement is a draw, and reaches from 86 to 100 % of what perfect packing would
-SHARDS_LEVEL = 5  # the feature level from which a peer knows shards
-LARGE_CHUNKS_LEVEL = 6  # from this one on it handles large coded chunks in bounded memory
 LARGE_CODED_CHUNK = 32 << 20  # see doc/adr/large-chunks.md
 
 

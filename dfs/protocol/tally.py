@@ -13,7 +13,6 @@ from typing import Annotated
 from dfs.codec.fields import U32, U64, AtMost
 from dfs.codec.record import record
 
-TALLY_LEVEL = 8
 MAX_TALLIES = 8  # so many fit into a member's file, beside its runs
 MAX_COUNT = 1 << 31  # from which a tally takes no more changes
 

@@ -14,6 +14,7 @@ from attrs import evolve, frozen
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
+from dfs.protocol.levels import FAST_HASH_LEVEL, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6
 
 FileId = NewType("FileId", U64)  # from a replicated counter, never reused
 NodeNumber = NewType("NodeNumber", U32)  # given at first registration of an incarnation; 0 is none
@@ -40,13 +41,12 @@ Name = Annotated[str, Text(MAX_NAME)]
 NodeName = Annotated[str, Text(MAX_NODE_NAME)]
 Address = Annotated[str, Text(MAX_ADDRESS)]  # host:port
 Sha256 = Annotated[bytes, Raw(32)]
-FAST_HASH_LEVEL = 6
 FastHashes = Annotated[tuple[Bytes16, ...], AtMost(MAX_REPLICATION), Since(FAST_HASH_LEVEL)]
 """The XXH3-128 of each data shard of a chunk, or none.  Their number is k, and that alone fixes the shards' bytes."""
 NOTHING = 0
 ANYTHING = (1 << 64) - 1
 APPEND = ANYTHING - 1
-Replaces = Annotated[U64, Since(3)]
+Replaces = Annotated[U64, Since(LEVEL_3)]
 """What may have the name when a new file takes it: NOTHING, ANYTHING, or the file of just this id.  Where it is
 something else the new file does not appear.  With APPEND the new bytes come behind those that have the name."""
 
@@ -146,7 +146,7 @@ class Provenance:
     is_amended: bool = False
 
 
-FromElsewhere = Annotated[Provenance | None, Since(6)]
+FromElsewhere = Annotated[Provenance | None, Since(LEVEL_6)]
 
 
 @record
@@ -167,7 +167,7 @@ class FileSpec:
         return self.provenance is not None and bool(self.provenance.import_id)
 
 
-Spec = Annotated[FileSpec | None, Since(5)]
+Spec = Annotated[FileSpec | None, Since(LEVEL_5)]
 
 
 # Own keys with a meaning.  They are no fields, so that released clients can list the files that have them.
@@ -352,7 +352,7 @@ class ReadGrant:
     mac: Bytes32
 
 
-Readable = Annotated[ReadGrant | None, Since(4)]
+Readable = Annotated[ReadGrant | None, Since(LEVEL_4)]
 """None for a guest, who can read only while the cluster is open."""
 
 

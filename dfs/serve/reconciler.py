@@ -17,8 +17,8 @@ from dfs.client.admin.status import ask
 from dfs.client.api import Client, connect
 from dfs.client.errors import DFSError, Unavailable
 from dfs.client.health import Health
+from dfs.protocol.levels import SUPERSEDED_LEVEL, UNSAFE_LEVEL
 from dfs.protocol.messages import Backups, GetStatus, LineageReport, Members, NodeInfo, Status
-from dfs.protocol.messages.safety import SUPERSEDED_LEVEL, UNSAFE_LEVEL
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 from dfs.runtime.errors import DeadlineExceeded

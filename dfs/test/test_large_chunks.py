@@ -20,7 +20,7 @@ from dfs.client.upload.sources import from_iterator
 from dfs.codec import erasure
 from dfs.metaserver.requests import policies
 from dfs.metaserver.tables import schema
-from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.values import CHUNK_SIZE, PIECE
 from dfs.runtime.budget import Budget
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster

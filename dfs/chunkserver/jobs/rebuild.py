@@ -20,8 +20,8 @@ from dfs.chunkserver.store.index import LAST, POSITION, ListedReplica
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.protocol.errors import BadRequest, Busy, Forbidden, ReplicaCorrupt, ReplicaNotFound, WrongCluster
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.limits import INDEX_LEVEL, MAX_INDEX_PAGE, MAX_REPLICA_PAGE
-from dfs.protocol.lineage import LINEAGE_LEVEL
+from dfs.protocol.levels import INDEX_LEVEL, LINEAGE_LEVEL
+from dfs.protocol.limits import MAX_INDEX_PAGE, MAX_REPLICA_PAGE
 from dfs.protocol.messages import AdoptCluster, DescribedReplica, Done, IndexPage, ListIndex, ListReplicas, ReplicaPage
 from dfs.protocol.messages.rebuild import INDEX_ROW
 

@@ -24,8 +24,9 @@ from dfs.client.errors import DFSError, Unavailable, WrongCluster
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.pool import BulkPool
 from dfs.protocol.errors import Advice, BadRequest
-from dfs.protocol.interfaces import OLDEST_LEVEL, IConnection, Identity
-from dfs.protocol.limits import INDEX_LEVEL, MAX_INDEX_PAGE
+from dfs.protocol.interfaces import IConnection, Identity
+from dfs.protocol.levels import INDEX_LEVEL, OLDEST_LEVEL
+from dfs.protocol.limits import MAX_INDEX_PAGE
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import (
     DescribedReplica,

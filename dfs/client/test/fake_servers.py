@@ -15,7 +15,8 @@ from dfs.protocol import messages as m
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.connecting.paths import Paths
 from dfs.protocol.errors import Cancelled, DFSError, Disconnected, ReplicaNotFound
-from dfs.protocol.interfaces import LEVEL, Block, IBlockSink, Identity, IIncomingStream, IPut
+from dfs.protocol.interfaces import Block, IBlockSink, Identity, IIncomingStream, IPut
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.values import PIECE, Role
 
 if TYPE_CHECKING:

@@ -26,7 +26,8 @@ from dfs.metaserver.cluster.feature_level import has_level
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.audit_lines import Line, lines_of
-from dfs.protocol.messages.audit import AUDIT_LEVEL, MAX_AUDIT_FIELDS
+from dfs.protocol.levels import AUDIT_LEVEL
+from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS
 from dfs.protocol.messages.rights import Rights
 from dfs.protocol.security.logins import access_key_id
 from dfs.raft.codec import MAX_PAYLOAD

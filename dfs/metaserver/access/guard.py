@@ -49,10 +49,10 @@ from dfs.protocol.errors import (
     PermissionDenied,
 )
 from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.levels import LEVEL_7, WHOLE_MIRROR_LEVEL
 from dfs.protocol.messages import Action, Right, table
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.keys import Claim
-from dfs.protocol.messages.mirrors import WHOLE_MIRROR_LEVEL
 from dfs.protocol.messages.permits import LISTINGS
 from dfs.protocol.messages.rights import ANY, STAT, Below, Chunks, Rank, Rights, name_of
 from dfs.protocol.messages.users import GUEST
@@ -269,7 +269,7 @@ class Guard:
     async def _note_error(self, peer: PeerInfo, caller: Caller, asked: ClientRequest, error: Exception) -> None:
         request = asked.request
         if isinstance(request, LOOKUPS) and isinstance(error, PermissionDenied) and self._is_gateway(caller):
-            if peer.level < 7:  # a newer gateway reports it, with the client's address
+            if peer.level < LEVEL_7:  # a newer gateway reports it, with the client's address
                 typed = access_key_id(request.key) if isinstance(request, m.GetSigningKey) else request.access_key
                 line = {"access_key": typed, "gateway": peer.user, "request": "Login", "outcome": "PermissionDenied"}
                 self._audit.note_refusal(line, is_stranger=True)

@@ -18,6 +18,7 @@ from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Since
 from dfs.codec.record import record
 from dfs.metaserver.tables.records import Check, KeyRecord, Short, Walker, WalkRecord
 from dfs.protocol import messages
+from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7
 from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, Sentence
 from dfs.protocol.messages import ChunkCommit, FinishedUpload, NewUpload, Operation
 from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS
@@ -95,10 +96,10 @@ class CreateUpload:
     wall_ms: U64
     placements: ProposedNodes
     replaces: Replaces = NOTHING
-    properties: Annotated[Properties | None, Since(3)] = None
-    part: Annotated[PartKey | None, Since(4)] = None
+    properties: Annotated[Properties | None, Since(LEVEL_3)] = None
+    part: Annotated[PartKey | None, Since(LEVEL_4)] = None
     spec: Spec = None
-    striped: Annotated[Striped | None, Since(5)] = None
+    striped: Annotated[Striped | None, Since(LEVEL_5)] = None
 
 
 @frozen
@@ -118,7 +119,7 @@ class AllocateChunks:
     epoch: U32
     first_index: U32
     placements: ProposedNodes
-    striped: Annotated[Striped | None, Since(5)] = None
+    striped: Annotated[Striped | None, Since(LEVEL_5)] = None
 
 
 @frozen
@@ -137,8 +138,8 @@ class CommitFile(messages.CommitFile):
     """The CommitFile request, with the wall time of its arrival.  That of a backup of the metadata is no change."""
 
     wall_ms: U64
-    properties: Annotated[Properties | None, Since(4)] = None  # declared again, so that it follows wall_ms
-    is_backup: Annotated[bool, Since(7)] = False
+    properties: Annotated[Properties | None, Since(LEVEL_4)] = None  # declared again, so that it follows wall_ms
+    is_backup: Annotated[bool, Since(LEVEL_7)] = False
 
 
 @frozen
@@ -362,8 +363,8 @@ class SkipIds:
         be lost.
     """
 
-    further: Annotated[U64, Since(6)] = 0
-    seconds: Annotated[U64, Since(6)] = 0
+    further: Annotated[U64, Since(LEVEL_6)] = 0
+    seconds: Annotated[U64, Since(LEVEL_6)] = 0
 
 
 @frozen
@@ -384,7 +385,7 @@ class BeginHistory:
 
     incarnation: U16
     history: U32
-    protected: Annotated[bool, Since(4)] = False
+    protected: Annotated[bool, Since(LEVEL_4)] = False
 
 
 @frozen
@@ -629,7 +630,7 @@ class PurgeTrash:
 
     files: Annotated[tuple[U64, ...], AtMost(MAX_COMMITS)]
     early: bool
-    cause: Annotated[messages.TrashCause | None, Since(7)] = None
+    cause: Annotated[messages.TrashCause | None, Since(LEVEL_7)] = None
 
 
 @frozen
@@ -693,7 +694,7 @@ class OldVersion:
     name: Name
     version_id: U64
     changed_ms: U64
-    rule: Annotated[U8 | None, Since(6)] = None
+    rule: Annotated[U8 | None, Since(LEVEL_6)] = None
 
 
 @frozen
@@ -774,9 +775,9 @@ class AddKey:
     user: User
     is_new: bool
     key: KeyRecord
-    terms: Annotated[UserTerms, Since(6)] = UserTerms()
-    own_policy: Annotated[NamedPolicy | None, Since(6)] = None
-    replaces: Annotated[KeyInfo | None, Since(6)] = None
+    terms: Annotated[UserTerms, Since(LEVEL_6)] = UserTerms()
+    own_policy: Annotated[NamedPolicy | None, Since(LEVEL_6)] = None
+    replaces: Annotated[KeyInfo | None, Since(LEVEL_6)] = None
 
 
 @frozen

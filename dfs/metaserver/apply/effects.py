@@ -5,7 +5,8 @@ from __future__ import annotations
 from dfs.metaserver.apply import commands as c
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
-from dfs.protocol.tally import TALLY_LEVEL, Effect, Tallies, with_change, with_new_tally
+from dfs.protocol.levels import TALLY_LEVEL
+from dfs.protocol.tally import Effect, Tallies, with_change, with_new_tally
 
 _COUNTED_BY_THEIR_RULES = frozenset((
     c.CommitFile, c.CommitFiles, c.FinishUploads, c.CreateFiles, c.CreateCodedFiles, c.CreateStoredFiles, c.ComposeFile,

@@ -16,6 +16,7 @@ from dfs.metaserver.tables.records import Check, FileRecord, MarkRecord, Stage, 
 from dfs.metaserver.tables.schema import FOLLOWED, MARKS, USAGE, WALKS
 from dfs.metaserver.tables.transaction import FileMoved, FileStored, Transaction
 from dfs.metaserver.tables.walks import conversions_walk
+from dfs.protocol.levels import LEVEL_6
 from dfs.protocol.redundancy import follows_policy
 from dfs.protocol.values import PIECE
 
@@ -23,7 +24,7 @@ from dfs.protocol.values import PIECE
 
 
 def mark(state: Transaction, check: Check, file_id: int, is_recounting: bool = False) -> None:
-    if not state.has_level(6):
+    if not state.has_level(LEVEL_6):
         return
     if (former := state.get(MARKS, check, file_id)) is None:
         file = state.file(file_id) if check is Check.SCHEME else None

@@ -29,7 +29,7 @@ from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.database import Database
 from dfs.metaserver.tables.schema import pin_of
 from dfs.protocol.errors import UnknownRequest
-from dfs.protocol.interfaces import LEVEL, OLDEST_LEVEL
+from dfs.protocol.levels import LEVEL, OLDEST_LEVEL
 from dfs.protocol.messages import GetUnderstood, Understood
 
 UNDERSTOOD = b"understood".ljust(16, b"\0")

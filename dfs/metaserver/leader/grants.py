@@ -8,6 +8,7 @@ from attrs import evolve
 
 from dfs.metaserver.tables.records import UploadRecord
 from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.levels import LEVEL_5
 from dfs.protocol.messages import (
     CreateUpload,
     CreateUploads,
@@ -28,7 +29,7 @@ VALID_MS = 3_600_000
 
 def note_for(peer: PeerInfo, upload: NewUpload | CreateUpload | UploadRecord) -> str:
     """What the labels keep of the file's properties.  An older writer would not put it there, and a part has none."""
-    return "" if peer.level < 5 or getattr(upload, "part", None) else label_note(upload.name, upload.properties)
+    return "" if peer.level < LEVEL_5 or getattr(upload, "part", None) else label_note(upload.name, upload.properties)
 
 
 class Grants:

@@ -53,6 +53,7 @@ from dfs.metaserver.tables import conversions, expiry, import_notes, queries, sc
 from dfs.metaserver.tables.records import Head, NodeAdminRecord
 from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.errors import NotReady, Unavailable
+from dfs.protocol.levels import TALLY_LEVEL
 from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportDisks, ReportWitness
 from dfs.protocol.messages.chunks import MAX_PIECES
 from dfs.protocol.messages.forks import with_evidence
@@ -60,7 +61,6 @@ from dfs.protocol.messages.policies import MAX_POLICIES
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.redundancy import chunk_of, is_shard
 from dfs.protocol.security.keys import Spread
-from dfs.protocol.tally import TALLY_LEVEL
 from dfs.protocol.values import GrantKind, NodeState
 from dfs.runtime.rest import Rest
 

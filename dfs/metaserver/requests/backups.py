@@ -18,7 +18,8 @@ from dfs.protocol import messages as m
 from dfs.protocol.backup_file import backup_key
 from dfs.protocol.errors import Busy, PreconditionFailed
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.lineage import LINEAGE_LEVEL, Lineage
+from dfs.protocol.levels import LINEAGE_LEVEL
+from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.backups import MAX_LOST
 
 GIVE_UP = 10.0  # seconds without a read, after which another reader may take over

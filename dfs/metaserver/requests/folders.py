@@ -15,7 +15,8 @@ from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.messages.folders import FILTER_LEVEL, PastUsage
+from dfs.protocol.levels import FILTER_LEVEL
+from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.rights.evaluation import Principal
 
 

@@ -10,7 +10,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
-from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.rights.evaluation import Principal
 from dfs.raft.interfaces import RaftStatus
 

@@ -14,7 +14,7 @@ from dfs.metaserver.cluster.identity import members as pinned
 from dfs.metaserver.database import not_leader
 from dfs.metaserver.services import Services
 from dfs.protocol.errors import BadRequest, NotReady
-from dfs.protocol.interfaces import OLDEST_LEVEL
+from dfs.protocol.levels import OLDEST_LEVEL
 from dfs.protocol.messages import (
     ChangeMember,
     Done,

@@ -18,12 +18,11 @@ from dfs.metaserver.tables.records import NotifyRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.messages.notify import EVENTS_LEVEL
+from dfs.protocol.levels import EVENTS_LEVEL, HEARTBEAT_LEVEL
 from dfs.protocol.security.logins import FIRST_USER_KEY
 
 SENDER_SILENCE = 15.0
 """Seconds without a poll after which another gateway becomes the sender."""
-HEARTBEAT_LEVEL = 6
 
 
 @frozen

@@ -17,16 +17,8 @@ from dfs.protocol import messages as m
 from dfs.protocol.digests import is_fast
 from dfs.protocol.errors import BadRequest, NotReady, VersionMismatch
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.redundancy import (
-    DEFAULT_COPIES,
-    LARGE_CHUNKS_LEVEL,
-    SHARDS_LEVEL,
-    Policy,
-    Scheme,
-    does_not_fit,
-    policy_for,
-    room,
-)
+from dfs.protocol.levels import LARGE_CHUNKS_LEVEL, SHARDS_LEVEL
+from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, does_not_fit, policy_for, room
 from dfs.protocol.values import BLOCK, NodeState
 
 BACKLOG = 1000  # chunks that wait for their conversion before writers are asked to help

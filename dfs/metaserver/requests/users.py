@@ -24,13 +24,13 @@ from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, PermissionDenied, VersionMismatch
 from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.levels import LEVEL_6, STATEMENTS_LEVEL
 from dfs.protocol.messages.permits import POLICY_PAGE
 from dfs.protocol.messages.users import FORMER_MAX_KEYS, GROUP_PAGE, MAX_ACCOUNTS
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.rights.statements import check_limits
 from dfs.protocol.security.logins import FIRST_USER_KEY, access_key_id, check_chosen, signing_key
 
-STATEMENTS_LEVEL = 7  # the feature level that knows statements, and the public access block
 SIGNING_DAYS = range(-7, 2)
 """From today: a presigned link lives for up to a week, and a client's clock may be ahead."""
 
@@ -74,7 +74,7 @@ class UserRequests:
         page: list[m.Account] = []
         names = sorted(name for name in by_name if name > request.after and not by_name[name].provider)
         for each in [by_name[name] for name in names[:MAX_ACCOUNTS]]:
-            if len(each.keys) > FORMER_MAX_KEYS and peer.level < 6:
+            if len(each.keys) > FORMER_MAX_KEYS and peer.level < LEVEL_6:
                 raise VersionMismatch(f"{each.user.name} has more keys than this client can show", hint="upgrade it")
             groups = tuple(group.name for group in accounts.groups_of(each.user.name))
             if (count := count + len(each.keys) + len(groups) // 4) > MAX_ACCOUNTS * FORMER_MAX_KEYS:

@@ -14,6 +14,7 @@ from attrs import define, fields, frozen
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, Sentence
 from dfs.protocol.lineage import MAX_RUNS, Run
 from dfs.protocol.messages import Expiry, FolderRename, FolderSettings, KeepBackup
@@ -100,10 +101,10 @@ class History:
     holder: Holder = Holder.TRASH
     snapshot: U64 = 0
     origin_digest: Bytes32 | None = None
-    order: Annotated[U64 | None, Since(6)] = None
-    has_default_lock: Annotated[bool, Since(6)] = False
-    aged_from: Annotated[U64 | None, Since(6)] = None
-    former_age_ms: Annotated[U64 | None, Since(6)] = None
+    order: Annotated[U64 | None, Since(LEVEL_6)] = None
+    has_default_lock: Annotated[bool, Since(LEVEL_6)] = False
+    aged_from: Annotated[U64 | None, Since(LEVEL_6)] = None
+    former_age_ms: Annotated[U64 | None, Since(LEVEL_6)] = None
 
 
 _NO_HISTORY = History()
@@ -127,14 +128,14 @@ class FileRecord:
     count: U32
     created_ms: U64  # wall time, for display
     epoch: U32  # of the writer that committed it
-    ends_ms: Annotated[U64, Since(3)] = 0
-    properties: Annotated[Properties | None, Since(3)] = None
-    extents: Annotated[U64, Since(3)] = 0
-    changed_ms: Annotated[U64, Since(5)] = 0
+    ends_ms: Annotated[U64, Since(LEVEL_3)] = 0
+    properties: Annotated[Properties | None, Since(LEVEL_3)] = None
+    extents: Annotated[U64, Since(LEVEL_3)] = 0
+    changed_ms: Annotated[U64, Since(LEVEL_5)] = 0
     spec: Spec = None
-    since: Annotated[U64, Since(5)] = 0
-    history: Annotated[History | None, Since(5)] = None
-    restored_ms: Annotated[U64, Since(6)] = 0
+    since: Annotated[U64, Since(LEVEL_5)] = 0
+    history: Annotated[History | None, Since(LEVEL_5)] = None
+    restored_ms: Annotated[U64, Since(LEVEL_6)] = 0
 
     @property
     def state(self) -> FileState:
@@ -186,9 +187,9 @@ class FolderRecord:
     schedule_ms: U64 = 0
     feed_from: U64 = 0
     feed_rows: U64 = 0
-    is_removed: Annotated[bool, Since(6)] = False
-    listened_ms: Annotated[U64, Since(7)] = 0
-    mirrored: Annotated[U8, Since(8)] = 0
+    is_removed: Annotated[bool, Since(LEVEL_6)] = False
+    listened_ms: Annotated[U64, Since(LEVEL_7)] = 0
+    mirrored: Annotated[U8, Since(LEVEL_8)] = 0
 
     def has_feed(self, time_ms: int) -> bool:
         """Whether changes are recorded at this cluster time."""
@@ -256,8 +257,8 @@ class UsageRecord:
     files: U64 = 0
     bytes: U64 = 0
     quota: U64 | None = None
-    floor: Annotated[U64, Since(5)] = 0
-    past: Annotated[PastUsage | None, Since(5)] = None
+    floor: Annotated[U64, Since(LEVEL_5)] = 0
+    past: Annotated[PastUsage | None, Since(LEVEL_5)] = None
 
 
 @frozen
@@ -269,8 +270,9 @@ class RenameRecord:
     replace: bool
     after: Name
     progress: FolderRename
-    has_own_quota: Annotated[bool, Since(5)] = False  # the quota came along, so it refuses none of the files
-    audit_fields: Annotated[bytes, Blob(MAX_AUDIT_FIELDS), Since(8)] = b""  # who asked, for the lines of later steps
+    has_own_quota: Annotated[bool, Since(LEVEL_5)] = False  # the quota came along, so it refuses none of the files
+    # Who asked, for the audit lines of later steps.
+    audit_fields: Annotated[bytes, Blob(MAX_AUDIT_FIELDS), Since(LEVEL_8)] = b""
 
 
 @frozen
@@ -285,7 +287,7 @@ class ExpiryRecord:
     wall_ms: U64
     cluster_ms: U64
     due_ms: U64
-    scheduled: Annotated[bytes, Blob(MAX_NAME), Since(6)] = b""
+    scheduled: Annotated[bytes, Blob(MAX_NAME), Since(LEVEL_6)] = b""
 
 
 @record
@@ -314,7 +316,7 @@ class ExtentRecord:
     content: U64
     offset: U64
     length: U64
-    part: Annotated[U16, Since(4)] = 0  # place of its part in a multipart upload, from 1
+    part: Annotated[U16, Since(LEVEL_4)] = 0  # place of its part in a multipart upload, from 1
 
 
 @frozen
@@ -324,8 +326,8 @@ class ExtentList:
     holders: U32
     rows: U32
     length: U64
-    parts: Annotated[U16, Since(4)] = 0  # of the multipart upload that made it
-    recorded: Annotated[U32, Since(4)] = 0  # rows that recipes on chunk servers have
+    parts: Annotated[U16, Since(LEVEL_4)] = 0  # of the multipart upload that made it
+    recorded: Annotated[U32, Since(LEVEL_4)] = 0  # rows that recipes on chunk servers have
 
 
 @record
@@ -467,7 +469,7 @@ class MultipartRecord:
     file_id: U64 = 0
     file: FileRecord | None = None
     spec: Spec = None
-    began_ms: Annotated[U64, Since(6)] = 0  # cluster time
+    began_ms: Annotated[U64, Since(LEVEL_6)] = 0  # cluster time
 
 
 @record
@@ -487,8 +489,8 @@ class UploadRecord:
     began_ms: U64 = 0  # cluster time
     created_ms: U64 = 0  # wall time
     replaces: Replaces = NOTHING
-    properties: Annotated[Properties | None, Since(3)] = None
-    part: Annotated[PartKey | None, Since(4)] = None
+    properties: Annotated[Properties | None, Since(LEVEL_3)] = None
+    part: Annotated[PartKey | None, Since(LEVEL_4)] = None
     spec: Spec = None
 
 
@@ -519,7 +521,7 @@ class ChunkRecord:
     sha256: Bytes32
     nodes: Annotated[tuple[U32, ...], AtMost(MAX_NODES_OF_A_CHUNK)]
     tried: Annotated[tuple[U32, ...], AtMost(MAX_NODES_OF_A_CHUNK)]
-    scheme: Annotated[Scheme | None, Since(5)] = None
+    scheme: Annotated[Scheme | None, Since(LEVEL_5)] = None
     fast_hashes: FastHashes = ()
 
     def wants(self, chunk: int, index: int, replication: int) -> int:
@@ -644,11 +646,11 @@ class RebuildRecord:
 
     file_id: U64
     generation: U64
-    known_below: Annotated[U64, Since(6)] = 0
-    stamp: Annotated[U64, Since(6)] = 0
-    keeps_redundancy: Annotated[bool, Since(6)] = False
-    unknown_from: Annotated[U64, Since(6)] = 0
-    unknown_below: Annotated[U64, Since(6)] = 0
+    known_below: Annotated[U64, Since(LEVEL_6)] = 0
+    stamp: Annotated[U64, Since(LEVEL_6)] = 0
+    keeps_redundancy: Annotated[bool, Since(LEVEL_6)] = False
+    unknown_from: Annotated[U64, Since(LEVEL_6)] = 0
+    unknown_below: Annotated[U64, Since(LEVEL_6)] = 0
 
     @property
     def is_merge(self) -> bool:
@@ -771,15 +773,15 @@ class KeyRecord:
     info: KeyInfo
     sealed_by: U32
     sealed: Bytes32
-    sealed_chosen: Annotated[bytes, Blob(MAX_CHOSEN), Since(5)] = b""
+    sealed_chosen: Annotated[bytes, Blob(MAX_CHOSEN), Since(LEVEL_5)] = b""
 
 
 @frozen
 class AccountRecord:
     user: User
     keys: Annotated[tuple[KeyRecord, ...], AtMost(MAX_KEYS)] = ()
-    terms: Annotated[UserTerms, Since(6)] = UserTerms()
-    provider: Annotated[Provider | None, Since(6)] = None  # see apply.cluster.providers
+    terms: Annotated[UserTerms, Since(LEVEL_6)] = UserTerms()
+    provider: Annotated[Provider | None, Since(LEVEL_6)] = None  # see apply.cluster.providers
 
     @property
     def policies(self) -> tuple[str, ...]:
@@ -798,7 +800,7 @@ class AccessRecord:
     protected: bool = False
     users: U32 = 0
     revoked: Annotated[tuple[U64, ...], AtMost(MAX_REVOKED)] = ()
-    at_rest: Annotated[bool, Since(5)] = False  # only chunk servers with encrypted disks are admitted
+    at_rest: Annotated[bool, Since(LEVEL_5)] = False  # only chunk servers with encrypted disks are admitted
 
 
 @define
@@ -824,26 +826,26 @@ class Head:
     garbage: U64 = 0
     chunks: U64 = 0
     hash: Bytes32 = bytes(32)
-    keep_ms: Annotated[U64, Since(3)] = 0
-    waiting: Annotated[U64, Since(3)] = 0
-    waiting_bytes: Annotated[U64, Since(3)] = 0
-    reserved: Annotated[U64, Since(4)] = 0  # odd values of file_counter up to here belong to ranges
-    wall_offset_ms: Annotated[U64, Since(5)] = 0  # wall time minus cluster time, as a leader last told it
-    stamp: Annotated[U64, Since(5)] = 0  # the last one that was issued
-    first_stamp: Annotated[U64, Since(5)] = 0
-    floor: Annotated[U64, Since(5)] = 0  # of all folders that have no row of usage
-    highest_floor: Annotated[U64, Since(5)] = 0  # of any folder
-    stand_ins: Annotated[U64, Since(5)] = 0  # in the trash, where ``waiting`` does not count them
-    held_bytes: Annotated[U64, Since(5)] = 0  # of the files without a name that ``waiting_bytes`` does not count
-    position_offset: Annotated[U64, Since(6)] = 0  # see ChangePage
-    first_position: Annotated[U64, Since(6)] = 0
-    marked_bytes: Annotated[U64, Since(6)] = 0  # of the files that may wait for their conversion
-    changes: Annotated[U64, Since(7)] = 0  # see Lineage; 0 until the first run
-    changed_ms: Annotated[U64, Since(7)] = 0
-    whole_mirrors: Annotated[tuple[MirrorName, ...], AtMost(MAX_WHOLE_MIRRORS), Since(8)] = ()  # each change asks
-    audit_start: Annotated[U64, Since(8)] = 0  # the position of the first row of schema.AUDIT
-    audit_end: Annotated[U64, Since(8)] = 0  # that of the next one
-    audit_gap: Annotated[GapCause, Since(8)] = GapCause.NONE  # since the last row
+    keep_ms: Annotated[U64, Since(LEVEL_3)] = 0
+    waiting: Annotated[U64, Since(LEVEL_3)] = 0
+    waiting_bytes: Annotated[U64, Since(LEVEL_3)] = 0
+    reserved: Annotated[U64, Since(LEVEL_4)] = 0  # odd values of file_counter up to here belong to ranges
+    wall_offset_ms: Annotated[U64, Since(LEVEL_5)] = 0  # wall time minus cluster time, as a leader last told it
+    stamp: Annotated[U64, Since(LEVEL_5)] = 0  # the last one that was issued
+    first_stamp: Annotated[U64, Since(LEVEL_5)] = 0
+    floor: Annotated[U64, Since(LEVEL_5)] = 0  # of all folders that have no row of usage
+    highest_floor: Annotated[U64, Since(LEVEL_5)] = 0  # of any folder
+    stand_ins: Annotated[U64, Since(LEVEL_5)] = 0  # in the trash, where ``waiting`` does not count them
+    held_bytes: Annotated[U64, Since(LEVEL_5)] = 0  # of the files without a name that ``waiting_bytes`` does not count
+    position_offset: Annotated[U64, Since(LEVEL_6)] = 0  # see ChangePage
+    first_position: Annotated[U64, Since(LEVEL_6)] = 0
+    marked_bytes: Annotated[U64, Since(LEVEL_6)] = 0  # of the files that may wait for their conversion
+    changes: Annotated[U64, Since(LEVEL_7)] = 0  # see Lineage; 0 until the first run
+    changed_ms: Annotated[U64, Since(LEVEL_7)] = 0
+    whole_mirrors: Annotated[tuple[MirrorName, ...], AtMost(MAX_WHOLE_MIRRORS), Since(LEVEL_8)] = ()  # each change asks
+    audit_start: Annotated[U64, Since(LEVEL_8)] = 0  # the position of the first row of schema.AUDIT
+    audit_end: Annotated[U64, Since(LEVEL_8)] = 0  # that of the next one
+    audit_gap: Annotated[GapCause, Since(LEVEL_8)] = GapCause.NONE  # since the last row
 
     def copied(self) -> Head:
         """A copy of the head.  This runs for every command, so it avoids ``copy``, which takes ten times as long."""

@@ -31,7 +31,7 @@ from dfs.metaserver.tables.records import (
     UnderReplicated,
 )
 from dfs.metaserver.tables.table import MARK, Record, Table
-from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.levels import LEVEL, LEVEL_6
 from dfs.protocol.messages.audit import AuditedName
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.users import MAX_GROUPS, Group
@@ -261,7 +261,7 @@ class Transaction:
     def put_named_file(self, file_id: int, file: FileRecord) -> None:
         """Store a file, and give it its name."""
         self._put_file(file_id, file)
-        self.put(schema.NAMES, file.name, NameRow(file_id, copy_of(file) if self.has_level(6) else b""))
+        self.put(schema.NAMES, file.name, NameRow(file_id, copy_of(file) if self.has_level(LEVEL_6) else b""))
 
     def names(self, prefix: str, after: str, limit: int) -> list[str]:
         """The first names with a prefix; behind ``after``, which has it too, unless that is ""."""
@@ -349,7 +349,7 @@ class Transaction:
             self.put(schema.UNDER_REPLICATED, file_id, index, UnderReplicated(recorded, wanted))
         elif self.has(schema.UNDER_REPLICATED, file_id, index):
             self.put(schema.UNDER_REPLICATED, file_id, index, None)
-        if 0 < wanted < recorded and self.has_level(6):
+        if 0 < wanted < recorded and self.has_level(LEVEL_6):
             self.put(schema.OVER_REPLICATED, file_id, index, MARK)
         elif not had_none and self.has(schema.OVER_REPLICATED, file_id, index):
             self.put(schema.OVER_REPLICATED, file_id, index, None)

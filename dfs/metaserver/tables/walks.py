@@ -6,6 +6,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import Check, Stage, Walker, WalkRecord
 from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.levels import LEVEL_6
 
 ROUTINE_MS = 30 * 86_400_000
 """From one walk to the next if nothing asks for one.  Such a walk is expected to find nothing."""
@@ -19,7 +20,7 @@ NEVER_WALKED = WalkRecord(stage=Stage.TRACING)
 
 def conversions_walk(state: Transaction) -> WalkRecord | None:
     """The record of the walk for conversions.  None while entries below level 6 are replayed, which keep no marks."""
-    return (state.get(schema.WALKS, Walker.CONVERSIONS) or NEVER_WALKED) if state.has_level(6) else None
+    return (state.get(schema.WALKS, Walker.CONVERSIONS) or NEVER_WALKED) if state.has_level(LEVEL_6) else None
 
 
 def read_conversions_walk(store: IKeyValueStore) -> WalkRecord | None:

@@ -14,7 +14,7 @@ from dfs.metaserver.apply.sessions import MAX_SESSIONS
 from dfs.metaserver.tables.schema import pin_of
 from dfs.metaserver.tables.trash import list_trash
 from dfs.metaserver.test.memory_folder import MemoryFolder
-from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.messages import (
     ChunkCommit,
     CommitOutcome,

@@ -14,7 +14,8 @@ from dfs.protocol import messages as m
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.link import Link
 from dfs.protocol.errors import DeadlinePassed, DFSError, Disconnected, NotLeader, Unavailable
-from dfs.protocol.interfaces import LEVEL, IConnection, Identity
+from dfs.protocol.interfaces import IConnection, Identity
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.values import CHUNK_SIZE, FileId, Generation, NodeNumber, Purpose, Role, cluster_id_of, file_digest
 from dfs.simulation.world.host import SimulatedHost, World

@@ -14,7 +14,7 @@ from dfs.metaserver.apply.answers import decode_answer
 from dfs.metaserver.tables.schema import pin_of
 from dfs.metaserver.test.bench import CHUNK, Bench, sha
 from dfs.protocol.errors import DFSError
-from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.messages import BeginRebuild, Operation
 from dfs.protocol.values import HISTORY_SHIFT, FileId, Generation
 from dfs.raft.interfaces import Command

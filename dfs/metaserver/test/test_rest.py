@@ -16,7 +16,7 @@ from dfs.metaserver.requests.backups import BackupRequests
 from dfs.metaserver.tables import backups, queries
 from dfs.metaserver.test.test_walks import WalkCase
 from dfs.protocol import messages as m
-from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.levels import LEVEL
 from dfs.runtime import rest
 from dfs.runtime.rest import CREDIT, Rest
 

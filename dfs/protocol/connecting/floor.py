@@ -21,7 +21,8 @@ from dfs.disk.interfaces import IDisk
 from dfs.protocol.connection.frames import FrameDecoder
 from dfs.protocol.connection.hello import ENTROPY_LENGTH, Handshake
 from dfs.protocol.errors import DFSError
-from dfs.protocol.interfaces import OLDEST_LEVEL, RELEASE_OF_LEVEL, Identity
+from dfs.protocol.interfaces import Identity
+from dfs.protocol.levels import OLDEST_LEVEL, RELEASE_OF_LEVEL
 from dfs.protocol.values import Purpose, Role
 from dfs.runtime.address import parse_address
 from dfs.runtime.errors import CommandFailed

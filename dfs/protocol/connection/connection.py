@@ -28,7 +28,8 @@ from dfs.protocol.connection.requests import Asked, Served, decode_request, enco
 from dfs.protocol.connection.streams import StreamSlot
 from dfs.protocol.connection.transport import Port, loopback_ends
 from dfs.protocol.errors import BadRequest, DFSError, Disconnected, Forbidden, UnknownRequest
-from dfs.protocol.interfaces import LEVEL, IBlockSink, IConnection, IIncomingStream, IPut, IService, PeerInfo
+from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IPut, IService, PeerInfo
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.limits import (
     BULK_BUFFER,
     CONTROL_BUFFER,

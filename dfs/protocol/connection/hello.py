@@ -56,7 +56,8 @@ from dfs.codec.fields import U8, U64, Bytes16, Bytes32, Raw, Text
 from dfs.codec.record import record
 from dfs.protocol.connection.frames import Frame, FrameType, encode_frame
 from dfs.protocol.errors import BadRequest, DFSError, Forbidden, PermissionDenied, VersionMismatch, WrongCluster
-from dfs.protocol.interfaces import OLDEST_LEVEL, RELEASE_OF_LEVEL, Identity
+from dfs.protocol.interfaces import Identity
+from dfs.protocol.levels import OLDEST_LEVEL, RELEASE_OF_LEVEL
 from dfs.protocol.messages.failures import decode_error
 from dfs.protocol.messages.keys import Claim, ClaimKind
 from dfs.protocol.messages.users import SessionToken

@@ -21,7 +21,7 @@ from dfs.protocol.connection.deadlines import Deadlines
 from dfs.protocol.connection.frames import HEADER_LENGTH, FrameType, encode_frame
 from dfs.protocol.connection.transport import Port
 from dfs.protocol.errors import BadRequest, Busy, Cancelled, DeadlinePassed, DFSError, Disconnected, InternalError
-from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.limits import MAX_BODY, MAX_INCOMING, MAX_OUTGOING
 from dfs.protocol.messages import table as wire
 from dfs.protocol.messages.failures import encode_error

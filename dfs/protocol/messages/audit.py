@@ -7,6 +7,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost, Blob, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_8
 from dfs.protocol.messages.users import AccessKey, Facts, UserName, Word
 from dfs.protocol.values import Name, NodeName
 
@@ -15,7 +16,6 @@ MAX_REPORTED = 64  # kinds of refusals in one report
 AUDIT_PIECES = 8  # of one page, of 65,535 bytes each
 FILE_HEAD = 64
 
-AUDIT_LEVEL = 8  # from which the tables hold the changes
 MAX_AUDIT_FIELDS = 0xFFFF  # bytes of JSON that describe one request
 MAX_AUDITED_NAMES = 32  # in one AuditedChange
 MAX_AUDITED_CHANGES = 512  # in one page
@@ -92,7 +92,7 @@ class AuditPage:
     pieces: Annotated[tuple[Annotated[bytes, Blob(0xFFFF)], ...], AtMost(AUDIT_PIECES)]
     head: Annotated[bytes, Blob(FILE_HEAD)]
     offset: U64
-    unwritten: Annotated[U64, Since(8)] = 0
+    unwritten: Annotated[U64, Since(LEVEL_8)] = 0
 
 
 class Effect(enum.IntEnum):

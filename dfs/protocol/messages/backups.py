@@ -6,6 +6,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_6, LEVEL_7
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.safety import SupersededFolders
 from dfs.protocol.values import FileId, PartKey
@@ -46,7 +47,7 @@ class TablesOpened:
     state_hash: Bytes32
     salt: Bytes16
     key: Bytes32
-    position: Annotated[Lineage | None, Since(7)] = None
+    position: Annotated[Lineage | None, Since(LEVEL_7)] = None
 
 
 @record
@@ -74,7 +75,7 @@ class KeepBackup:
     file_id: FileId
     moment: TablesMoment
     length: U64
-    lost: Annotated[tuple[FileId, ...], AtMost(MAX_LOST), Since(6)] = ()
+    lost: Annotated[tuple[FileId, ...], AtMost(MAX_LOST), Since(LEVEL_6)] = ()
 
 
 @record

@@ -16,16 +16,8 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes32, Since
 from dfs.codec.record import record
-from dfs.protocol.limits import (
-    MAX_MEDIUM,
-    MAX_TOGETHER,
-    MEDIUM_LEVEL,
-    SHARD_BATCH_LEVEL,
-    SHARED_LEVEL,
-    SHORT_CIRCUIT_LEVEL,
-    Hint,
-    Sentence,
-)
+from dfs.protocol.levels import LEVEL_3, LEVEL_5, MEDIUM_LEVEL, SHARD_BATCH_LEVEL, SHARED_LEVEL, SHORT_CIRCUIT_LEVEL
+from dfs.protocol.limits import MAX_MEDIUM, MAX_TOGETHER, Hint, Sentence
 from dfs.protocol.messages.chunks import ChunkCommit, CommitShards, DurableReplicas
 from dfs.protocol.messages.files import ChunkInfo, FileInfo, GetFile, Operation
 from dfs.protocol.redundancy import Scheme
@@ -62,7 +54,7 @@ class NewUpload:
     name: Name
     size: U32
     replaces: Replaces = NOTHING
-    properties: Annotated[Properties | None, Since(3)] = None
+    properties: Annotated[Properties | None, Since(LEVEL_3)] = None
     spec: Spec = None
 
 
@@ -114,7 +106,7 @@ class GrantedUpload:
     file_id: FileId
     generation: Generation
     mac: Bytes32
-    note: Annotated[Name, Since(5)] = ""  # as in a Placement
+    note: Annotated[Name, Since(LEVEL_5)] = ""  # as in a Placement
 
 
 @record

@@ -7,13 +7,13 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Since
 from dfs.codec.record import record
-from dfs.protocol.limits import ERASING_LEVEL, FAST_SHARDS_LEVEL, MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, Sentence
+from dfs.protocol.levels import ERASING_LEVEL, FAST_HASH_LEVEL, FAST_SHARDS_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7
+from dfs.protocol.limits import MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, Sentence
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.keys import Protection
 from dfs.protocol.messages.removal import Removal
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import (
-    FAST_HASH_LEVEL,
     MAX_REPLICATION,
     Address,
     Description,
@@ -44,9 +44,9 @@ class Register:
     total: U64
     free: U64
     number: U64
-    encrypted: Annotated[bool, Since(5)] = False  # its folder, as in DiskInfo
-    available: Annotated[U64 | None, Since(6)] = None  # as in Heartbeat
-    position: Annotated[Lineage | None, Since(7)] = None  # the latest that a leader has told this folder
+    encrypted: Annotated[bool, Since(LEVEL_5)] = False  # its folder, as in DiskInfo
+    available: Annotated[U64 | None, Since(LEVEL_6)] = None  # as in Heartbeat
+    position: Annotated[Lineage | None, Since(LEVEL_7)] = None  # the latest that a leader has told this folder
 
 
 @record
@@ -58,7 +58,7 @@ class Registered:
     heartbeat_ms: U32
     cluster_time_ms: U64
     inventory: bool
-    highest: Annotated[U64, Since(7)] = 0
+    highest: Annotated[U64, Since(LEVEL_7)] = 0
 
 
 class JobKind(enum.IntEnum):
@@ -122,7 +122,7 @@ class Job:
     targets: Targets
     grant: Grant | None
     removal: Removal | None = None
-    recode: Annotated[Recode | None, Since(5)] = None
+    recode: Annotated[Recode | None, Since(LEVEL_5)] = None
     is_in_doubt: Annotated[bool, Since(ERASING_LEVEL)] = False
 
 
@@ -181,7 +181,7 @@ class JobResult:
     number: U64
     code: U16
     message: Sentence
-    recoded: Annotated[Recoded | None, Since(5)] = None
+    recoded: Annotated[Recoded | None, Since(LEVEL_5)] = None
 
 
 @record
@@ -208,9 +208,9 @@ class Heartbeat:
     results: Annotated[tuple[JobResult, ...], AtMost(MAX_JOBS)]
     clients: U32 = 0
     client_rate: U64 = 0
-    ring: Annotated[U64, Since(4)] = 0  # the version of its key ring
-    available: Annotated[U64 | None, Since(6)] = None
-    is_freeing: Annotated[bool, Since(6)] = False
+    ring: Annotated[U64, Since(LEVEL_4)] = 0  # the version of its key ring
+    available: Annotated[U64 | None, Since(LEVEL_6)] = None
+    is_freeing: Annotated[bool, Since(LEVEL_6)] = False
 
 
 @record
@@ -227,9 +227,9 @@ class HeartbeatAnswer:
     inventory: bool
     jobs: Annotated[tuple[Job, ...], AtMost(MAX_JOBS)]
     next_ms: U32 = 0
-    protection: Annotated[Protection | None, Since(4)] = None
-    tables: Annotated[U64, Since(6)] = 0
-    position: Annotated[Lineage | None, Since(7)] = None  # of the leader's lineage
+    protection: Annotated[Protection | None, Since(LEVEL_4)] = None
+    tables: Annotated[U64, Since(LEVEL_6)] = 0
+    position: Annotated[Lineage | None, Since(LEVEL_7)] = None  # of the leader's lineage
     is_forked: Annotated[bool, Since(ERASING_LEVEL)] = False  # the leader has an open fork
 
 
@@ -372,7 +372,7 @@ class ChunkWritten:
     sha256: Sha256
     replicas: DurableReplicas
     dropped: Annotated[tuple[NodeName, ...], AtMost(MAX_REPLICATION)]
-    receipt: Annotated[Bytes32 | None, Since(5)] = None
+    receipt: Annotated[Bytes32 | None, Since(LEVEL_5)] = None
 
 
 @record
@@ -388,7 +388,7 @@ class GetChunk:
     offset: U32
     length: U32
     grant: Readable = None
-    from_disk: Annotated[bool, Since(7)] = False
+    from_disk: Annotated[bool, Since(LEVEL_7)] = False
 
 
 @record

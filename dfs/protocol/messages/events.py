@@ -9,6 +9,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U64, AtMost, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_8
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.notify import MAX_EVENT_TARGETS, EventId, TargetName
 from dfs.protocol.values import Name
@@ -79,7 +80,7 @@ class FeedPosition:
     target: TargetName
     stamp: U64
     missed_ms: U64 = 0
-    skipped: Annotated[Skipped | None, Since(8)] = None
+    skipped: Annotated[Skipped | None, Since(LEVEL_8)] = None
 
 
 @record

@@ -7,6 +7,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U32, U64, AtMost, Bytes32, Since
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_5
 from dfs.protocol.limits import MAX_VERDICTS, Sentence
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import FileId, Name, NodeName, NodeState
@@ -61,4 +62,4 @@ class Explanation:
     next_ms: U32
     verdicts: Annotated[tuple[Verdict, ...], AtMost(MAX_VERDICTS)]
     others: U32
-    scheme: Annotated[Scheme | None, Since(5)] = None  # of a coded chunk
+    scheme: Annotated[Scheme | None, Since(LEVEL_5)] = None  # of a coded chunk

@@ -12,20 +12,19 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.limits import (
-    MAX_CHUNK_SERVERS,
-    MAX_DELIMITER,
-    MAX_NODES,
-    MAX_PAGE,
-    MAX_PATH,
-    MAX_PLACEMENTS,
+from dfs.protocol.levels import (
+    FAST_HASH_LEVEL,
+    LEVEL_3,
+    LEVEL_4,
+    LEVEL_5,
+    LEVEL_6,
+    LEVEL_7,
     SHARED_LEVEL,
     SHORT_CIRCUIT_LEVEL,
-    Token,
 )
+from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_DELIMITER, MAX_NODES, MAX_PAGE, MAX_PATH, MAX_PLACEMENTS, Token
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import (
-    FAST_HASH_LEVEL,
     MAX_REPLICATION,
     NOTHING,
     Address,
@@ -48,8 +47,8 @@ from dfs.protocol.values import (
 )
 
 Delimiter = Annotated[str, Text(MAX_DELIMITER)]
-At = Annotated[When | None, Since(5)]
-Coded = Annotated[Scheme | None, Since(5)]
+At = Annotated[When | None, Since(LEVEL_5)]
+Coded = Annotated[Scheme | None, Since(LEVEL_5)]
 
 
 @record
@@ -62,7 +61,7 @@ class Operation:
     session: Bytes16
     sequence: U64
     floor: U64
-    fence: Annotated[U64, Since(5)] = 0
+    fence: Annotated[U64, Since(LEVEL_5)] = 0
 
 
 @record
@@ -78,8 +77,8 @@ class CreateUpload:
     replication: U8
     count: U16
     replaces: Replaces = NOTHING
-    properties: Annotated[Properties | None, Since(3)] = None
-    part: Annotated[PartKey | None, Since(4)] = None
+    properties: Annotated[Properties | None, Since(LEVEL_3)] = None
+    part: Annotated[PartKey | None, Since(LEVEL_4)] = None
     spec: Spec = None
     scheme: Coded = None
 
@@ -118,7 +117,7 @@ class Placement:
     quorum: U8  # replicas that must be durable before a commit
     grant: Grant | None
     committed: CommittedChunk | None
-    note: Annotated[Name, Since(5)] = ""
+    note: Annotated[Name, Since(LEVEL_5)] = ""
     scheme: Coded = None
     takes_fast_hashes: Annotated[bool, Since(FAST_HASH_LEVEL)] = False
 
@@ -172,7 +171,7 @@ class ReplaceChunk:
     index: U32
     generation: Generation
     avoid: Annotated[tuple[NodeName, ...], AtMost(MAX_NODES)]
-    preference: Annotated[Preference | None, Since(4)] = None
+    preference: Annotated[Preference | None, Since(LEVEL_4)] = None
 
 
 @record
@@ -204,7 +203,7 @@ class CommitFile:
     size: U64
     count: U32
     digest: Sha256
-    properties: Annotated[Properties | None, Since(4)] = None
+    properties: Annotated[Properties | None, Since(LEVEL_4)] = None
 
 
 @record
@@ -234,13 +233,13 @@ class FileInfo:
     chunk_size: U32
     count: U32
     created_ms: U64
-    properties: Annotated[Properties | None, Since(3)] = None
-    changed_ms: Annotated[U64, Since(5)] = 0
+    properties: Annotated[Properties | None, Since(LEVEL_3)] = None
+    changed_ms: Annotated[U64, Since(LEVEL_5)] = 0
     spec: Spec = None
-    version_id: Annotated[U64, Since(5)] = 0
-    origin: Annotated[U64, Since(5)] = 0
-    origin_digest: Annotated[Sha256 | None, Since(5)] = None
-    restored_ms: Annotated[U64, Since(6)] = 0
+    version_id: Annotated[U64, Since(LEVEL_5)] = 0
+    origin: Annotated[U64, Since(LEVEL_5)] = 0
+    origin_digest: Annotated[Sha256 | None, Since(LEVEL_5)] = None
+    restored_ms: Annotated[U64, Since(LEVEL_6)] = 0
 
     @property
     def lock(self) -> Lock | None:
@@ -269,7 +268,7 @@ class GetFile:
 
     name: Name | None
     file_id: FileId | None
-    properties: Annotated[bool, Since(3)] = False
+    properties: Annotated[bool, Since(LEVEL_3)] = False
     when: At = None
 
 
@@ -329,7 +328,7 @@ class ChunkInfo:
     sha256: Sha256
     replicas: Annotated[tuple[Replica, ...], AtMost(4 * MAX_REPLICATION)]
     grant: Readable = None
-    stripe: Annotated[Stripe | None, Since(5)] = None
+    stripe: Annotated[Stripe | None, Since(LEVEL_5)] = None
     fast_hashes: FastHashes = ()
     places: Annotated[tuple[ReplicaPlace, ...], AtMost(MAX_REPLICATION), Since(SHORT_CIRCUIT_LEVEL)] = ()
 
@@ -359,7 +358,7 @@ class ListChunks:
     file_id: FileId
     first_index: U32
     limit: U16
-    shown_by: Annotated[ShownBy | None, Since(4)] = None
+    shown_by: Annotated[ShownBy | None, Since(LEVEL_4)] = None
 
 
 @record
@@ -380,8 +379,8 @@ class ListFiles:
     prefix: Name
     token: Token
     limit: U16
-    delimiter: Annotated[Delimiter, Since(3)] = ""
-    properties: Annotated[bool, Since(3)] = False
+    delimiter: Annotated[Delimiter, Since(LEVEL_3)] = ""
+    properties: Annotated[bool, Since(LEVEL_3)] = False
     when: At = None
 
 
@@ -394,7 +393,7 @@ class FilePage:
 
     files: Annotated[tuple[FileInfo, ...], AtMost(MAX_PAGE)]
     token: Token
-    folders: Annotated[tuple[Name, ...], AtMost(MAX_PAGE), Since(3)] = ()
+    folders: Annotated[tuple[Name, ...], AtMost(MAX_PAGE), Since(LEVEL_3)] = ()
 
 
 @record
@@ -409,8 +408,8 @@ class SetProperties:
     version: U64
     properties: Properties
     former: Properties | None
-    version_id: Annotated[U64 | None, Since(5)] = None  # change the tags of this S3 version
-    by_import: Annotated[bool, Since(6)] = False  # see Provenance.is_amended
+    version_id: Annotated[U64 | None, Since(LEVEL_5)] = None  # change the tags of this S3 version
+    by_import: Annotated[bool, Since(LEVEL_6)] = False  # see Provenance.is_amended
 
 
 @record
@@ -421,7 +420,7 @@ class Source:
     version: U64 = 0
     offset: U64 = 0
     length: U64 | None = None
-    version_id: Annotated[U64 | None, Since(5)] = None  # an S3 version in place of the present file
+    version_id: Annotated[U64 | None, Since(LEVEL_5)] = None  # an S3 version in place of the present file
 
 
 @record
@@ -505,8 +504,8 @@ class ListTrash:
 
     token: Token
     limit: U16
-    order: Annotated[TrashOrder, Since(7)] = TrashOrder.OLDEST
-    prefix: Annotated[Name, Since(7)] = ""
+    order: Annotated[TrashOrder, Since(LEVEL_7)] = TrashOrder.OLDEST
+    prefix: Annotated[Name, Since(LEVEL_7)] = ""
 
 
 @record
@@ -518,8 +517,8 @@ class TrashedFile:
 
     info: FileInfo
     ends_ms: U64
-    until: Annotated[U64, Since(5)] = 0
-    until_ms: Annotated[U64, Since(5)] = 0
+    until: Annotated[U64, Since(LEVEL_5)] = 0
+    until_ms: Annotated[U64, Since(LEVEL_5)] = 0
 
 
 @record
@@ -537,7 +536,7 @@ class RestoreFile:
     operation: Operation
     file_id: FileId
     name: Name
-    replaces: Annotated[U64, Since(5)] = NOTHING
+    replaces: Annotated[U64, Since(LEVEL_5)] = NOTHING
 
 
 @record
@@ -551,7 +550,7 @@ class Survey:
 
     after: Token
     limit: U16
-    prefix: Annotated[Name, Since(6)] = ""
+    prefix: Annotated[Name, Since(LEVEL_6)] = ""
 
 
 @record
@@ -578,7 +577,7 @@ class SurveyedChunk:
     sha256: Sha256
     nodes: Annotated[tuple[U32, ...], AtMost(MAX_NODES)]
     grant: Readable = None
-    stripe: Annotated[SurveyedStripe | None, Since(5)] = None
+    stripe: Annotated[SurveyedStripe | None, Since(LEVEL_5)] = None
 
 
 @record
@@ -592,8 +591,8 @@ class SurveyedFile:
 
     info: FileInfo
     chunks: Annotated[tuple[SurveyedChunk, ...], AtMost(MAX_PAGE)]
-    is_past: Annotated[bool, Since(6)] = False
-    is_shared: Annotated[bool, Since(6)] = False
+    is_past: Annotated[bool, Since(LEVEL_6)] = False
+    is_shared: Annotated[bool, Since(LEVEL_6)] = False
 
 
 @record
@@ -626,7 +625,7 @@ class DeleteFile:
     operation: Operation
     name: Name | None
     file_id: FileId | None
-    version: Annotated[U64, Since(4)] = 0
+    version: Annotated[U64, Since(LEVEL_4)] = 0
 
 
 @record

@@ -12,6 +12,7 @@ from typing import Annotated
 from dfs.codec.fields import U16, U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
+from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_8
 from dfs.protocol.limits import MAX_PAGE, Token
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.public import Public
@@ -21,7 +22,6 @@ from dfs.protocol.values import TAG, LockMode, Name, OwnProperty, Properties
 MAX_RULES = 100  # of one top folder
 MAX_FILTER_TAGS = 10  # of one rule; a file has no more
 MAX_FILTER_BYTES = 32 << 10  # of the tags in all rules of a top folder, so that the rules fit into a message twice
-FILTER_LEVEL = 6  # the feature level that knows ExpiryFilter
 NO_AGE_MS = 1  # the least ``older_after_ms`` of a rule, since 0 is never
 MAX_REMOVALS = 8  # of one top folder, whose settings are kept
 
@@ -54,7 +54,7 @@ class Schedule:
 
     every_ms: U64
     count: U16
-    after_rounds: Annotated[bool, Since(6)] = False
+    after_rounds: Annotated[bool, Since(LEVEL_6)] = False
 
 
 @record
@@ -94,7 +94,7 @@ class FolderSettings:
     versioning: Versioning = Versioning.OFF
     locking: Locking | None = None
     policy: Policy | None = None
-    is_exempt: Annotated[bool, Since(8)] = False
+    is_exempt: Annotated[bool, Since(LEVEL_8)] = False
 
 
 @record
@@ -143,7 +143,7 @@ class RemoveFolder:
 
     operation: Operation
     folder: Name
-    leaves_versions: Annotated[bool, Since(6)] = False
+    leaves_versions: Annotated[bool, Since(LEVEL_6)] = False
 
 
 @record
@@ -170,8 +170,8 @@ class RenameFolder:
     folder: Name
     target: Name
     replace: bool
-    exclusive: Annotated[bool, Since(5)] = False
-    leaves_settings: Annotated[bool, Since(5)] = False
+    exclusive: Annotated[bool, Since(LEVEL_5)] = False
+    leaves_settings: Annotated[bool, Since(LEVEL_5)] = False
 
 
 @record
@@ -209,7 +209,7 @@ class Usage:
     files: U64
     bytes: U64
     quota: U64 | None
-    past: Annotated[PastUsage | None, Since(5)] = None
+    past: Annotated[PastUsage | None, Since(LEVEL_5)] = None
 
 
 @record
@@ -284,10 +284,10 @@ class ExpiryRule:
     uploads_after_ms: U64 = 0
     name: Annotated[str, Text(255)] = ""
     enabled: bool = True
-    older_after_ms: Annotated[U64, Since(5)] = 0
-    keep_older: Annotated[U16, Since(5)] = 0
-    lone_markers: Annotated[bool, Since(5)] = False
-    filter: Annotated[ExpiryFilter | None, Since(6)] = None
+    older_after_ms: Annotated[U64, Since(LEVEL_5)] = 0
+    keep_older: Annotated[U16, Since(LEVEL_5)] = 0
+    lone_markers: Annotated[bool, Since(LEVEL_5)] = False
+    filter: Annotated[ExpiryFilter | None, Since(LEVEL_6)] = None
 
     def check(self) -> None:
         """Raises BadRequest if the filter is invalid, or is combined with aborting uploads."""

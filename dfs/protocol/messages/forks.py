@@ -8,6 +8,7 @@ from attrs import evolve
 
 from dfs.codec.fields import U8, U64, AtMost, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_8
 from dfs.protocol.limits import MAX_META_MEMBERS
 from dfs.protocol.lineage import Lineage, Order, compare, contains
 from dfs.protocol.messages.members import MetaMember
@@ -113,7 +114,7 @@ class LineageReport:
     members: Annotated[tuple[MetaMember, ...], AtMost(MAX_META_MEMBERS)] = ()
     parted: Annotated[tuple[NodeName, ...], AtMost(MAX_META_MEMBERS)] = ()
     rivals: Addresses = ()
-    level: Annotated[U8, Since(8)] = 0
+    level: Annotated[U8, Since(LEVEL_8)] = 0
 
     @property
     def is_leader(self) -> bool:

@@ -8,6 +8,7 @@ from typing import Annotated
 from dfs.codec.fields import U16, U32, U64, AtMost, Blob, Bytes16, Since, Text
 from dfs.codec.record import record
 from dfs.disk.probe import Condition, DiskState, Probe
+from dfs.protocol.levels import LEVEL_4, LEVEL_5, LEVEL_6
 from dfs.protocol.limits import ECHO_LENGTH, MAX_COMMITS, MAX_NODES, MAX_RANGES, Sentence
 from dfs.protocol.values import FileId, Generation, NodeName, NodeNumber, Position, Sha256
 
@@ -104,9 +105,9 @@ class ReportHealth:
     scrubbed: U64
     to_scrub: U64
     quarantined: U64
-    bad_paths: Annotated[tuple[BadPath, ...], AtMost(MAX_NODES), Since(4)] = ()
-    disk: Annotated[DiskInfo | None, Since(5)] = None
-    version: Annotated[ProgramVersion, Since(6)] = ""
+    bad_paths: Annotated[tuple[BadPath, ...], AtMost(MAX_NODES), Since(LEVEL_4)] = ()
+    disk: Annotated[DiskInfo | None, Since(LEVEL_5)] = None
+    version: Annotated[ProgramVersion, Since(LEVEL_6)] = ""
 
 
 @record
@@ -122,7 +123,7 @@ class SetAside:
     sha256: Sha256
     whole: bool
     expired: bool
-    was_trimmed: Annotated[bool, Since(6)] = False
+    was_trimmed: Annotated[bool, Since(LEVEL_6)] = False
 
 
 @record

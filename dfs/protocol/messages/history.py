@@ -12,6 +12,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U16, U64, AtMost, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_6, LEVEL_7
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages.files import Delimiter, FileInfo, Operation
 from dfs.protocol.messages.folders import HistorySettings, Locking, Versioning
@@ -177,7 +178,7 @@ class Version:
     is_latest: bool
     changed_ms: U64
     info: FileInfo | None
-    stamp: Annotated[U64, Since(6)] = 0
+    stamp: Annotated[U64, Since(LEVEL_6)] = 0
     marker_provenance: FromElsewhere = None
 
     @property
@@ -275,7 +276,7 @@ class SetLock:
     retention: Retention | None
     legal_hold: bool | None
     bypass: bool
-    by_import: Annotated[bool, Since(6)] = False  # see Provenance.is_amended
+    by_import: Annotated[bool, Since(LEVEL_6)] = False  # see Provenance.is_amended
 
 
 # ---- the feed
@@ -311,8 +312,8 @@ class Change:
     version_id: U64
     size: U64
     etag: Annotated[str, Text(255)]
-    cause: Annotated[Cause, Since(7)] = Cause.PLAIN
-    properties: Annotated[Properties | None, Since(7)] = None
+    cause: Annotated[Cause, Since(LEVEL_7)] = Cause.PLAIN
+    properties: Annotated[Properties | None, Since(LEVEL_7)] = None
 
 
 @record
@@ -323,7 +324,7 @@ class ListChanges:
 
     folder: Name
     after: U64 | None
-    properties: Annotated[bool, Since(7)] = False
+    properties: Annotated[bool, Since(LEVEL_7)] = False
 
 
 @record
@@ -336,5 +337,5 @@ class ChangePage:
     changes: Annotated[tuple[Change, ...], AtMost(MAX_PAGE)]
     position: U64
     more: bool
-    offset: Annotated[U64, Since(6)] = 0
-    first: Annotated[U64, Since(6)] = 0
+    offset: Annotated[U64, Since(LEVEL_6)] = 0
+    first: Annotated[U64, Since(LEVEL_6)] = 0

@@ -8,10 +8,11 @@ from typing import Annotated
 from dfs.codec.fields import U16, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
 from dfs.disk.watermarks import Fullness
+from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_7, OUTAGE_LEVEL
 from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, Sentence
 from dfs.protocol.messages.health import DiskInfo, ProgramVersion
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
-from dfs.protocol.messages.outages import MAX_OUTAGES, OUTAGE_LEVEL, ServeOutage
+from dfs.protocol.messages.outages import MAX_OUTAGES, ServeOutage
 from dfs.protocol.messages.safety import Alarm, DiskLabel
 from dfs.protocol.values import Address, NodeName, NodeState
 
@@ -54,10 +55,10 @@ class RoomFound:
     """
 
     is_short: bool
-    disk: Annotated[DiskInfo | None, Since(5)] = None
-    is_exhausted: Annotated[bool, Since(6)] = False
-    is_converting: Annotated[bool, Since(6)] = False
-    is_tight: Annotated[bool, Since(7)] = False
+    disk: Annotated[DiskInfo | None, Since(LEVEL_5)] = None
+    is_exhausted: Annotated[bool, Since(LEVEL_6)] = False
+    is_converting: Annotated[bool, Since(LEVEL_6)] = False
+    is_tight: Annotated[bool, Since(LEVEL_7)] = False
 
 
 @record
@@ -151,7 +152,7 @@ class MetaMember:
 
     name: NodeName
     address: Address
-    disk: Annotated[DiskInfo | None, Since(5)] = None
+    disk: Annotated[DiskInfo | None, Since(LEVEL_5)] = None
 
 
 @record
@@ -172,10 +173,10 @@ class ChunkServerInfo:
     quarantined_bytes: U64
     scrubbed: U64
     to_scrub: U64
-    disk: Annotated[DiskInfo | None, Since(5)] = None
-    fullness: Annotated[Fullness, Since(6)] = Fullness.ROOMY
-    total: Annotated[U64, Since(6)] = 0
-    version: Annotated[ProgramVersion, Since(6)] = ""
+    disk: Annotated[DiskInfo | None, Since(LEVEL_5)] = None
+    fullness: Annotated[Fullness, Since(LEVEL_6)] = Fullness.ROOMY
+    total: Annotated[U64, Since(LEVEL_6)] = 0
+    version: Annotated[ProgramVersion, Since(LEVEL_6)] = ""
 
 
 @record
@@ -199,8 +200,8 @@ class Status:
     debt_bytes: U64
     debt_single_copy: U64
     alarms: Annotated[tuple[Sentence, ...], AtMost(MAX_ALARMS)]
-    gateways: Annotated[tuple[GatewayInfo, ...], AtMost(MAX_GATEWAYS), Since(5)] = ()
-    typed_alarms: Annotated[tuple[Alarm, ...], AtMost(MAX_ALARMS), Since(6)] = ()
-    labels: Annotated[tuple[DiskLabel, ...], AtMost(MAX_CHUNK_SERVERS), Since(6)] = ()
-    version: Annotated[ProgramVersion, Since(6)] = ""
+    gateways: Annotated[tuple[GatewayInfo, ...], AtMost(MAX_GATEWAYS), Since(LEVEL_5)] = ()
+    typed_alarms: Annotated[tuple[Alarm, ...], AtMost(MAX_ALARMS), Since(LEVEL_6)] = ()
+    labels: Annotated[tuple[DiskLabel, ...], AtMost(MAX_CHUNK_SERVERS), Since(LEVEL_6)] = ()
+    version: Annotated[ProgramVersion, Since(LEVEL_6)] = ""
     outages: Annotated[tuple[ServeOutage, ...], AtMost(MAX_OUTAGES), Since(OUTAGE_LEVEL)] = ()

@@ -6,6 +6,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8
 from dfs.protocol.messages.sign_on import MAX_PROVIDERS, Outage
 from dfs.protocol.messages.space import TrashState
 from dfs.protocol.values import NodeName
@@ -91,12 +92,12 @@ class ReportGateway:
     name: NodeName
     url: Annotated[str, Text(1024)]
     metrics: Metrics
-    stopping: Annotated[bool, Since(5)] = False
-    local_url: Annotated[str, Text(1024), Since(5)] = ""
-    outages: Annotated[tuple[Outage, ...], AtMost(MAX_PROVIDERS), Since(6)] = ()
-    platform: Annotated[str, Text(16), Since(7)] = ""
-    unknown_proxies: Annotated[tuple[Word, ...], AtMost(MAX_PROXIES), Since(8)] = ()
-    uploads: Annotated[UploadLoad | None, Since(8)] = None
+    stopping: Annotated[bool, Since(LEVEL_5)] = False
+    local_url: Annotated[str, Text(1024), Since(LEVEL_5)] = ""
+    outages: Annotated[tuple[Outage, ...], AtMost(MAX_PROVIDERS), Since(LEVEL_6)] = ()
+    platform: Annotated[str, Text(16), Since(LEVEL_7)] = ""
+    unknown_proxies: Annotated[tuple[Word, ...], AtMost(MAX_PROXIES), Since(LEVEL_8)] = ()
+    uploads: Annotated[UploadLoad | None, Since(LEVEL_8)] = None
 
 
 @record
@@ -107,7 +108,7 @@ class GatewayInfo:
     url: Annotated[str, Text(1024)]
     is_silent: bool
     local_url: Annotated[str, Text(1024)] = ""
-    platform: Annotated[str, Text(16), Since(7)] = ""
+    platform: Annotated[str, Text(16), Since(LEVEL_7)] = ""
 
 
 @record
@@ -153,4 +154,4 @@ class Overview:
     routes: Annotated[tuple[CopyRoute, ...], AtMost(MAX_ROUTES)]
     dead_in_ms: U64 | None
     keep_ms: U64
-    trash: Annotated[TrashState, Since(7)] = TrashState()
+    trash: Annotated[TrashState, Since(LEVEL_7)] = TrashState()

@@ -15,6 +15,7 @@ from typing import Annotated
 from dfs.codec.fields import U64, AtMost, Blob, Bytes32, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.errors import PreconditionFailed
+from dfs.protocol.levels import LEVEL_6, LEVEL_8
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.folders import Usage
 from dfs.protocol.messages.users import PIECE_LENGTH, UserName
@@ -26,7 +27,6 @@ RESTORED = (1 << 64) - 1
 ALL_BUCKETS = "*"
 MIRROR_STATE = ".dfs-mirror.json"  # the file by which a copy is known
 MAX_WHOLE_MIRRORS = 8
-WHOLE_MIRROR_LEVEL = 8  # the feature level that brought them
 MAX_MIRROR_BUCKETS = 100  # on one page
 MAX_UNPROTECTED = 200  # buckets that one answer names
 
@@ -43,7 +43,7 @@ class MirrorReport:
     problem: Annotated[str, Text(MAX_MIRROR_TEXT)] = ""
     refused: U64 = 0
     held_deletes: U64 = 0
-    keeps_past: Annotated[bool | None, Since(6)] = None
+    keeps_past: Annotated[bool | None, Since(LEVEL_6)] = None
 
 
 @record
@@ -75,7 +75,7 @@ class Mirror:
     doubted: U64 = 0
     confirmed: U64 = 0
     report: MirrorReport = MirrorReport()
-    held_at: Annotated[U64, Since(6)] = 0
+    held_at: Annotated[U64, Since(LEVEL_6)] = 0
 
     @property
     def is_whole(self) -> bool:
@@ -112,7 +112,7 @@ class AddMirror:
     folder: Name
     user: UserName
     alarm_ms: U64
-    public_key: Annotated[bytes, Blob(32), Since(8)] = b""
+    public_key: Annotated[bytes, Blob(32), Since(LEVEL_8)] = b""
 
 
 @record
@@ -133,8 +133,8 @@ class ConfirmDeletes:
     operation: Operation
     name: MirrorName
     always: bool
-    count: Annotated[U64, Since(6)] = 0
-    bucket: Annotated[Name | None, Since(8)] = None
+    count: Annotated[U64, Since(LEVEL_6)] = 0
+    bucket: Annotated[Name | None, Since(LEVEL_8)] = None
 
 
 class MirrorStep(enum.IntEnum):

@@ -8,6 +8,7 @@ from typing import Annotated
 from dfs.codec.fields import U16, U32, U64, AtMost, Since
 from dfs.codec.record import record
 from dfs.disk.watermarks import Fullness
+from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_8
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_NODES, MAX_PAGE, MAX_PAUSED, Sentence
 from dfs.protocol.messages.health import DiskInfo
 from dfs.protocol.values import Address, NodeName, NodeNumber, NodeState
@@ -45,8 +46,8 @@ class NodeInfo:
     left_chunks: U64
     left_bytes: U64
     rate: U64
-    disk: Annotated[DiskInfo | None, Since(5)] = None
-    fullness: Annotated[Fullness, Since(6)] = Fullness.ROOMY
+    disk: Annotated[DiskInfo | None, Since(LEVEL_5)] = None
+    fullness: Annotated[Fullness, Since(LEVEL_6)] = Fullness.ROOMY
 
 
 @record
@@ -172,7 +173,7 @@ class Event:
     count: U64
     bytes: U64
     detail: Sentence
-    wall_ms: Annotated[U64, Since(8)] = 0
+    wall_ms: Annotated[U64, Since(LEVEL_8)] = 0
 
 
 @record
@@ -226,4 +227,4 @@ class Redundancy:
     limit: Sentence
     left_ms: U64 | None
     paused: Annotated[tuple[Sentence, ...], AtMost(MAX_PAUSED)]
-    obstacle: Annotated[RepairObstacle, Since(8)] = RepairObstacle.OTHER
+    obstacle: Annotated[RepairObstacle, Since(LEVEL_8)] = RepairObstacle.OTHER

@@ -6,6 +6,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost, Blob, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_6, LEVEL_7, LEVEL_8
 from dfs.protocol.limits import Sentence
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.values import NodeName
@@ -16,7 +17,6 @@ ALL_TARGETS = MAX_TARGETS + MAX_EVENT_TARGETS
 MAX_TARGET_LENGTH = 2048
 MAX_OWED = 128
 MAX_EVENT_NAME = 512  # bytes of a file's name in an EventId
-EVENTS_LEVEL = 7  # the feature level that knows bucket notifications
 
 TargetName = Annotated[str, Text(64)]
 
@@ -32,9 +32,9 @@ class NotifyTarget:
 
     text: Annotated[str, Text(MAX_TARGET_LENGTH)]
     is_command: bool = False
-    is_heartbeat: Annotated[bool, Since(6)] = False
-    name: Annotated[TargetName, Since(7)] = ""
-    token: Annotated[bytes, Blob(MAX_TARGET_LENGTH), Since(7)] = b""
+    is_heartbeat: Annotated[bool, Since(LEVEL_6)] = False
+    name: Annotated[TargetName, Since(LEVEL_7)] = ""
+    token: Annotated[bytes, Blob(MAX_TARGET_LENGTH), Since(LEVEL_7)] = b""
 
     @property
     def kind(self) -> str:
@@ -71,8 +71,8 @@ class Delivery:
 
     target: NotifyTarget
     failure: Annotated[str, Text(512)] = ""
-    stuck: Annotated[EventId | None, Since(8)] = None
-    skipped: Annotated[EventId | None, Since(8)] = None
+    stuck: Annotated[EventId | None, Since(LEVEL_8)] = None
+    skipped: Annotated[EventId | None, Since(LEVEL_8)] = None
 
 
 @record
@@ -112,7 +112,7 @@ class PollNotifications:
     gateway: NodeName
     tested: U64
     deliveries: Annotated[tuple[Delivery, ...], AtMost(ALL_TARGETS)]
-    owed: Annotated[tuple[AllClear, ...], AtMost(MAX_OWED), Since(6)] = ()
+    owed: Annotated[tuple[AllClear, ...], AtMost(MAX_OWED), Since(LEVEL_6)] = ()
 
 
 @record
@@ -133,4 +133,4 @@ class Notifications:
     sender: NodeName | None
     test: U64
     tested: U64
-    owed: Annotated[tuple[AllClear, ...], AtMost(MAX_OWED), Since(6)] = ()
+    owed: Annotated[tuple[AllClear, ...], AtMost(MAX_OWED), Since(LEVEL_6)] = ()

@@ -13,7 +13,6 @@ from dfs.protocol.values import Address, NodeName
 
 MAX_OUTAGES = 4  # machines whose report a member keeps
 MAX_PLACES = 16  # disks, machines or notes in one outage
-OUTAGE_LEVEL = 8
 
 _Text = Annotated[str, Text(MAX_LABEL)]
 _Places = Annotated[tuple[_Text, ...], AtMost(MAX_PLACES)]

@@ -11,6 +11,7 @@ from attrs import evolve
 
 from dfs.codec.fields import U64, AtMost, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_7
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.patterns import OWN_NAME, escaped
 from dfs.protocol.values import Name
@@ -176,7 +177,7 @@ class Statement:
         return evolve(self, patterns=filled(self.patterns), conditions=conditions)
 
 
-Statements = Annotated[tuple[Statement, ...], AtMost(MAX_STATEMENTS), Since(7)]
+Statements = Annotated[tuple[Statement, ...], AtMost(MAX_STATEMENTS), Since(LEVEL_7)]
 
 
 @record
@@ -254,7 +255,7 @@ class ListNamedPolicies:
     """List the policies whose names sort after ``after``; with ``of_user`` only those that this user has."""
 
     after: PolicyName
-    of_user: Annotated[str, Text(64), Since(7)] = ""
+    of_user: Annotated[str, Text(64), Since(LEVEL_7)] = ""
 
 
 @record

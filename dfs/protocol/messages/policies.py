@@ -6,7 +6,8 @@ from typing import Annotated
 
 from dfs.codec.fields import U16, U32, U64, AtMost, Since
 from dfs.codec.record import record
-from dfs.protocol.limits import FAST_SHARDS_LEVEL, MAX_CHUNK_SERVERS, Sentence
+from dfs.protocol.levels import FAST_SHARDS_LEVEL, LEVEL_5, LEVEL_6
+from dfs.protocol.limits import MAX_CHUNK_SERVERS, Sentence
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.redundancy import Policy, Scheme
 from dfs.protocol.values import FileId, Name
@@ -32,8 +33,8 @@ class FolderPolicy:
 
     folder: Name
     policy: Policy | None
-    is_behind: Annotated[bool, Since(5)] = False
-    large_chunk: Annotated[U32, Since(6)] = 0
+    is_behind: Annotated[bool, Since(LEVEL_5)] = False
+    large_chunk: Annotated[U32, Since(LEVEL_6)] = 0
     fast_shards: Annotated[bool, Since(FAST_SHARDS_LEVEL)] = False
 
 

@@ -8,6 +8,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, AtMost, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_7
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.permits import Statement, Statements
 from dfs.protocol.messages.users import MAX_RULES as _MAX_RULES
@@ -58,7 +59,7 @@ class Public:
 
     policy: PublicPolicy = PublicPolicy()
     acl: U8 = 0
-    block: Annotated[U8, Since(7)] = 0
+    block: Annotated[U8, Since(LEVEL_7)] = 0
 
     @property
     def statements(self) -> tuple[Statement, ...]:
@@ -91,7 +92,7 @@ class SetPublic:
     policy: PublicPolicy | None
     acl: U8 | None
     former: PublicRules | None
-    block: Annotated[U8 | None, Since(7)] = None
+    block: Annotated[U8 | None, Since(LEVEL_7)] = None
 
 
 @record

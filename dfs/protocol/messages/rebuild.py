@@ -10,6 +10,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Since
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8
 from dfs.protocol.limits import MAX_INDEX_PAGE, MAX_RECOVERED, MAX_REPLICA_PAGE
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.chunks import HeldReplica
@@ -26,7 +27,7 @@ class ListReplicas:
 
     after: Position
     limit: U16
-    upto: Annotated[Position | None, Since(8)] = None
+    upto: Annotated[Position | None, Since(LEVEL_8)] = None
 
 
 @record
@@ -52,8 +53,8 @@ class ReplicaPage:
     upto: Position
     replicas: Annotated[tuple[DescribedReplica, ...], AtMost(MAX_REPLICA_PAGE)]
     unreadable: U32
-    position: Annotated[Lineage | None, Since(7)] = None
-    remaining: Annotated[U64, Since(8)] = 0
+    position: Annotated[Lineage | None, Since(LEVEL_7)] = None
+    remaining: Annotated[U64, Since(LEVEL_8)] = 0
 
 
 INDEX_ROW = struct.Struct(">QIQIQ")
@@ -99,7 +100,7 @@ class BeginRebuild:
 
     file_id: FileId
     generation: Generation
-    known_below: Annotated[U64, Since(7)] = 0
+    known_below: Annotated[U64, Since(LEVEL_7)] = 0
 
 
 @record
@@ -133,9 +134,9 @@ class RecoverFile:
     created_ms: U64
     first_index: U32
     chunks: Annotated[tuple[CommittedChunk, ...], AtMost(MAX_RECOVERED)]
-    properties: Annotated[Properties | None, Since(5)] = None
-    shards: Annotated[tuple[FoundShards, ...], AtMost(MAX_RECOVERED), Since(5)] = ()
-    is_backup: Annotated[bool, Since(6)] = False  # of the metadata; it gets no name
+    properties: Annotated[Properties | None, Since(LEVEL_5)] = None
+    shards: Annotated[tuple[FoundShards, ...], AtMost(MAX_RECOVERED), Since(LEVEL_5)] = ()
+    is_backup: Annotated[bool, Since(LEVEL_6)] = False  # of the metadata; it gets no name
 
 
 @record

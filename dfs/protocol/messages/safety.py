@@ -7,6 +7,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U64, AtMost, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_6, LEVEL_7, SUPERSEDED_LEVEL, UNSAFE_LEVEL
 from dfs.protocol.limits import Sentence
 from dfs.protocol.messages.health import DiskInfo
 from dfs.protocol.redundancy import Scheme
@@ -95,7 +96,7 @@ class DiskLabel:
     model: Annotated[str, Text(MAX_LABEL)] = ""
     serial: Annotated[str, Text(MAX_LABEL)] = ""
     machine: Annotated[str, Text(MAX_LABEL)] = ""
-    is_rotational: Annotated[bool, Since(6)] = False
+    is_rotational: Annotated[bool, Since(LEVEL_6)] = False
 
 
 def drive_of(label: DiskLabel | None, disk: DiskInfo | None) -> str:
@@ -111,7 +112,7 @@ class UnusedFolder:
     path: Annotated[str, Text(MAX_LABEL)]
     sentence: Sentence
     is_set_aside: bool = False
-    is_exposed: Annotated[bool, Since(7)] = False
+    is_exposed: Annotated[bool, Since(LEVEL_7)] = False
 
 
 @record
@@ -126,8 +127,6 @@ class SupersededFolder:
     length: U64
 
 
-UNSAFE_LEVEL = 8
-SUPERSEDED_LEVEL = 8
 SupersededFolders = Annotated[tuple[SupersededFolder, ...], AtMost(MAX_SUPERSEDED), Since(SUPERSEDED_LEVEL)]
 
 
@@ -148,8 +147,8 @@ class ReportDisks:
     present: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
     absent: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
     unused: Annotated[tuple[UnusedFolder, ...], AtMost(MAX_LABELS)]
-    shortage: Annotated[Sentence, Since(7)] = ""
-    stray: Annotated[Address, Since(7)] = ""
+    shortage: Annotated[Sentence, Since(LEVEL_7)] = ""
+    stray: Annotated[Address, Since(LEVEL_7)] = ""
     superseded: SupersededFolders = ()
     unsafe: Annotated[tuple[UnusedFolder, ...], AtMost(MAX_LABELS), Since(UNSAFE_LEVEL)] = ()
 
@@ -191,7 +190,7 @@ class Census:
 
     groups: Annotated[tuple[ChunkGroup, ...], AtMost(MAX_GROUPS)]
     age_ms: U64
-    lost: Annotated[LostFiles | None, Since(6)] = None
+    lost: Annotated[LostFiles | None, Since(LEVEL_6)] = None
 
 
 @record

@@ -10,6 +10,7 @@ from attrs import field, frozen
 
 from dfs.codec.fields import U64, AtMost, Blob, Bytes32, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_7
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.permits import MAX_CLAIM_RULES, NamedPolicy, PolicyName
 from dfs.protocol.messages.users import MAX_CHOSEN, SessionToken, UserName
@@ -44,7 +45,7 @@ class ClaimRule:
     claim: ClaimName
     value: Annotated[str, Text(MAX_CLAIM_VALUE)]
     policy: PolicyName
-    revision: Annotated[U64, Since(7)] = 0
+    revision: Annotated[U64, Since(LEVEL_7)] = 0
 
     @property
     def condition(self) -> int:
@@ -146,7 +147,7 @@ class Person:
     unique_name: UserName
     subject: Annotated[str, Text(255)]
     conditions: Annotated[tuple[U64, ...], AtMost(MAX_CLAIM_RULES)]
-    revision: Annotated[U64, Since(7)] = 0
+    revision: Annotated[U64, Since(LEVEL_7)] = 0
 
 
 @record

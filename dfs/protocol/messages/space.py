@@ -8,6 +8,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U32, U64, AtMost, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_6
 from dfs.protocol.messages.health import MAX_FOLDER
 from dfs.protocol.values import Name, NodeName
 from dfs.runtime.units import format_size
@@ -111,7 +112,7 @@ class SpaceUse:
     is_returning: bool = False
     trash_ended_ms: U64 | None = None
     may_be_locked: bool = False
-    filled: Annotated[tuple[FilledDisk, ...], AtMost(MAX_FILLED), Since(6)] = ()
+    filled: Annotated[tuple[FilledDisk, ...], AtMost(MAX_FILLED), Since(LEVEL_6)] = ()
 
     @property
     def holders(self) -> str:

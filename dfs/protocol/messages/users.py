@@ -8,6 +8,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U64, AtMost, Blob, Bytes32, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.permits import (
     MANAGING,
@@ -43,7 +44,7 @@ Word = Annotated[str, Text(64)]
 AccessKey = Annotated[str, Text(MAX_CHOSEN)]
 SessionToken = Annotated[bytes, Blob(MAX_SESSION_TOKEN)]
 """Of a temporary key (dfs.protocol.security.session_tokens).  Beside one, a key's number is that of its parent."""
-Held = Annotated[tuple[Permit, ...], AtMost(MAX_RULES + MAX_PERMITS * (MAX_CLAIM_RULES + 1)), Since(6)]
+Held = Annotated[tuple[Permit, ...], AtMost(MAX_RULES + MAX_PERMITS * (MAX_CLAIM_RULES + 1)), Since(LEVEL_6)]
 
 
 class Right(enum.IntFlag):
@@ -158,8 +159,8 @@ class KeyInfo:
     number: U64
     created_ms: U64
     expires_ms: U64
-    access_key: Annotated[AccessKey, Since(5)] = ""
-    terms: Annotated[KeyTerms, Since(6)] = KeyTerms()
+    access_key: Annotated[AccessKey, Since(LEVEL_5)] = ""
+    terms: Annotated[KeyTerms, Since(LEVEL_6)] = KeyTerms()
 
 
 @record
@@ -174,8 +175,8 @@ class ChosenKey:
 class Account:
     user: User
     keys: Annotated[tuple[KeyInfo, ...], AtMost(MAX_KEYS)]
-    terms: Annotated[UserTerms, Since(6)] = UserTerms()
-    groups: Annotated[tuple[PolicyName, ...], AtMost(MAX_GROUPS), Since(7)] = ()
+    terms: Annotated[UserTerms, Since(LEVEL_6)] = UserTerms()
+    groups: Annotated[tuple[PolicyName, ...], AtMost(MAX_GROUPS), Since(LEVEL_7)] = ()
 
 
 Names = Annotated[tuple[UserName, ...], AtMost(MAX_USERS)]
@@ -239,8 +240,8 @@ class GetAccess:
 class Access:
     user: User
     protected: bool
-    at_rest: Annotated[bool, Since(5)] = False  # every chunk server's disk is encrypted; see RequireEncryption
-    layers: Annotated[tuple[Layer, ...], AtMost(3), Since(7)] = ()  # for dfs.protocol.rights.evaluation
+    at_rest: Annotated[bool, Since(LEVEL_5)] = False  # every chunk server's disk is encrypted; see RequireEncryption
+    layers: Annotated[tuple[Layer, ...], AtMost(3), Since(LEVEL_7)] = ()  # for dfs.protocol.rights.evaluation
 
 
 @record
@@ -248,7 +249,7 @@ class ListUsers:
     """List the users whose names sort after ``after``; with ``only`` just that one."""
 
     after: UserName
-    only: Annotated[UserName, Since(7)] = ""
+    only: Annotated[UserName, Since(LEVEL_7)] = ""
 
 
 @record
@@ -267,10 +268,10 @@ class AddKey:
     user: User
     is_new: bool
     lifetime_ms: U64
-    chosen: Annotated[ChosenKey | None, Since(5)] = None
-    terms: Annotated[UserTerms, Since(6)] = UserTerms()
-    settings: Annotated[KeySettings, Since(6)] = KeySettings()
-    replaces: Annotated[KeyInfo | None, Since(6)] = None
+    chosen: Annotated[ChosenKey | None, Since(LEVEL_5)] = None
+    terms: Annotated[UserTerms, Since(LEVEL_6)] = UserTerms()
+    settings: Annotated[KeySettings, Since(LEVEL_6)] = KeySettings()
+    replaces: Annotated[KeyInfo | None, Since(LEVEL_6)] = None
 
 
 @record
@@ -319,7 +320,7 @@ class RevokeKeys:
     name: UserName
     key: U64 | None
     remove: bool
-    by_user: Annotated[bool, Since(7)] = False
+    by_user: Annotated[bool, Since(LEVEL_7)] = False
 
 
 @record
@@ -360,7 +361,7 @@ class GetSigningKey:
     day: Word
     region: Word
     service: Word
-    token: Annotated[SessionToken, Since(6)] = b""
+    token: Annotated[SessionToken, Since(LEVEL_6)] = b""
 
 
 @record
@@ -381,7 +382,7 @@ class SigningKey:
     """
 
     key: Bytes32
-    number: Annotated[U64, Since(5)] = 0
+    number: Annotated[U64, Since(LEVEL_5)] = 0
 
 
 @record
@@ -392,9 +393,9 @@ class CheckSignature:
     access_key: AccessKey
     text: Annotated[bytes, Blob(MAX_SIGNED)]
     signature: Word
-    even_disabled: Annotated[bool, Since(6)] = False
-    token: Annotated[SessionToken, Since(6)] = b""
-    sha512: Annotated[bytes, Blob(64), Since(7)] = b""
+    even_disabled: Annotated[bool, Since(LEVEL_6)] = False
+    token: Annotated[SessionToken, Since(LEVEL_6)] = b""
+    sha512: Annotated[bytes, Blob(64), Since(LEVEL_7)] = b""
 
 
 @record
@@ -427,7 +428,7 @@ class Facts:
     access_key: AccessKey = ""
     referer: Annotated[str, Text(MAX_HEADER)] = ""
     user_agent: Annotated[str, Text(MAX_HEADER)] = ""
-    has_unknown_scheme: Annotated[bool, Since(8)] = False
+    has_unknown_scheme: Annotated[bool, Since(LEVEL_8)] = False
 
 
 @record
@@ -440,5 +441,5 @@ class AsUser:
     key: U64 | None
     code: U8
     pieces: Annotated[tuple[Annotated[bytes, Blob(PIECE_LENGTH)], ...], AtMost(16)]
-    token: Annotated[SessionToken, Since(6)] = b""
-    facts: Annotated[Facts | None, Since(7)] = None
+    token: Annotated[SessionToken, Since(LEVEL_6)] = b""
+    facts: Annotated[Facts | None, Since(LEVEL_7)] = None

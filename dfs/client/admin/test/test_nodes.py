@@ -13,7 +13,7 @@ from dfs.client.admin.nodes import Operator
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.cluster import events as eventlog
 from dfs.metaserver.test.bench import Bench
-from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.messages import EventKind, EventPage, ListEvents
 from dfs.protocol.messages.table import for_level
 

@@ -16,6 +16,7 @@ from dfs.metaserver.apply.files import ranges
 from dfs.metaserver.apply.files.uploads import LEAP, NO_HASH, mark_garbage
 from dfs.metaserver.tables.records import MAX_NODES_OF_A_CHUNK, Check, ChunkRecord, ReplicaRecord, UploadRecord
 from dfs.metaserver.tables.transaction import ShortChunk, SparePiece, Transaction
+from dfs.protocol.levels import LEVEL_5, LEVEL_6
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CommitChunks, CommitOutcome, CommitOutcomes, DurableReplica
 from dfs.protocol.redundancy import chunk_of, is_piece_of, is_shard, piece_length
 from dfs.protocol.values import Generation, may_delete
@@ -29,7 +30,7 @@ def _commit(state: Transaction, item: ChunkCommit) -> CommitOutcome:
     upload = state.upload(item.file_id)
     chunk = state.chunk(item.file_id, item.index)
     if upload is None and state.file(item.file_id) is None:
-        chunk = chunk or (_mark_garbage_abandoned(state, item) if state.has_level(6) else None)
+        chunk = chunk or (_mark_garbage_abandoned(state, item) if state.has_level(LEVEL_6) else None)
         if chunk is not None:
             _note_tried(state, item, chunk)  # they hold it now: the order to delete reaches them as well
         return CommitOutcome.GONE
@@ -181,7 +182,7 @@ def unrecorded_shard(state: Transaction, item: ChunkCommit) -> ChunkRecord | Non
     """A record for a shard that has none, if it fits a committed chunk.  The log entries that made it may have been
     lost, and it may be all that is left of the chunk.  It counts for nothing until it has passed a proof."""
     index = chunk_of(item.index)
-    if not is_shard(item.index) or not is_piece_of(item.index, index) or not state.has_level(5):
+    if not is_shard(item.index) or not is_piece_of(item.index, index) or not state.has_level(LEVEL_5):
         return None
     chunk = state.chunk(item.file_id, index)
     if chunk is None or not chunk.committed:
@@ -210,8 +211,8 @@ def has_ended(state: Transaction, item: ChunkCommit) -> bool:
     issued = Generation(state.head.generation)
     if not may_delete(issued, item.generation) or wanted(state, item.file_id, item.index) is not None:
         return False
-    if not state.has_level(6):
-        return state.has_level(5) and is_shard(item.index)
+    if not state.has_level(LEVEL_6):
+        return state.has_level(LEVEL_5) and is_shard(item.index)
     return issued - item.generation < LEAP // 2 and ranges.unused(state, item.file_id) is not ranges.Unused.PENDING
 
 

@@ -10,11 +10,12 @@ from dfs.metaserver.tables.clock import MINUTE_MS
 from dfs.metaserver.tables.records import MAX_CLOCKS, NumberRecord
 from dfs.metaserver.tables.schema import CLOCKS
 from dfs.metaserver.tables.transaction import MAX_TIME_MS, Transaction
+from dfs.protocol.levels import LEVEL_5, LEVEL_6
 
 
 def set_clock(state: Transaction, command: SetClock) -> Changed:
     state.head.wall_offset_ms = max(1, min(command.wall_ms, MAX_TIME_MS) - state.head.time_ms)
-    if state.has_level(5):
+    if state.has_level(LEVEL_5):
         if len(stamps := state.keys(CLOCKS, MAX_CLOCKS)) == MAX_CLOCKS:
             state.put(CLOCKS, _least_needed(state, [stamp for (stamp,) in stamps]), None)
         state.put(CLOCKS, state.stamp(), NumberRecord(state.head.wall_offset_ms))
@@ -25,4 +26,4 @@ def _least_needed(state: Transaction, stamps: list[int]) -> int:
     """The row that makes room: the oldest, unless one has held only briefly.  So a clock that jumps to and fro for an
     afternoon does not push the record of earlier years out."""
     length, stamp = min((later - stamp, stamp) for stamp, later in pairwise(stamps[1:]))
-    return stamp if length < MINUTE_MS * 1000 and state.has_level(6) else stamps[0]
+    return stamp if length < MINUTE_MS * 1000 and state.has_level(LEVEL_6) else stamps[0]

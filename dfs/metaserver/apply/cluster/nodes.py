@@ -46,9 +46,9 @@ from dfs.metaserver.tables.records import (
 )
 from dfs.metaserver.tables.transaction import NodeChanged, Transaction
 from dfs.protocol.errors import BadRequest, Forbidden, Unavailable
+from dfs.protocol.levels import LEVEL_6, READMISSION_LEVEL
 from dfs.protocol.messages import Done, EventKind
 
-READMISSION_LEVEL = 8  # from which a forgotten folder is taken in again
 OF_LATE_MS = 3_600_000
 MAX_RETURNS = 16
 MAX_MAINTENANCE_MS = 7 * 24 * 3600 * 1000
@@ -192,7 +192,7 @@ def pin(state: Transaction, command: PinMember) -> MemberPinned:
     if pinned is None:
         pinned = MemberRecord(command.incarnation)
         state.put(schema.MEMBERS, command.name, pinned)
-        if not state.head.files and state.has_level(6):  # a new cluster has no names to migrate
+        if not state.head.files and state.has_level(LEVEL_6):  # a new cluster has no names to migrate
             state.put(schema.COPIED, schema.ALL_COUNTED)
     return MemberPinned(pinned.incarnation)
 

@@ -35,7 +35,7 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, Head, RebuildRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden
-from dfs.protocol.limits import ERASING_LEVEL
+from dfs.protocol.levels import ERASING_LEVEL
 from dfs.protocol.messages import (
     BACKUP_PART,
     BeginRebuild,

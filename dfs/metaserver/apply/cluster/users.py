@@ -12,6 +12,7 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import MAX_REVOKED, AccountRecord, KeyRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden, PreconditionFailed
+from dfs.protocol.levels import LEVEL_5, LEVEL_6
 from dfs.protocol.messages import (
     ChangeKey,
     ChangeTerms,
@@ -53,7 +54,7 @@ def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
     if command.replaces is not None:
         end_keys(state, account, [_key(account, command.replaces)])
         account = _account(state, name)
-    if len(account.keys) >= (most := MAX_KEYS if state.has_level(6) else FORMER_MAX_KEYS):
+    if len(account.keys) >= (most := MAX_KEYS if state.has_level(LEVEL_6) else FORMER_MAX_KEYS):
         raise BadRequest(f"{name} has {most} keys already", hint=f"end one: `dfs user revoke {name} --key ID`")
     if chosen := command.key.info.access_key:
         for (other,) in state.keys(schema.USERS, MAX_USERS + 1):
@@ -275,7 +276,7 @@ def _check(state: Transaction, user: User) -> None:
         raise BadRequest(f"no user can be called {quoted(user.name)}", hint="use letters, digits and . _ @ -")
     if user.allowed or user.denied:
         raise BadRequest("a user gets actions only from policies")
-    known = Right.ALL | Right.MANAGE if state.has_level(5) else Right.ALL
+    known = Right.ALL | Right.MANAGE if state.has_level(LEVEL_5) else Right.ALL
     if any(not 0 < rule.rights <= known for rule in user.rules):
         raise BadRequest("a rule gives no right, or one that is not known")
     if sum(len(rule.prefix.encode()) for rule in user.rules) > MAX_RULE_BYTES:

@@ -17,6 +17,7 @@ from dfs.metaserver.tables.records import NEVER, DueRecord, FileRecord
 from dfs.metaserver.tables.schema import ALL_COUNTED, CLOCKS, DUE_NAMES, DUE_TIMES, EXPIRY, VERSIONS
 from dfs.metaserver.tables.table import MARK
 from dfs.metaserver.tables.transaction import MAX_TIME_MS, Transaction
+from dfs.protocol.levels import LEVEL_6
 from dfs.protocol.messages import ExpiryRule
 from dfs.protocol.messages.folders import top_folder
 
@@ -26,7 +27,7 @@ STEP = 64  # names that one entry schedules.  Each may cost a seek, during which
 def changed(state: Transaction, name: str, file: FileRecord | None) -> None:
     """The name has another file, other versions, other tags or another lock.  ``file`` has the name now."""
     folder = top_folder(name)
-    if not folder or (record := state.get(EXPIRY, folder)) is None or not state.has_level(6):
+    if not folder or (record := state.get(EXPIRY, folder)) is None or not state.has_level(LEVEL_6):
         return
     if rules := expiry.rules_for(record.expiry, name):
         due_ms = _file_due_ms(state, rules, file)

@@ -16,6 +16,7 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import ExpiryRecord, FileRecord, FileState
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound, Locked, PreconditionFailed
+from dfs.protocol.levels import LEVEL_6
 from dfs.protocol.messages import Done, Expiry
 from dfs.protocol.messages.audit import AuditedName, Effect
 from dfs.protocol.messages.folders import MAX_FILTER_BYTES
@@ -68,7 +69,7 @@ def expire(state: Transaction, command: ExpireFiles) -> Changed:
 
 def _age_ms(state: Transaction, file: FileRecord, wall_ms: int) -> int:
     """A file from before there were stamps must be old by the first clock and by the leader's: either may be ahead."""
-    if not state.has_level(6):
+    if not state.has_level(LEVEL_6):
         return wall_ms - file.created_ms
     if file.aged_from:
         return clock.file_age_ms(file, state.head.time_ms, 0)

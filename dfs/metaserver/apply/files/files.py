@@ -16,6 +16,7 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import FileRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, PreconditionFailed
+from dfs.protocol.levels import LEVEL_4, LEVEL_5
 from dfs.protocol.messages import FileInfo, SetProperties
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Cause
@@ -72,7 +73,7 @@ def new_file(described: Described, stored: Stored, wall_ms: int) -> FileRecord:
 
 
 def changed_bytes(state: Transaction, properties: Properties | None, changed_ns: int) -> Properties | None:
-    if properties is None or not state.has_level(4):
+    if properties is None or not state.has_level(LEVEL_4):
         return properties
     return evolve(for_other_bytes(properties), modified_ns=properties.modified_ns and min(changed_ns, (1 << 64) - 1))
 
@@ -80,7 +81,7 @@ def changed_bytes(state: Transaction, properties: Properties | None, changed_ns:
 def _with_checksums(state: Transaction, properties: Properties | None, of: Properties | None) -> Properties | None:
     """Checksums follow the bytes, once every member applies this rule.  Raises BadRequest."""
     changed = with_checksums(properties, of)
-    if changed is properties or not state.has_level(4):
+    if changed is properties or not state.has_level(LEVEL_4):
         return properties
     check_properties(changed)
     return changed
@@ -138,7 +139,7 @@ def set_properties(state: Transaction, command: SetProperties) -> FileInfo:
     if command.former not in (None, file.properties or Properties()):
         raise PreconditionFailed(f"somebody else changed the properties of {quoted(command.name)}")
     new = evolve(file, properties=_with_checksums(state, command.properties, file.properties))
-    if state.has_level(5) and without_tags(new.properties) != without_tags(file.properties):
+    if state.has_level(LEVEL_5) and without_tags(new.properties) != without_tags(file.properties):
         if command.version_id is not None:
             raise BadRequest("only the tags of a version can be changed")
         return describe(file_id, names.relink(state, file_id, file, new, False), True)

@@ -10,6 +10,7 @@ from dfs.metaserver.tables.policies import Policies, contents
 from dfs.metaserver.tables.records import FileRecord, FollowedRecord
 from dfs.metaserver.tables.schema import FOLLOWED
 from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.levels import LEVEL_5
 from dfs.protocol.messages.folders import top_folder
 
 
@@ -17,7 +18,7 @@ def moved(state: Transaction, file_id: int, former_name: str, file: FileRecord) 
     """The file has got another name.  A composed file may have many rows, so the leader goes through them later."""
     source = top_folder(former_name)
     target = top_folder(file.name)
-    if source == target or not file.size or not state.has_level(5):
+    if source == target or not file.size or not state.has_level(LEVEL_5):
         return
     policies = Policies(state)
     record = state.get(FOLLOWED, file_id)

@@ -22,6 +22,7 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import FileRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound, Locked
+from dfs.protocol.levels import LEVEL_5, LEVEL_6
 from dfs.protocol.messages.files import FileInfo
 from dfs.protocol.messages.folders import Locking, top_folder
 from dfs.protocol.messages.history import Cause, ChangeKind, LockSnapshot, SetLock
@@ -50,7 +51,7 @@ def _is_date_void(state: Transaction, term: Term) -> bool:
     """A default lock is a duration.  Any other date may be meant as it stands, unless no lock could reach so far."""
     allowed_ms = 2 * clock.DAY_MS if term.is_default else max(term.longest_ms, LONGEST_MS)
     offset_ms = state.head.wall_offset_ms
-    return state.has_level(6) and clock.is_date_void(term.lock.until_ms, term.deadline_ms, offset_ms, allowed_ms)
+    return state.has_level(LEVEL_6) and clock.is_date_void(term.lock.until_ms, term.deadline_ms, offset_ms, allowed_ms)
 
 
 def _is_retained(state: Transaction, term: Term) -> bool:
@@ -75,7 +76,7 @@ def _end(state: Transaction, term: Term) -> str:
     """The lock's date, or when its deadline comes if that is what ends it."""
     end_ms = term.lock.until_ms
     deadline_ms = term.deadline_ms + state.head.wall_offset_ms
-    if _is_date_void(state, term) or (state.has_level(6) and deadline_ms > end_ms + clock.MINUTE_MS):
+    if _is_date_void(state, term) or (state.has_level(LEVEL_6) and deadline_ms > end_ms + clock.MINUTE_MS):
         end_ms = deadline_ms
     return f"{clock.date_of(end_ms):%Y-%m-%dT%H:%M:%SZ}"
 
@@ -124,7 +125,7 @@ def check_wanted(state: Transaction, name: str, spec: FileSpec | None) -> None:
         if bool(spec.lock.mode) != bool(spec.lock.until_ms) or spec.lock.until_ms > LAST_DATE_MS:
             raise BadRequest("a retention needs a mode, and a date before the year 10000")
         _check_clock(state, spec.lock)
-    elif spec is not None and (spec.lock is not None or not state.has_level(5)):
+    elif spec is not None and (spec.lock is not None or not state.has_level(LEVEL_5)):
         _check_new(state, spec.lock or UNLOCKED, _locking(state, name).longest_ms)
 
 
@@ -146,7 +147,7 @@ def _check_new(state: Transaction, lock: Lock, longest_ms: int) -> None:
 
 
 def _check_clock(state: Transaction, lock: Lock) -> None:
-    if lock.mode and state.wall_ms() < clock.EARLIEST_MS <= lock.until_ms and state.has_level(6):
+    if lock.mode and state.wall_ms() < clock.EARLIEST_MS <= lock.until_ms and state.has_level(LEVEL_6):
         year = clock.date_of(state.wall_ms()).year
         raise BadRequest(f"the cluster's clock shows {year}, so this lock would last too long", hint="set the clock")
 
@@ -164,7 +165,7 @@ def begin(state: Transaction, file: FileRecord) -> FileRecord:
     is_exact = file.spec is not None and file.spec.lock is not None and file.spec.is_imported
     if is_default := bool(locking.mode and not lock.mode and not is_exact):
         lock = Lock(locking.mode, min(state.wall_ms() + locking.default_ms, LAST_DATE_MS), lock.legal_hold)
-    return _with_lock(file, Term(lock, _deadline(state, lock), is_default and state.has_level(6)))
+    return _with_lock(file, Term(lock, _deadline(state, lock), is_default and state.has_level(LEVEL_6)))
 
 
 def changed(state: Transaction, what: str, term: Term, command: SetLock | LockSnapshot) -> Term:
@@ -172,7 +173,9 @@ def changed(state: Transaction, what: str, term: Term, command: SetLock | LockSn
     lock = term.lock
     deadline_ms = term.deadline_ms
     new = lock if (wanted := command.retention) is None else Lock(wanted.mode, wanted.until_ms, lock.legal_hold)
-    if new != lock or (wanted is not None and not state.has_level(6)):  # the same date by another clock is no change
+    if new != lock or (
+        wanted is not None and not state.has_level(LEVEL_6)
+    ):  # the same date by another clock is no change
         if (new.mode is not lock.mode or new.until_ms < lock.until_ms) and not _is_extension(state, term, new):
             check_lock(state, what, evolve(term, lock=evolve(lock, legal_hold=False)), command.bypass)
             deadline_ms = 0

@@ -17,6 +17,7 @@ from dfs.metaserver.tables.schema import MIRRORS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
+from dfs.protocol.levels import LEVEL_6, LEVEL_7
 from dfs.protocol.messages.mirrors import MAX_MIRRORS, RESTORED, Mirror, MirrorStep, waiting
 
 NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
@@ -87,7 +88,7 @@ def _begin_anew(state: Transaction, mirror: Mirror) -> Mirror:
     """The stamps that the target has recorded are those of the lost history.  Another ``added`` makes them void."""
     release_snapshots(state, mirror)
     new = Mirror(mirror.name, mirror.folder, mirror.user, mirror.alarm_ms, state.stamp(), position_ms=state.wall_ms())
-    new = evolve(new, confirmed=NEVER if mirror.confirmed == NEVER else 0, doubted=new.added * state.has_level(7))
+    new = evolve(new, confirmed=NEVER if mirror.confirmed == NEVER else 0, doubted=new.added * state.has_level(LEVEL_7))
     state.put(MIRRORS, new.name, new)
     return new
 
@@ -125,7 +126,7 @@ def stepped(state: Transaction, mirror: Mirror, command: m.MoveMirror) -> Mirror
         mirror = evolve(mirror, doubted=RESTORED)
     elif step is MirrorStep.DOUBT:
         mirror = evolve(mirror, doubted=state.stamp())
-    elif step is MirrorStep.REPORT and (report := command.report) and not report.problem and state.has_level(6):
+    elif step is MirrorStep.REPORT and (report := command.report) and not report.problem and state.has_level(LEVEL_6):
         mirror = evolve(mirror, held_at=mirror.round if report.held_deletes else 0)  # a round has run to its end
     return evolve(mirror, report=command.report or mirror.report)
 

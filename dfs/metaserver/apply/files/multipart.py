@@ -19,7 +19,7 @@ from dfs.metaserver.tables.multipart import describe, describe_part, known
 from dfs.metaserver.tables.records import Assembly, MultipartRecord, PartRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, PreconditionFailed
-from dfs.protocol.limits import ERASING_LEVEL
+from dfs.protocol.levels import ERASING_LEVEL, LEVEL_6
 from dfs.protocol.messages import AbortMultipart, Completion, Done, MultipartUpload, Part
 from dfs.protocol.messages.audit import AuditedName, Effect
 from dfs.protocol.messages.history import Cause
@@ -33,7 +33,7 @@ def begin(state: Transaction, command: BeginMultipart) -> MultipartUpload:
     check_shape(None, CHUNK_SIZE, command.replication, 1)
     locks.check_wanted(state, command.name, command.spec)
     upload_id = new_id(state)
-    began_ms = state.head.time_ms if state.has_level(6) else 0
+    began_ms = state.head.time_ms if state.has_level(LEVEL_6) else 0
     record = MultipartRecord(command.name, command.replication, command.properties, command.wall_ms, state.head.time_ms)
     state.put_multipart(upload_id, evolve(record, spec=command.spec, began_ms=began_ms))
     return describe(upload_id, record)

@@ -18,6 +18,7 @@ from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, History, 
 from dfs.metaserver.tables.schema import ALL_COUNTED, COPIED, NAMES
 from dfs.metaserver.tables.transaction import MAX_TIME_MS, Transaction
 from dfs.protocol.errors import Fenced
+from dfs.protocol.levels import LEVEL_5, LEVEL_6
 from dfs.protocol.messages.history import Cause, ChangeKind, Version
 from dfs.protocol.tally import Effect
 from dfs.protocol.values import Provenance
@@ -64,7 +65,7 @@ def link(
         past.keep(state, *former, versions.outlives(state, former[1], coming), is_restoring)
         if not (coming and coming.import_id):
             file = _changed(state, file, _last_change(state, former[1]) + 1)
-    if state.has_level(5):
+    if state.has_level(LEVEL_5):
         file = locks.begin(state, versions.begin(state, file, coming))
     settings.name_came(state, file.name)
     state.effects.append(Effect.OTHER if file.name.endswith("/") else Effect.FILE_STORED)
@@ -87,11 +88,14 @@ def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, 
     is_version = versions.outlives(state, file) if is_live else file.past.holder is Holder.VERSION
     stand_in = past.leave_stand_in(state, file_id, file, is_version)
     new = evolve(locks.without(provenance.without(new)), ends_ms=0, history=_lineage(file, stand_in))
-    if is_live and state.has_level(6):
+    if is_live and state.has_level(LEVEL_6):
         new = evolve(new, history=evolve(new.past, aged_from=file.aged_from, former_age_ms=file.past.former_age_ms))
     if not is_live:
         # The quota has counted the bytes of a version already, so it does not stand in the way of an undo.
-        new, checks_quota = _restored(state, new), not (is_version and new.name == file.name and state.has_level(6))
+        new, checks_quota = (
+            _restored(state, new),
+            not (is_version and new.name == file.name and state.has_level(LEVEL_6)),
+        )
     cause = Cause.PLAIN if not is_live else Cause.PROPERTIES if new.name == file.name else Cause.COPY
     new = link(state, file_id, _changed(state, new, state.wall_ms()), checks_quota, cause=cause)
     if is_version and is_live and new.size:
@@ -135,7 +139,7 @@ def erase(state: Transaction, name: str, version_id: int, bypass: bool = False) 
             kept = _lineage(file, past.leave_stand_in(state, file_id, file, False)) or History()
             kept = evolve(kept, version_id=file.past.version_id, deadline_ms=file.past.deadline_ms)
             kept = evolve(kept, has_default_lock=file.past.has_default_lock)
-            if not kept.version_id and state.has_level(6):
+            if not kept.version_id and state.has_level(LEVEL_6):
                 kept = evolve(kept, order=file.order)
             file = _restored(state, file)
             _give_name(state, file_id, evolve(file, ends_ms=0, since=state.stamp(), history=kept), False)
@@ -155,14 +159,14 @@ def hide(state: Transaction, file_id: int, file: FileRecord, name: str) -> None:
     _take_name(state, file)
     state.put_file(file_id, content := evolve(file, name=name, ends_ms=KEPT))
     walks.stored(state, file_id, content, has_new_chunks=True)
-    if state.has_level(5):
+    if state.has_level(LEVEL_5):
         past.note_gap(state, file.name, state.stamp())
 
 
 def copy_files(state: Transaction, command: CopyFiles) -> Changed:
     """One step of the migration from versions whose names had no copy of their files."""
     mark = state.get(COPIED) or b""
-    if mark == ALL_COUNTED or not state.has_level(6):
+    if mark == ALL_COUNTED or not state.has_level(LEVEL_6):
         return Changed(0)
     names = state.names("", mark.decode(), COPY_STEP)
     state.put(COPIED, names[-1].encode() if len(names) == COPY_STEP else ALL_COUNTED)
@@ -208,17 +212,19 @@ def _lineage(file: FileRecord, stand_in: int) -> History | None:
 
 def _restored(state: Transaction, file: FileRecord) -> FileRecord:
     """Restart the age of a restored file, or the expiry rule that deleted it would do so again."""
-    return evolve(file, restored_ms=state.wall_ms()) if state.has_level(6) else file
+    return evolve(file, restored_ms=state.wall_ms()) if state.has_level(LEVEL_6) else file
 
 
 def _last_change(state: Transaction, file: FileRecord) -> int:
     """The time that the next change of its name must not go back behind.  One from a clock that was far ahead would
     stay with the name for years, so it does not count."""
-    return 0 if file.last_change_ms > state.wall_ms() + DAY_MS and state.has_level(6) else file.last_change_ms
+    return 0 if file.last_change_ms > state.wall_ms() + DAY_MS and state.has_level(LEVEL_6) else file.last_change_ms
 
 
 def _changed(state: Transaction, file: FileRecord, at_ms: int) -> FileRecord:
     """A name's time of last change never goes back."""
     return (
-        evolve(file, changed_ms=min(at_ms, MAX_TIME_MS)) if at_ms > file.last_change_ms and state.has_level(5) else file
+        evolve(file, changed_ms=min(at_ms, MAX_TIME_MS))
+        if at_ms > file.last_change_ms and state.has_level(LEVEL_5)
+        else file
     )

@@ -38,6 +38,7 @@ from dfs.metaserver.tables.schema import FORMER, IN_SNAPSHOT, IN_WINDOW, NULL_VE
 from dfs.metaserver.tables.table import MARK
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
+from dfs.protocol.levels import LEVEL_5
 from dfs.protocol.messages.folders import top_folder
 
 MAX_SHOWN_BYTES = (1 << 63) - 1
@@ -148,7 +149,7 @@ def note_gap(state: Transaction, name: str, until: int) -> None:
 
 
 def _closed(state: Transaction, file: FileRecord) -> FileRecord:
-    return evolve(file, history=evolve(file.past, until=state.stamp())) if state.has_level(5) else file
+    return evolve(file, history=evolve(file.past, until=state.stamp())) if state.has_level(LEVEL_5) else file
 
 
 def _judge(state: Transaction, file: FileRecord, is_version: bool, wants_trash: bool) -> FileRecord:

@@ -10,12 +10,13 @@ from attrs import evolve
 from dfs.metaserver.tables.records import FileRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
+from dfs.protocol.levels import LEVEL_6
 from dfs.protocol.values import LAST_DATE_MS, FileSpec, Provenance
 
 
 def check(state: Transaction, given: Provenance) -> None:
     """Validate the provenance of an imported file.  Raises BadRequest."""
-    if not state.has_level(6):
+    if not state.has_level(LEVEL_6):
         raise BadRequest("a file's time cannot be set yet", hint="upgrade all metadata servers")
     if not 0 < given.time_ms <= LAST_DATE_MS:
         raise BadRequest("the time of a file must lie between the years 1970 and 10000")

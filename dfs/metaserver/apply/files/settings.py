@@ -26,6 +26,7 @@ from dfs.metaserver.tables.records import NEVER, RemovalRecord
 from dfs.metaserver.tables.schema import EXPIRY, NAMED_POLICIES, NAMES, REMOVALS, USERS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import FileNotFound, PreconditionFailed
+from dfs.protocol.levels import LEVEL_5, LEVEL_6
 from dfs.protocol.messages import Done, SetExempt
 from dfs.protocol.messages.folders import (
     MAX_REMOVALS,
@@ -93,7 +94,7 @@ def copy(state: Transaction, folder: str, target: str) -> bool:
     """A folder is renamed to one that holds nothing.  The target gets the settings that it does not have yet.
 
     Returns whether a quota is among them."""
-    if folder != top_folder(folder) or target != top_folder(target) or not state.has_level(5):
+    if folder != top_folder(folder) or target != top_folder(target) or not state.has_level(LEVEL_5):
         return False
     given = _settings_of(state, folder)
     if quota.has_versions(state, target) and _for_versions(_moved(given, target)) != _rules(state, target):
@@ -139,7 +140,7 @@ def _give(state: Transaction, given: RemovalRecord, target: str) -> bool:
         state.put_folder(target, evolve(state.folder(target), feed_from=state.stamp()))
     if (record := given.expiry) is not None:
         rules = _moved(given, target)
-        is_remnant = state.has_level(6) and _rules(state, target) == _for_versions(rules)
+        is_remnant = state.has_level(LEVEL_6) and _rules(state, target) == _for_versions(rules)
         if is_remnant or not state.has(EXPIRY, target):
             state.put(EXPIRY, target, evolve(record, expiry=rules, scheduled=b""))
     usage = quota.usage(state, target)
@@ -160,7 +161,7 @@ def name_left(state: Transaction, name: str) -> None:
     """The name was deleted or renamed, and no other file took it."""
     folder = top_folder(name)
     record = state.folder(name)
-    if name == folder and state.has_level(5):
+    if name == folder and state.has_level(LEVEL_5):
         state.put_folder(folder, evolve(record, is_closing=True))
     if name == folder or record.is_closing or (record.is_removed and not quota.has_versions(state, folder)):
         end_if_empty(state, folder)
@@ -168,11 +169,11 @@ def name_left(state: Transaction, name: str) -> None:
 
 def end_if_empty(state: Transaction, folder: str) -> bool:
     """End the settings of a top folder that has no name left.  Returns whether it had any."""
-    if folder != top_folder(folder) or not state.has_level(5) or state.first(NAMES, folder) is not None:
+    if folder != top_folder(folder) or not state.has_level(LEVEL_5) or state.first(NAMES, folder) is not None:
         return False
     had_rules = subscriptions.end(state, folder)
     if quota.has_versions(state, folder):
-        return (state.has_level(6) and _end_beside_versions(state, folder)) or had_rules
+        return (state.has_level(LEVEL_6) and _end_beside_versions(state, folder)) or had_rules
     usage = quota.usage(state, folder)
     record = state.folder(folder)
     past_only = FolderSettings(history=record.settings.history)
@@ -248,7 +249,7 @@ def _can_be_undone(state: Transaction, folder: str, stamp: int) -> bool:
 def _is_held(state: Transaction, folder: str, stamp: int) -> bool:
     """Whether a snapshot or versions may hold files from before this stamp.  Time alone does not end that."""
     record = state.folder(folder)
-    if record.is_removed or (state.has_level(6) and quota.has_versions(state, folder)):
+    if record.is_removed or (state.has_level(LEVEL_6) and quota.has_versions(state, folder)):
         return True
     return any(each < stamp for each in record.snapshots[:1])
 

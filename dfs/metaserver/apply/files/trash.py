@@ -15,6 +15,7 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import FileState, NumberRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound
+from dfs.protocol.levels import LEVEL_6
 from dfs.protocol.messages.audit import AuditedName, Effect
 from dfs.protocol.messages.files import DeleteFile, FileInfo, RestoreFile
 from dfs.protocol.messages.history import EraseOlderVersion, EraseVersion, MarkDeleted, PurgeFile, Version
@@ -124,7 +125,7 @@ def restore(state: Transaction, command: RestoreFile) -> FileInfo:
     if state.name(name) is not None and command.replaces in (NOTHING, APPEND):
         raise FileExists(f"there is a file named {quoted(name)} already", hint="restore it under another name")
     marker = versions.marker_above(state, command.file_id, file)
-    if marker is not None and name == file.name and state.has_level(6):
+    if marker is not None and name == file.name and state.has_level(LEVEL_6):
         names.erase(state, name, marker)
         return describe(*named_file(state, name))
     return describe(command.file_id, names.relink(state, command.file_id, file, evolve(file, name=name), True))

@@ -45,6 +45,7 @@ from dfs.protocol.errors import (
     Unavailable,
     UploadGone,
 )
+from dfs.protocol.levels import LEVEL_6
 from dfs.protocol.messages import AbortUpload, CommittedChunk, Done, NewUpload, Placement, Placements, UploadGranted
 from dfs.protocol.messages.backups import BACKUP_PART
 from dfs.protocol.redundancy import Scheme
@@ -157,7 +158,7 @@ def is_backup(state: Transaction, part: PartKey) -> bool:
     Whether the part key marks a metadata backup.  Before level 6 it is a part of a multipart upload that does not
     exist.
     """
-    return part == BACKUP_PART and state.has_level(6)
+    return part == BACKUP_PART and state.has_level(LEVEL_6)
 
 
 def create(state: Transaction, command: CreateUpload) -> UploadGranted:

@@ -11,13 +11,14 @@ from dfs.kv.memory import MemoryStore
 from dfs.kv.state_hash import EMPTY, updated
 from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.answers import decode_answer
-from dfs.metaserver.apply.machine import IDLE_LEVEL, MAX_IDLE_MS, MAX_STEP_MS, MetadataMachine
+from dfs.metaserver.apply.machine import MAX_IDLE_MS, MAX_STEP_MS, MetadataMachine
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import Head
 from dfs.metaserver.tables.transaction import FileEnded, NodeChanged, ShortChunk, UploadBegan
 from dfs.metaserver.test.bench import CHUNK, CLUSTER, Bench
 from dfs.metaserver.test.memory_folder import MemoryFolder
 from dfs.protocol.errors import BadRequest
+from dfs.protocol.levels import IDLE_LEVEL
 from dfs.protocol.messages.files import DeleteFile
 from dfs.raft.errors import WrongCluster
 from dfs.raft.interfaces import Command, IStateMachine, SnapshotMark

@@ -13,7 +13,7 @@ from dfs.metaserver.tables.records import DesiredState, Standing
 from dfs.metaserver.tables.schema import pin_of
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol.errors import BadRequest, Forbidden, Unavailable
-from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.limits import MAX_SENTENCE
 from dfs.protocol.messages import ChunkCommit, DurableReplica, EventKind
 from dfs.protocol.messages.chunks import AddReplicas

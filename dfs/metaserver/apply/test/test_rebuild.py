@@ -19,6 +19,7 @@ from dfs.metaserver.test.bench import CHUNK, Bench, sha
 from dfs.metaserver.test.cluster import Cluster
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden, UploadGone
 from dfs.protocol.interfaces import IConnection
+from dfs.protocol.levels import SHARDS_LEVEL
 from dfs.protocol.messages import (
     BeginRebuild,
     ChunkCommit,
@@ -30,7 +31,6 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.messages.chunks import AddReplicas
 from dfs.protocol.messages.files import AbortUpload, DeleteFile
-from dfs.protocol.redundancy import SHARDS_LEVEL
 from dfs.protocol.values import HISTORY_SHIFT, FileId, Generation, NodeNumber, file_digest
 
 FILE = 5 << 48 | 77

@@ -13,7 +13,7 @@ from dfs.metaserver.requests.service import MetaService
 from dfs.metaserver.test.cluster import Cluster, Meta
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, SessionExpired, UnknownRequest
-from dfs.protocol.interfaces import OLDEST_LEVEL
+from dfs.protocol.levels import OLDEST_LEVEL
 
 NEXT = OLDEST_LEVEL + 1
 

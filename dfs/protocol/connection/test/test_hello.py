@@ -9,7 +9,8 @@ from dfs.codec.compile import Codec
 from dfs.protocol.connection.frames import Frame, FrameDecoder, FrameType
 from dfs.protocol.connection.hello import Handshake, Hello
 from dfs.protocol.errors import BadRequest, DFSError, Forbidden, VersionMismatch, WrongCluster
-from dfs.protocol.interfaces import OLDEST_LEVEL, Identity
+from dfs.protocol.interfaces import Identity
+from dfs.protocol.levels import OLDEST_LEVEL
 from dfs.protocol.messages.failures import encode_error
 from dfs.protocol.security.keys import proofs
 from dfs.protocol.security.ring import Ring

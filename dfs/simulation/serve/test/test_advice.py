@@ -25,7 +25,8 @@ from dfs.metaserver import server as meta_server
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.tables import backups, schema
 from dfs.protocol import messages as m
-from dfs.protocol.interfaces import OLDEST_LEVEL, Identity
+from dfs.protocol.interfaces import Identity
+from dfs.protocol.levels import OLDEST_LEVEL
 from dfs.protocol.messages import OutageCause as Cause
 from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.redundancy import Scheme

@@ -7,7 +7,8 @@ from dfs.chunkserver import server as chunk_server
 from dfs.metaserver import server as meta_server
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.errors import BadRequest, Forbidden
-from dfs.protocol.interfaces import OLDEST_LEVEL, Identity
+from dfs.protocol.interfaces import Identity
+from dfs.protocol.levels import OLDEST_LEVEL
 from dfs.protocol.messages import AskPeer, GetStatus, ProblemKind
 from dfs.protocol.values import Purpose, Role
 from dfs.serve import index_memory, peers

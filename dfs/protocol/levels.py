@@ -1,0 +1,77 @@
+"""The feature levels: what each one brought, and which release has it.
+
+Problem: programs of different releases work together, and the log and the tables outlive the release that wrote them.
+A program must not be sent what it cannot read, and an old log entry must have the same effect whenever it is replayed.
+
+Design: everything new on the wire, in the log or in the tables belongs to a level, and levels only rise.  A peer tells
+its level in Hello.  The metadata members pin theirs in the tables once all have it
+(metaserver/cluster/feature_level.py).
+
+Code names a level by a constant of this module, never by a bare number.  A feature that several modules ask for has a
+name of its own, below its level.  doc/internals/formats.md has the bytes.
+"""
+
+LEVEL_0 = 0
+"""0.1.0, which tells no level in Hello."""
+
+LEVEL_2 = 2
+"""The first commands of the log: uploads, chunks, nodes, batches of small files, and the rebuild of lost metadata."""
+
+LEVEL_3 = 3
+"""The trash, properties of files, composed files, and listings by folder."""
+
+LEVEL_4 = 4
+"""0.2.0: users, keys and grants; multipart uploads; renames, quotas and expiry of folders; reserved ranges of ids."""
+
+LEVEL_5 = 5
+"""0.3.0: erasure coding; history, snapshots, S3 versions and locks; mirrors; public folders; notify targets."""
+SHARDS_LEVEL = LEVEL_5  # a peer knows the shards of erasure-coded chunks
+MEDIUM_LEVEL = LEVEL_5  # medium files are stored in batches
+
+LEVEL_6 = 6
+"""0.4.0: named policies, temporary keys and single sign-on; labels of disks; backups and walks kept in the tables."""
+FAST_HASH_LEVEL = LEVEL_6  # a coded chunk carries the fast hashes of its data shards
+FILTER_LEVEL = LEVEL_6  # an expiry rule may have an ExpiryFilter
+HEARTBEAT_LEVEL = LEVEL_6  # a notify target may be one for heartbeats
+IDLE_LEVEL = LEVEL_6  # one log entry can add all the time for which the cluster was idle
+LARGE_CHUNKS_LEVEL = LEVEL_6  # a peer handles large coded chunks in bounded memory
+SHARD_BATCH_LEVEL = LEVEL_6  # the shards of medium files are stored in batches
+SHORT_CIRCUIT_LEVEL = LEVEL_6  # a client reads the files of chunk servers on its own machine
+
+LEVEL_7 = 7
+"""0.5.0: lineage and forks; bucket notifications; policy statements and groups; writes through shared memory."""
+EVENTS_LEVEL = LEVEL_7  # bucket notifications
+FAST_SHARDS_LEVEL = LEVEL_7  # a shard may be known by its fast hash alone
+LINEAGE_LEVEL = LEVEL_7  # peers exchange their positions in the lineage of the metadata
+SHARED_LEVEL = LEVEL_7  # one request stores from shared memory, and a chunk server says where its replicas lie
+STATEMENTS_LEVEL = LEVEL_7  # policy statements, and the public access block
+
+LEVEL_8 = 8
+"""0.6.0: the audit log in the tables; mirrors of all buckets; tallies; folders exempt from backups; skipped events."""
+AUDIT_LEVEL = LEVEL_8  # the tables hold the changes of the audit log
+INDEX_LEVEL = LEVEL_8  # a chunk server lists its index, and footers up to a position
+OUTAGE_LEVEL = LEVEL_8  # `dfs serve` reports its outages
+READMISSION_LEVEL = LEVEL_8  # a forgotten folder that registers is taken in again
+SUPERSEDED_LEVEL = LEVEL_8  # ReportDisks names superseded folders
+TALLY_LEVEL = LEVEL_8  # the lineage has tallies of its changes
+UNSAFE_LEVEL = LEVEL_8  # ReportDisks names unsafe folders
+WHOLE_MIRROR_LEVEL = LEVEL_8  # mirrors of all buckets
+ERASING_LEVEL = LEVEL_8
+"""From this level on, a chunk server is told of open forks and of garbage that is in doubt, and the end of a fork adds
+files that are unfinished uploads in the served branch."""
+
+LEVEL = LEVEL_8
+"""This program's feature level: no ``Since`` in its messages is higher."""
+
+OLDEST_LEVEL = LEVEL_7
+"""The floor: servers of a lower level are refused, clients are not.  See doc/adr/floor.md."""
+
+RELEASE_OF_LEVEL = {
+    LEVEL_0: "0.1.0",
+    LEVEL_4: "0.2.0",
+    LEVEL_5: "0.3.0",
+    LEVEL_6: "0.4.0",
+    LEVEL_7: "0.5.0",
+    LEVEL_8: "0.6.0",
+}
+"""The first release of each level, for messages."""
