@@ -58,7 +58,7 @@ class HoleTests(SynchronousTestCase):
         while result_of(compactor.round()) or result_of(self.store.packed.punch_next()):
             pass
         self.assertEqual(compactor.moved == 0, has_holes)
-        counted = result_of(self.store.disk.space()).free - self.store.disk.room.space.free
+        counted = result_of(self.store.disk.space()).free - self.store.disk.free_space.space.free
         self.assertGreater(self.free() + counted - free_before, 0.9 * LENGTH * len(REMOVED))
         self.assertEqual([each.file_id for each in self.store.index.page(b"", 99)[0]], list(KEPT))
         for file_id in KEPT:

@@ -16,7 +16,7 @@ from typing import Any
 from attrs import frozen
 
 from bench.years.phantoms import PhantomDfs
-from dfs.chunkserver.reports.inventory import RANGE, RANGES
+from dfs.chunkserver.reports.inventory import RANGES_PER_COMPARISON, REPLICAS_PER_RANGE
 from dfs.chunkserver.store.index import ListedReplica, ReplicaIndex
 from dfs.disk.real import RealDisk
 from dfs.kv.folder import StoreFolder
@@ -124,7 +124,7 @@ class Inventories:
         for node, index in self._indexes.items():
             after = inventories.FIRST_PLACE
             while after != schema.LAST_PLACE:
-                ranges = index.ranges(after, RANGES, size)
+                ranges = index.ranges(after, RANGES_PER_COMPARISON, size)
                 known = [told for told in ranges if told.upto <= sums.known_upto(node)]
                 if known and sums.are_recorded(store, node, after, known):
                     after = known[-1].upto
@@ -155,8 +155,8 @@ def count(objects: int) -> dict[str, Cost]:
                 SCRUB: whole,
                 SWEEP: cost(_sweep),
                 WALK: cost(_walk),
-                FIRST_INVENTORY: cost(taken.compare, RANGE),
-                INVENTORY: cost(taken.compare, RANGE + RANGE // 4),
+                FIRST_INVENTORY: cost(taken.compare, REPLICAS_PER_RANGE),
+                INVENTORY: cost(taken.compare, REPLICAS_PER_RANGE + REPLICAS_PER_RANGE // 4),
                 CENSUS: cost(_census),
             }
 
@@ -168,7 +168,11 @@ def seconds_at_target(job: str, small: dict[str, Cost], large: dict[str, Cost]) 
     show that.  So they get at least that share of the first ones."""
     per_record = (large[job].length - small[job].length) / (large[BACKUP].rows - small[BACKUP].rows)
     seconds = per_record * TARGET_RECORDS / PAGE * SEEK
-    return max(seconds, seconds_at_target(FIRST_INVENTORY, small, large) / RANGES) if job == INVENTORY else seconds
+    return (
+        max(seconds, seconds_at_target(FIRST_INVENTORY, small, large) / RANGES_PER_COMPARISON)
+        if job == INVENTORY
+        else seconds
+    )
 
 
 def period(job: str, seconds: float) -> float:

@@ -183,13 +183,13 @@ def _measure(roots: list[str], count: int, counts: bool) -> Measured:
 
     turns.cost = costs[CHANGES]
     compactors = [Compactor(runtime, store) for store in stores]
-    savers = [Rounds(runtime, saved.INTERVAL, store.saved.save, "saving of the index") for store in stores]
+    savers = [Rounds(runtime, saved.SAVE_INTERVAL, store.saved.save, "saving of the index") for store in stores]
     timers: list[Compactor | Rounds] = [*compactors, *savers]
     for timer in timers:
         timer.start()
     turns.finish(_put_and_remove(store) for store in stores)
-    for _ in range(round(2 * compaction.INTERVAL / saved.INTERVAL)):
-        turns.turn(partial(clock.advance, saved.INTERVAL))  # the timers of all disks in one turn
+    for _ in range(round(2 * compaction.ROUND_INTERVAL / saved.SAVE_INTERVAL)):
+        turns.turn(partial(clock.advance, saved.SAVE_INTERVAL))  # the timers of all disks in one turn
         turns.settle()
     turns.finish(timer.stop() for timer in timers)
     assert all(compactor.removed == 1 for compactor in compactors), "a real segment was to be compacted"

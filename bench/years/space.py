@@ -50,7 +50,7 @@ class Churn:
         self.store = store_on(runtime, disk, str(root), "chunk-1", rules)
         result_of(self.store.open(fresh=True))
         self._compactor = Compactor(runtime, self.store)
-        self.store.disk.on_short.append(self._compactor.make_room)
+        self.store.disk.on_short.append(self._compactor.reclaim_space)
         self._compactor.start()
         self._piece = small(0, piece)
         self._next_id = 1
@@ -89,7 +89,7 @@ class Churn:
 def measure(disk: LoopDisk, piece: int) -> tuple[float, float, float]:
     """The space taken for each live byte, and the bytes that dfs and the device wrote for each new one."""
     churn = Churn(disk.path / "data", piece)
-    room = churn.store.disk.room
+    room = churn.store.disk.free_space
     empty = _free(disk)
     count = int(FULL * room.left(is_upload=True) / piece)
     churn.add(count)

@@ -246,7 +246,7 @@ def install(folder: str) -> None:
 
     _wrap(ChunkReader, "__init__", open_replica)
     if phantoms:
-        saved.LISTED = 0  # a start with few files would list the folders, and miss the phantoms
+        saved.MIN_FILES_TO_SKIP_LISTING = 0  # a start with few files would list the folders, and miss the phantoms
 
     _COUNTS.open(folder)
     os.register_at_fork(after_in_child=lambda: _COUNTS.open(folder))

@@ -30,7 +30,7 @@ class Authorizer:
         self._seconds = seconds
         self._protected: bool | None = None
         self._revoked: frozenset[int] = frozenset()
-        self._told_ms = 0
+        self._reported_ms = 0
         self._unregistered_clock = ClusterClock()
         self.clients: dict[IConnection, None] = {}
 
@@ -39,11 +39,11 @@ class Authorizer:
 
         :param is_current: False for a follower's, which may lag: it counts only if it is later, and opens nothing.
         """
-        if not (is_current or (protection.protected and protection.cluster_time_ms > self._told_ms)):
+        if not (is_current or (protection.protected and protection.cluster_time_ms > self._reported_ms)):
             return
         self._protected, self._revoked = protection.protected, frozenset(protection.revoked)
-        self._told_ms = protection.cluster_time_ms
-        self._unregistered_clock.observe(self._told_ms, self._seconds(), leads=True)
+        self._reported_ms = protection.cluster_time_ms
+        self._unregistered_clock.observe(self._reported_ms, self._seconds(), leads=True)
         for connection in [each for each in self.clients if each.peer.key in self._revoked]:
             connection.abort()
 

@@ -20,7 +20,7 @@ class ChunkServerConfig:
     :ivar meta: host:port of the metadata servers.
     :ivar key: the cluster key, 32 bytes.
     :ivar disk_keys: with these the folder is encrypted.
-    :ivar marks: how much of the disk writes leave free.
+    :ivar watermarks: how much of the disk writes leave free.
     :ivar segment_size: a small disk gets shorter segments.
     :ivar compaction: the pause between two segments whose space is given back.
     :ivar is_read_only: it changes nothing in its folder, which another server may be using.
@@ -36,7 +36,7 @@ class ChunkServerConfig:
     rack: str = ""
     durable: bool = from_setting(options.DURABILITY, true_for="sync")
     copies: int = from_setting(options.REPAIR_STREAMS)
-    marks: WatermarksOf = watermarks_of
+    watermarks: WatermarksOf = watermarks_of
     scrub_period: float = from_setting(options.SCRUB_PERIOD)
     quarantine: float = from_setting(options.QUARANTINE)
     segments: bool = from_setting(options.SEGMENTS, true_for="on")

@@ -20,9 +20,9 @@ TABLE: tuple[tuple[type[DiskError], type[DFSError], str], ...] = (
 
 def dfs_error(error: DiskError, node: str) -> DFSError:
     """What a peer is told of a disk error at ``node``; the path is only in our log."""
-    for disk_class, wire_class, sentence in TABLE:
+    for disk_class, wire_class, message in TABLE:
         if isinstance(error, disk_class):
-            return wire_class(f"{node}: {sentence} ({error.reason})", nodes=(node,))
+            return wire_class(f"{node}: {message} ({error.reason})", nodes=(node,))
     raise AssertionError(error)
 
 

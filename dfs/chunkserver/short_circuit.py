@@ -74,18 +74,18 @@ class ShortCircuit:
         self._mapped: memoryview | None = None
         self._unmapping: IDelayedCall | None = None
         root = self._store.disk.layout.root
-        self._tells_paths = root.isprintable() and len(root.encode()) <= MAX_PATH - BELOW_ROOT
+        self._can_report_paths = root.isprintable() and len(root.encode()) <= MAX_PATH - BELOW_ROOT
 
     def locate(self, ref: ChunkRef) -> ReplicaPlace | None:
         store = self._store
-        if not self._tells_paths or store.damage.trouble or (found := store.index.locate(ref)) is None:
+        if not self._can_report_paths or store.damage.trouble or (found := store.index.locate(ref)) is None:
             return None
-        length, place = found
+        length, location = found
         self._traffic.count(length)
-        if place is None:
+        if location is None:
             return ReplicaPlace(self._services.node, store.disk.layout.path(ref), 0, self._key)
-        segment = store.disk.layout.segment(name_of(place.segment))
-        return ReplicaPlace(self._services.node, segment, place.offset + BODY, self._key)
+        segment = store.disk.layout.segment(name_of(location.segment))
+        return ReplicaPlace(self._services.node, segment, location.offset + BODY, self._key)
 
     def store(self, memory: str, replicas: Sequence[SharedReplica], is_batch: bool) -> Deferred[list[int]]:
         """The work begins in this server's own turn of the reactor, so a server that has ended does none."""
@@ -118,7 +118,7 @@ class ShortCircuit:
     async def _store_all(self, memory: str, replicas: Sequence[SharedReplica], is_batch: bool) -> list[int]:
         store = self._store
         running = SharedPut(replicas, self._services.runtime.reactor.seconds())
-        self._service.check_room()
+        self._service.check_capacity()
         if self._running and running.began > self._running[0].began + STALL_TIMEOUT:  # each more would keep a thread
             raise Busy(f"the disk of {self._services.node} does not answer")
         view = self._map(memory)

@@ -94,9 +94,9 @@ class Options(DaemonOptions):
             refuse(str(error))
 
 
-def refuse(sentence: str) -> NoReturn:
+def refuse(message: str) -> NoReturn:
     """End the process with one sentence on stderr and exit code 1."""
-    raise SystemExit(f"dfs-chunk: {sentence}")
+    raise SystemExit(f"dfs-chunk: {message}")
 
 
 def config_of(options: Any, settings: Settings, key_file: str | None, disk: IDisk) -> ChunkServerConfig:
@@ -157,9 +157,9 @@ def makeService(options: Options) -> IService:
     if options.is_new and keys is not None and is_in_background:  # there nobody sees the same warning in the log
         print(f"dfs-chunk: {WARNING.format(path=keys.path)}", file=sys.__stderr__)
 
-    def fatal(sentence: str) -> None:
+    def fatal(message: str) -> None:
         """The start was refused after all, or metadata will not have us: stop in order, and exit 1."""
-        print(f"dfs-chunk: {sentence}", file=sys.__stderr__)
+        print(f"dfs-chunk: {message}", file=sys.__stderr__)
         end_process(reactor)
 
     return build(options, serving_runtime(reactor), fatal)

@@ -23,8 +23,8 @@ from dfs.disk.errors import DiskError
 from dfs.disk.real import PAGE, OpenFiles, RealDisk, RealFile, rest_of, translated
 
 MIN_DIRECT_BYTES = 256 << 10
-BUFFER = 2 << 20
-KEPT = 4  # buffers, of which a write needs one
+BUFFER_BYTES = 2 << 20
+MAX_IDLE_BUFFERS = 4  # buffers, of which a write needs one
 
 Piece = bytes | memoryview | bytearray
 Write = Callable[[Sequence[Piece], int], int]
@@ -61,18 +61,18 @@ def _fillings(buffer: memoryview, pieces: Sequence[Piece]) -> Iterator[memoryvie
 class PageWriter:
     """Cuts the writes of one file system into whole pages and a rest.  The simulated disks use it too.
 
-    :param least: bytes from which a write is direct.
+    :param min_direct_bytes: bytes from which a write is direct.
     :ivar is_refused: the file system does not take O_DIRECT, or not for pages.
     """
 
-    def __init__(self, least: int = MIN_DIRECT_BYTES) -> None:
-        self._least = least
+    def __init__(self, min_direct_bytes: int = MIN_DIRECT_BYTES) -> None:
+        self._min_direct_bytes = min_direct_bytes
         self.is_refused = not hasattr(os, "O_DIRECT")
-        self._buffers: deque[memoryview] = deque(maxlen=KEPT)  # those that no write uses now
+        self._buffers: deque[memoryview] = deque(maxlen=MAX_IDLE_BUFFERS)  # those that no write uses now
 
     def write(self, pieces: Sequence[Piece], offset: int, direct: Write, ordinary: Write) -> int:
         """As IDiskFile.pwrite.  ``direct`` gets one aligned piece, and may write less of it."""
-        if self.is_refused or offset % PAGE or sum(map(len, pieces)) < self._least:
+        if self.is_refused or offset % PAGE or sum(map(len, pieces)) < self._min_direct_bytes:
             return ordinary(pieces, offset)
         buffer = self._take_buffer()
         written = 0
@@ -94,7 +94,7 @@ class PageWriter:
         try:
             return self._buffers.pop()
         except IndexError:
-            return memoryview(mmap.mmap(-1, BUFFER, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS))
+            return memoryview(mmap.mmap(-1, BUFFER_BYTES, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS))
 
 
 class DirectFile(RealFile):
@@ -133,9 +133,9 @@ class DirectFile(RealFile):
 class DirectDisk(RealDisk):
     """A disk whose files can use direct I/O.  All of them must be on one file system."""
 
-    def __init__(self, files: OpenFiles | None = None, least: int = MIN_DIRECT_BYTES) -> None:
+    def __init__(self, files: OpenFiles | None = None, min_direct_bytes: int = MIN_DIRECT_BYTES) -> None:
         super().__init__(files)
-        self.pages = PageWriter(least)
+        self.pages = PageWriter(min_direct_bytes)
 
     def _file(self, path: str, descriptor: int, writable: bool) -> RealFile:
         if writable:

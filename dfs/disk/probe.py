@@ -32,12 +32,12 @@ NAME = "probe"
 PAGE = 4096
 PROBE_TIMEOUT_TICKS = 3
 """Ticks after which a disk that has not answered a probe hangs."""
-LONG_TICK = 20.0
+LONG_TICK_SECONDS = 20.0
 """Seconds.  A longer interval is cut into ticks of at least this length, so that a disk can spin up within
 PROBE_TIMEOUT_TICKS."""
-DOUBT = 5.0
+SUSPECT_AFTER_SECONDS = 5.0
 """Seconds for which a call waits for the disk until that is a reason to probe it."""
-RESTING = 300.0
+SPIN_DOWN_INTERVAL = 300.0
 """Seconds between two probes from which a disk may spin down."""
 PROCESS_ERRORS = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOMEM))
 
@@ -73,15 +73,15 @@ class Probe:
     """Probes one folder.  Everything here blocks, also the constructor, which raises DiskError.
 
     :param lock: the name of the lock file that this process holds in the folder.
-    :param witnesses: names of files in the folder.  The first is always there, and no other folder has it.
+    :param reference_files: names of files in the folder.  The first is always there, and no other folder has it.
     :ivar device: the number of the file system.  Folders of one machine with the same number share their space.
     """
 
-    def __init__(self, disk: IDisk, folder: str, lock: str, witnesses: Sequence[str]) -> None:
+    def __init__(self, disk: IDisk, folder: str, lock: str, reference_files: Sequence[str]) -> None:
         self._disk = disk
         self.folder = folder
         self._lock = lock
-        self._witnesses = witnesses
+        self._reference_files = reference_files
         found = disk.stat(folder)
         self.device = found.device
         self._inode = found.inode
@@ -98,7 +98,7 @@ class Probe:
         """The failure if the path no longer leads to the folder that was opened; otherwise None.  Raises DiskError."""
         try:
             found = self._disk.stat(self.folder)
-            self._disk.stat(f"{self.folder}/{self._witnesses[0]}")
+            self._disk.stat(f"{self.folder}/{self._reference_files[0]}")
         except NotFound:
             return Condition(DiskState.FAILED, "the folder is gone: it was unmounted, moved or deleted", is_gone=True)
         except DiskError as error:
@@ -125,7 +125,7 @@ class Probe:
         except DiskError as error:
             if error.errno in PROCESS_ERRORS:
                 raise
-            self._read_a_witness()
+            self._read_a_reference_file()
             return SOUND if isinstance(error, DiskFull) else Condition(DiskState.READ_ONLY, error.reason)
         with suppress(DiskError):  # the next probe then takes the same detour
             self._disk.rename(f"{path}.spare", path)
@@ -141,13 +141,13 @@ class Probe:
             if file.pread(PAGE, 0) != page:
                 raise DiskError(path, "it returns other bytes than were written", errno.EIO)
 
-    def _read_a_witness(self) -> None:
+    def _read_a_reference_file(self) -> None:
         """
         Read one of the witness files, bypassing the cache.  Raises the first witness's DiskError if the disk reads
         none.
         """
         errors = []
-        for name in self._witnesses:
+        for name in self._reference_files:
             try:
                 with closing(self._disk.open(f"{self.folder}/{name}", writable=False)) as file:
                     file.distrust_cache()
@@ -180,8 +180,8 @@ class DiskWatch:
         self.interval = interval
         self.condition = SOUND
         self._run = run
-        self._tell = found
-        self._interval_ticks = max(1, int(interval // LONG_TICK))
+        self._notify = found
+        self._interval_ticks = max(1, int(interval // LONG_TICK_SECONDS))
         self._rested_ticks = 0
         self.tick_length = length = interval / self._interval_ticks
         self.is_in_doubt: Callable[[], bool] = bool
@@ -239,7 +239,7 @@ class DiskWatch:
                 _log.info("the disk of {folder} works again", folder=self.probe.folder)
             else:
                 _log.critical("the disk of {folder} {what}", folder=self.probe.folder, what=describe(condition))
-        self._tell(condition)
+        self._notify(condition)
         for each in waiting:
             each.callback(condition)
 

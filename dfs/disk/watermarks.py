@@ -17,7 +17,7 @@ MIB = 1 << 20
 LOG_SEGMENT = 8 * MIB
 """The Raft log grows by so much at a time."""
 
-LONGEST_BACKLOG = 1024 * MIB
+MAX_BACKLOG = 1024 * MIB
 """At most so much log is kept for a member that is away, or for the newest backup."""
 
 LOG_WATERMARK = 8 * MIB
@@ -79,13 +79,13 @@ class Watermarks:
         return self.member - self.log_reserve - self.tables_reserve
 
     def fullness(self, free: int) -> Fullness:
-        marks = self.warning, self.quarantine, self.uploads, self.healing, self.member // 2
-        return Fullness(sum(free < mark for mark in marks))
+        watermarks = self.warning, self.quarantine, self.uploads, self.healing, self.member // 2
+        return Fullness(sum(free < mark for mark in watermarks))
 
     def backlog(self, free: int, tables: int) -> int:
         """How long the log may be for a member that is away.  It gives way before anything else does, and a log that is
         longer than the tables is slower than their snapshot."""
-        return max(0, min(LONGEST_BACKLOG, tables, (free - self.warning) // 2))
+        return max(0, min(MAX_BACKLOG, tables, (free - self.warning) // 2))
 
     def scratch(self, free: int) -> int:
         """How many of the free bytes may be used for a moment by work that then gives back more.  Such work is the way
@@ -109,5 +109,5 @@ def watermarks_of(total: int, tables: int = 0) -> Watermarks:
     return Watermarks(warning, quarantine, trash, uploads, healing, member, LOG_WATERMARK, step)
 
 
-def _between(least: int, value: int, most: int) -> int:
-    return max(least, min(value, most))
+def _between(low: int, value: int, high: int) -> int:
+    return max(low, min(value, high))

@@ -56,7 +56,7 @@ from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import Role
 from dfs.raft.errors import RaftError, StorageCorrupt
 from dfs.raft.node import RaftNode
-from dfs.raft.run_loop import RESTED
+from dfs.raft.run_loop import SPIN_DOWN_SECONDS
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.listening import server_endpoint
@@ -110,7 +110,9 @@ class MetaServer(Service):
         self._disk_space = DiskSpace(config, runtime, disk, self._alarms)
         self._handing_over: Deferred[None] | None = None
         self._last_words: Deferred[Any] | None = None
-        self._audit = AuditLog(runtime, disk, config.folder, config.audit_size, config.probe_interval > RESTED)
+        self._audit = AuditLog(
+            runtime, disk, config.folder, config.audit_size, config.probe_interval > SPIN_DOWN_SECONDS
+        )
         self._identities = MemberIdentities(self._members, self._founding_learnt)
         self._transport = RaftTransport(
             runtime, config.node, self._members, self._identities.admits, self._alarms, self._foreign

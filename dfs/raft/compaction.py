@@ -39,7 +39,7 @@ class IBackupLog(Protocol):
     def index(self) -> int:
         """The last entry that the newest backup covers; 0 without one.  Called on the executor of the state machine."""
 
-    def most_length(self) -> int:
+    def max_length(self) -> int:
         """How many bytes of log may stay for it now."""
 
     def due_length(self) -> int:
@@ -116,26 +116,26 @@ class Compactor:
         interval = self._config.sync_interval
         due = now - self._synced_at >= interval or now - self._applied_at >= interval / 2  # so that disks rest sooner
         if not self._busy and self._applied_since and (due or self._applied_since >= self._config.sync_entries):
-            self._begin(has_room=True)
-        elif self._allowed and self.backup and not self._busy and self.backup.most_length() < self._allowed // 2:
-            self._begin(has_room=True)  # another program fills the disk of an idle member
+            self._begin(has_free_space=True)
+        elif self._allowed and self.backup and not self._busy and self.backup.max_length() < self._allowed // 2:
+            self._begin(has_free_space=True)  # another program fills the disk of an idle member
 
     def disk_full(self) -> None:
         """The log has no room: sync the state machine, and compact all that may go."""
         if not self._busy:
-            self._begin(has_room=False)
+            self._begin(has_free_space=False)
 
-    def _begin(self, has_room: bool) -> None:
+    def _begin(self, has_free_space: bool) -> None:
         self._busy = True
         self._applied_since = self._allowed = 0
         self._synced_at = self._seconds()
-        self._watch(Deferred.fromCoroutine(self._sync_and_compact(has_room)))
+        self._watch(Deferred.fromCoroutine(self._sync_and_compact(has_free_space)))
 
-    async def _sync_and_compact(self, has_room: bool) -> None:
+    async def _sync_and_compact(self, has_free_space: bool) -> None:
         try:
             self._durable_index = max(self._durable_index, await self._applier.run(self._applier.machine.sync))
-            index = await self._last_unneeded() if has_room else self._durable_index
-            index = min(index, self._core.keep_from(for_late=has_room) - 1, self._core.applied_index)
+            index = await self._last_unneeded() if has_free_space else self._durable_index
+            index = min(index, self._core.keep_from(for_late=has_free_space) - 1, self._core.applied_index)
             term = self._core.term_at(index) if index > self._boundary else None
             if term is None or self._executor.stopped:
                 return
@@ -155,16 +155,16 @@ class Compactor:
         if self._executor.stopped:
             return 0
         spared = self.backlog() if self._core.lagging_from() <= self._durable_index else 0
-        lengths = (backup.most_length(), max(backup.due_length(), config.trailing_length)) if backup else ()
+        lengths = (backup.max_length(), max(backup.due_length(), config.trailing_length)) if backup else ()
         ends: list[int] = await self._executor.run(self._before_last, config.trailing_length, spared, *lengths)
         trailing, backlog = ends[:2]
         index = min(self._durable_index, trailing, max(backlog, self._core.lagging_from() - 1))
         if lengths:
-            (most, due), (oldest, self._stale_index) = lengths, ends[2:]
+            (max_length, due), (oldest, self._stale_index) = lengths, ends[2:]
             covered = max(0, backed_up - 1)  # the backup's last entry stays, to prove that it fits the log
-            if (oldest <= covered or due <= most) and max(oldest, covered) < index:
+            if (oldest <= covered or due <= max_length) and max(oldest, covered) < index:
                 index = max(oldest, covered)
-                self._allowed = most
+                self._allowed = max_length
         if config.trailing_entries is not None:
             index = max(index, self._durable_index - config.trailing_entries)
         parked = self._sender.parked_index

@@ -26,7 +26,7 @@ class NodeConfig:
         ``cluster_id``, which must be given; a folder that holds a log already goes on as what it is.  Its
         ``members`` have to name whoever may lead when it is added: before it holds a log it answers only those.
     :ivar tick: seconds; the other times are in ticks.
-    :ivar patience: seconds for which a leader's slow disk may lag behind those of the others.
+    :ivar max_disk_lag: seconds for which a leader's slow disk may lag behind those of the others.
     :ivar trailing_length: so many bytes at the end of the log stay, also when the state machine holds them durably.
     :ivar trailing_entries: for tests: at most so many entries stay behind the durable state, also for lagging members.
     :ivar sync_interval: seconds between syncs of the state machine, if something was applied.  Half as long
@@ -47,7 +47,7 @@ class NodeConfig:
     tick: float = 0.05
     heartbeat_ticks: int = 2
     election_ticks: int = 10
-    patience: float = 10.0
+    max_disk_lag: float = 10.0
     trailing_length: int = SEGMENT_LENGTH
     trailing_entries: int | None = None
     sync_interval: float = 10.0
@@ -92,7 +92,7 @@ class NodeConfig:
             me=self.node,
             election_ticks=self.election_ticks,
             heartbeat_ticks=self.heartbeat_ticks,
-            patience_ticks=round(self.patience / self.tick),
+            max_lag_ticks=round(self.max_disk_lag / self.tick),
             message_bytes=self.append_length,
             window_messages=self.append_window,
         )

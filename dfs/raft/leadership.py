@@ -41,16 +41,16 @@ class Leadership:
         if state is None or state.role is not Role.LEADER or term != state.term or self._announced == term:
             return
         self._announced = term
-        self._tell(True, term)
+        self._notify(True, term)
 
     def ended(self) -> None:
         """Tell the observers that this member has lost the leadership or is stopping."""
         if self._announced is not None:
             term = self._announced
             self._announced = None
-            self._tell(False, term)
+            self._notify(False, term)
 
-    def _tell(self, leads: bool, term: int) -> None:
+    def _notify(self, leads: bool, term: int) -> None:
         for observer in self._observers:
             try:
                 observer.leadership_changed(leads, term)

@@ -1,7 +1,7 @@
 """The follower's side of a snapshot transfer: write pieces in order, verify, switch.
 
 Pieces are written on the state machine's executor, so installing waits for what is
-being applied and the other way round.  At most ``PENDING_LENGTH`` bytes wait
+being applied and the other way round.  At most ``MAX_PENDING_BYTES`` bytes wait
 for the executor; a piece beyond that is dropped and sent again.
 """
 
@@ -26,7 +26,7 @@ from dfs.runtime.timeout import when
 
 _log = Logger()
 
-PENDING_LENGTH = 4 << 20
+MAX_PENDING_BYTES = 4 << 20
 
 
 class ReceiverCore(Protocol):
@@ -110,7 +110,7 @@ class SnapshotReceiver:
                 self._answer(sender, mark, 0, SnapshotProgress.REFUSED)
                 return
             reception = self._begin(sender, mark, piece.configuration)
-        if piece.offset != reception.offset or reception.offset - reception.written > PENDING_LENGTH:
+        if piece.offset != reception.offset or reception.offset - reception.written > MAX_PENDING_BYTES:
             self._answer(sender, mark, reception.written, SnapshotProgress.WANTED)
             return
         reception.offset += len(piece.data)

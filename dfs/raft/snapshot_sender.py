@@ -36,7 +36,7 @@ _log = Logger()
 RESEND_TICKS = 6
 GIVE_UP_TIMEOUTS = 10
 PARK_TIMEOUTS = 60
-FIRST_REST, LONGEST_REST = 2, 128
+FIRST_BACKOFF_TIMEOUTS, MAX_BACKOFF_TIMEOUTS = 2, 128
 """Election time-outs."""
 
 
@@ -56,7 +56,7 @@ class SenderCore(Protocol):
 
 
 @define
-class _Rest:
+class _Backoff:
     """The back-off after a failed transfer.  It lasts ``timeouts`` election time-outs, until the tick ``until``."""
 
     until: int
@@ -102,8 +102,8 @@ class SnapshotSender:
         self._parked: _Transfer | None = None
         self._election_ticks = election_ticks
         self._ticks = 0
-        self._rests: dict[str, _Rest] = {}
-        self._mute: dict[str, int] = {}
+        self._backoffs: dict[str, _Backoff] = {}
+        self._timed_out: dict[str, int] = {}
 
     @property
     def buffered(self) -> int:
@@ -119,12 +119,16 @@ class SnapshotSender:
     @property
     def troubles(self) -> dict[str, str]:
         """Why members could not be given a snapshot twice or more in a row."""
-        mute = {
+        timed_out = {
             member: "it does not accept the snapshot: check its disk"
-            for member, times in self._mute.items()
+            for member, times in self._timed_out.items()
             if times > 1
         }
-        return mute | {member: rest.reason for member, rest in self._rests.items() if rest.timeouts > FIRST_REST}
+        return timed_out | {
+            member: backoff.reason
+            for member, backoff in self._backoffs.items()
+            if backoff.timeouts > FIRST_BACKOFF_TIMEOUTS
+        }
 
     def wanted(self, member: str, index: int) -> None:
         """The core wants ``member`` to have a snapshot of at least ``index``."""
@@ -135,7 +139,7 @@ class SnapshotSender:
             return
         if self._resumed(member, index):
             return
-        if member in self._rests and self._ticks < self._rests[member].until:
+        if member in self._backoffs and self._ticks < self._backoffs[member].until:
             self._core.snapshot_failed(member)
             return
         self._drop_parked()
@@ -153,17 +157,17 @@ class SnapshotSender:
             return
         if reply.progress is SnapshotProgress.INSTALLED:
             self._end(transfer)
-            self._rests.pop(member, None)
-            self._mute.pop(member, None)
+            self._backoffs.pop(member, None)
+            self._timed_out.pop(member, None)
             self._core.snapshot_sent(member, transfer.mark)
         elif reply.progress is SnapshotProgress.REFUSED:
-            self._rest(transfer, "it refused the copy: its disk is full, or the copy arrived damaged")
+            self._back_off(transfer, "it refused the copy: its disk is full, or the copy arrived damaged")
         else:
             transfer.quiet_ticks = transfer.stuck_ticks = 0
             window = transfer.window
             while window and window[0][0] < reply.offset:
                 window.popleft()
-                self._mute.pop(member, None)
+                self._timed_out.pop(member, None)
             if window and reply.offset < window[0][0]:
                 self._give_up(
                     transfer, f"the follower asks again for offset {reply.offset}, which is no longer in memory"
@@ -188,7 +192,7 @@ class SnapshotSender:
         transfer.stuck_ticks += ticks
         if transfer.stuck_ticks > self._give_up_ticks:
             _log.warn("{member} does not answer: it will be sent its snapshot later", member=transfer.member)
-            self._mute[transfer.member] = self._mute.get(transfer.member, 0) + 1
+            self._timed_out[transfer.member] = self._timed_out.get(transfer.member, 0) + 1
             self._park(transfer)
             self._core.snapshot_failed(transfer.member)
         elif transfer.quiet_ticks >= RESEND_TICKS:
@@ -198,8 +202,8 @@ class SnapshotSender:
 
     def deposed(self) -> None:
         """This member leads no more: park the transfer without a word to the core."""
-        self._rests.clear()
-        self._mute.clear()
+        self._backoffs.clear()
+        self._timed_out.clear()
         if self._transfer is not None:
             self._park(self._transfer)
 
@@ -293,13 +297,13 @@ class SnapshotSender:
         if transfer is self._parked:
             self._drop_parked()
         if transfer is self._transfer:
-            self._rest(transfer, f"it cannot be created: {failure.getErrorMessage()}")
+            self._back_off(transfer, f"it cannot be created: {failure.getErrorMessage()}")
 
-    def _rest(self, transfer: _Transfer, reason: str) -> None:
+    def _back_off(self, transfer: _Transfer, reason: str) -> None:
         """Abandon a transfer, and back off exponentially before the next try."""
-        former = self._rests.get(transfer.member)
-        timeouts = FIRST_REST if former is None else min(2 * former.timeouts, LONGEST_REST)
-        self._rests[transfer.member] = _Rest(self._ticks + timeouts * self._election_ticks, timeouts, reason)
+        former = self._backoffs.get(transfer.member)
+        timeouts = FIRST_BACKOFF_TIMEOUTS if former is None else min(2 * former.timeouts, MAX_BACKOFF_TIMEOUTS)
+        self._backoffs[transfer.member] = _Backoff(self._ticks + timeouts * self._election_ticks, timeouts, reason)
         self._give_up(transfer, reason)
 
     def _give_up(self, transfer: _Transfer, reason: str) -> None:

@@ -28,8 +28,8 @@ from dfs.raft.storage.mirrored_record import MirroredRecord
 from dfs.raft.storage.storage import LogStorage, Write, open_storage
 
 EPOCH = 1_000_000
-SPREAD = 100_000
-READ = 1 << 20  # bytes of entries at a time
+EPOCH_SPREAD = 100_000
+READ_BYTES = 1 << 20  # bytes of entries at a time
 
 
 def epoch_of(term: int) -> int:
@@ -41,7 +41,7 @@ def next_epoch(known: int, chance: float) -> int:
 
     :param chance: from 0 to 1.
     """
-    return known + 1 + int(chance * SPREAD)
+    return known + 1 + int(chance * EPOCH_SPREAD)
 
 
 @frozen
@@ -121,7 +121,7 @@ def can_replay(disk: IDisk, folder: str, mark: SnapshotMark) -> bool:
 def entries_after(storage: LogStorage, index: int) -> Iterator[Entry]:
     """The rest of the log, which must begin at ``index`` or before.  Raises RaftError, DiskError."""
     while index < storage.last_index:
-        entries = storage.read(index + 1, storage.last_index, READ)
+        entries = storage.read(index + 1, storage.last_index, READ_BYTES)
         yield from entries
         index = entries[-1].index
 

@@ -125,11 +125,11 @@ def _fail(waiter: _Proposal, error: RaftError) -> None:
 class Reads:
     """Reads from their request over the quorum's confirmation to the state machine's catching up.
 
-    :param patience: ticks that a confirmed read waits on a member that does not lead.
+    :param timeout_ticks: ticks that a confirmed read waits on a member that does not lead.
     """
 
-    def __init__(self, patience: int) -> None:
-        self._patience = patience
+    def __init__(self, timeout_ticks: int) -> None:
+        self._timeout_ticks = timeout_ticks
         self._now = self._last = 0
         self._asked: dict[int, Deferred[int]] = {}
         self._confirmed: list[tuple[int, int, int, Deferred[int]]] = []  # index, number, last tick, answer
@@ -149,7 +149,7 @@ class Reads:
         """Hold a read that a quorum has confirmed until ``read.index`` is applied."""
         answer = self._asked.pop(read.id, None)
         if answer is not None:
-            heappush(self._confirmed, (read.index, read.id, self._now + self._patience, answer))
+            heappush(self._confirmed, (read.index, read.id, self._now + self._timeout_ticks, answer))
             self.applied(applied)
 
     def applied(self, index: int) -> None:
@@ -261,15 +261,15 @@ class Removal:
         """Fires when this member knows that it was removed."""
         answer: Deferred[None] = Deferred(lambda _: self._waiting.remove(answer))
         self._waiting.append(answer)
-        self._tell()
+        self._notify()
         return answer
 
     def learned(self) -> None:
         """Record that this member was removed, and wake the waiters."""
         self.known = True
-        self._tell()
+        self._notify()
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         if self.known:
             waiting = self._waiting
             self._waiting = []
@@ -306,7 +306,7 @@ class Transfers:
         self._waiting.append(waiter)
         return waiter.answer
 
-    def look(self, ticks: int = 0) -> None:
+    def poll(self, ticks: int = 0) -> None:
         """Advance the waiters by ``ticks``, and answer those whose outcome is known."""
         for waiter in list(self._waiting):
             waiter.ticks += ticks

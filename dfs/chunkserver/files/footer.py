@@ -118,8 +118,8 @@ footer_layout = Layout(
 class BadFooter(Exception):
     """The file does not end in a footer that belongs to it; ``reason`` is one word for the quarantine."""
 
-    def __init__(self, reason: str, sentence: str) -> None:
-        super().__init__(sentence)
+    def __init__(self, reason: str, message: str) -> None:
+        super().__init__(message)
         self.reason = reason
 
 
@@ -157,7 +157,7 @@ def footer_length(length: int, description: Description | None = None) -> int:
     return MIN_FOOTER + 4 * piece_count(length) + named
 
 
-def told_length(content: bytes, length: int) -> int:
+def declared_length(content: bytes, length: int) -> int:
     """Bytes of the footer that begins behind ``length`` bytes of ``content``, by what it says itself, right or wrong;
     where it is cut or says nothing, of one without a description."""
     bare = footer_length(length)

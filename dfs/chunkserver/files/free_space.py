@@ -44,7 +44,7 @@ class FreeSpace:
         self.has_refused = False
 
     @property
-    def marks(self) -> Watermarks:
+    def watermarks(self) -> Watermarks:
         return self._watermarks_of(0 if self.space is None else self.space.total, self.tables)
 
     def measure(self) -> Space:
@@ -74,8 +74,8 @@ class FreeSpace:
     def left_when_measured(self, is_upload: bool) -> int:
         """As :meth:`left`, by the last measurement.  It does not block."""
         space = self.space
-        marks = self.marks
-        left = (0 if space is None else space.free) - (marks.uploads if is_upload else marks.healing)
+        watermarks = self.watermarks
+        left = (0 if space is None else space.free) - (watermarks.uploads if is_upload else watermarks.healing)
         for writer in list(self.writers):  # the set changes on other threads
             left -= writer.missing
         return left

@@ -18,7 +18,7 @@ from dfs.chunkserver.files.encryption import files_of
 from dfs.chunkserver.files.footer import BadFooter
 from dfs.chunkserver.files.identity import read
 from dfs.chunkserver.files.paths import Layout, chunk_folders, is_temporary
-from dfs.chunkserver.files.segment_format import BODY, Place, RecordHead
+from dfs.chunkserver.files.segment_format import BODY, RecordHead, RecordLocation
 from dfs.chunkserver.files.segment_writer import name_of, number_of
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
@@ -108,7 +108,7 @@ def _records(disk: IDisk, layout: Layout) -> Iterator[FoundReplica]:
 def _record(layout: Layout, path: str, head: RecordHead, problem: str) -> FoundReplica:
     held = head.held
     chunk = chunk_id(layout.cluster, held.file_id, held.index).hex()
-    return FoundReplica(head.ref, chunk, path, head.place.offset + BODY, held.length, True, problem)
+    return FoundReplica(head.ref, chunk, path, head.location.offset + BODY, held.length, True, problem)
 
 
 def _verified(disk: IDisk, layout: Layout, found: FoundReplica) -> FoundReplica:
@@ -117,7 +117,7 @@ def _verified(disk: IDisk, layout: Layout, found: FoundReplica) -> FoundReplica:
     if found.packed:
         number = number_of(found.path.rpartition("/")[2])
         assert number is not None, found.path
-        where = Place(number, found.offset - BODY)
+        where = RecordLocation(number, found.offset - BODY)
     try:
         reader.verify(disk, layout, found.ref, where)
     except (ReplicaCorrupt, Unreadable) as error:

@@ -51,7 +51,7 @@ from dfs.disk.interfaces import IDisk, IDiskFile
 MAGIC = b"\x02DFL"
 START = 4096
 SECTOR = 512
-STEP = 128  # blocks in one frame, about 1 MiB
+BLOCKS_PER_FRAME = 128  # blocks in one frame, about 1 MiB
 BLOCKS = 1
 TOTALS = 2
 BATCH = 3
@@ -131,7 +131,10 @@ def write(disk: IDisk, layout: Layout, snapshot: Snapshot, batch: Batch) -> int:
     blocks = snapshot.blocks
     at = START
     frames = chain(
-        ((BLOCKS, b"".join(map(Block.encode, blocks[first : first + STEP]))) for first in range(0, len(blocks), STEP)),
+        (
+            (BLOCKS, b"".join(map(Block.encode, blocks[first : first + BLOCKS_PER_FRAME])))
+            for first in range(0, len(blocks), BLOCKS_PER_FRAME)
+        ),
         [(TOTALS, _TOTALS.pack(snapshot.length, snapshot.files)), (BATCH, _encode(batch))],
     )
     try:

@@ -14,7 +14,7 @@ from zope.interface import implementer
 from dfs.chunkserver.files import segment_format
 from dfs.chunkserver.files.footer import BadFooter
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.files.segment_format import ASIDE, BODY, REPLICA, NewerRecord, Place, RecordHead
+from dfs.chunkserver.files.segment_format import ASIDE, BODY, REPLICA, NewerRecord, RecordHead, RecordLocation
 from dfs.chunkserver.files.segment_writer import name_of
 from dfs.disk.errors import DiskError, NotFound, ReadOnly
 from dfs.disk.interfaces import IDisk, IDiskFile
@@ -35,7 +35,7 @@ class RecordFile:
 
     def pread(self, length: int, offset: int) -> bytes:
         length = max(0, min(length, self._head.body - offset))
-        return self._file.pread(length, self._head.place.offset + BODY + offset)
+        return self._file.pread(length, self._head.location.offset + BODY + offset)
 
     def pwrite(self, pieces: Sequence[bytes | memoryview | bytearray], offset: int) -> int:
         raise self._read_only()
@@ -66,8 +66,8 @@ class RecordFile:
 
     def check_not_removed(self) -> None:
         """Raise NotFound if the record was removed since it was opened.  Wrong bytes are no damage then."""
-        place = self._head.place
-        head = segment_format.decode_head(self._file.pread(BODY, place.offset), place, None)
+        location = self._head.location
+        head = segment_format.decode_head(self._file.pread(BODY, location.offset), location, None)
         if head is not None and head.kind not in (REPLICA, ASIDE):
             raise NotFound(self.path, "the record was removed", errno.ENOENT)
 
@@ -76,17 +76,17 @@ class RecordFile:
 
 
 def open_record(
-    disk: IDisk, layout: Layout, ref: ChunkRef, place: Place, aside: bool = False, from_disk: bool = False
+    disk: IDisk, layout: Layout, ref: ChunkRef, location: RecordLocation, aside: bool = False, from_disk: bool = False
 ) -> RecordFile:
     """The replica in a record, ``aside``: also one that was set aside there.  Raises BadFooter where the record is not
     whole or another's, NotFound where it was taken away, DiskError."""
-    file = disk.open(layout.segment(name_of(place.segment)), writable=False)
+    file = disk.open(layout.segment(name_of(location.segment)), writable=False)
     try:
         if from_disk:
             file.distrust_cache()
-        head = segment_format.decode_head(file.pread(BODY, place.offset), place, None)
+        head = segment_format.decode_head(file.pread(BODY, location.offset), location, None)
         if head is None:
-            raise BadFooter("damaged", f"there is no record header at offset {place.offset} of {file.path}")
+            raise BadFooter("damaged", f"there is no record header at offset {location.offset} of {file.path}")
         if head.ref != ref:
             raise BadFooter("foreign", "the record belongs to another chunk")
         if head.kind != REPLICA and not (aside and head.kind == ASIDE):

@@ -28,7 +28,7 @@ from twisted.logger import Logger
 
 from dfs.chunkserver.files import footer, segment_format, segment_scan
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.files.segment_format import PAGE, REPLICA, NewerRecord, Place, RecordHead, SegmentHead
+from dfs.chunkserver.files.segment_format import PAGE, REPLICA, NewerRecord, RecordHead, RecordLocation, SegmentHead
 from dfs.chunkserver.files.segment_scan import SegmentContent
 from dfs.chunkserver.files.segment_writer import name_of
 from dfs.disk.errors import DiskError
@@ -53,7 +53,7 @@ def encode(found: SegmentContent, nonce: bytes) -> bytes:
     for head in found.replicas:
         held = head.held
         fields = (held.file_id, held.index, held.generation, held.number, held.length, held.sha256)
-        parts.append(_ENTRY.pack(head.place.offset, head.body, *fields))
+        parts.append(_ENTRY.pack(head.location.offset, head.body, *fields))
     body = b"".join(parts)
     return body + crc32c(body).to_bytes(4, "big")
 
@@ -65,8 +65,8 @@ def decode(content: bytes, segment: SegmentHead, length: int) -> SegmentContent 
     body = content[:-4]
     if len(body) < _HEAD.size or crc32c(body).to_bytes(4, "big") != content[-4:]:
         return None
-    version, magic, number, nonce, told, gone, count, newest = _HEAD.unpack_from(body)
-    if (version, magic, number, nonce, told) != (VERSION, MAGIC, segment.number, segment.nonce, length):
+    version, magic, number, nonce, recorded_length, gone, count, newest = _HEAD.unpack_from(body)
+    if (version, magic, number, nonce, recorded_length) != (VERSION, MAGIC, segment.number, segment.nonce, length):
         return None
     if len(body) != _HEAD.size + count * _ENTRY.size or newest > footer.VERSION:
         return None
@@ -74,7 +74,7 @@ def decode(content: bytes, segment: SegmentHead, length: int) -> SegmentContent 
     for fields in _ENTRY.iter_unpack(memoryview(body)[_HEAD.size :]):
         offset, size, file_id, index, generation, add, chunk, sha256 = fields
         held = HeldReplica(FileId(file_id), index, Generation(generation), chunk, sha256, add)
-        replicas.append(RecordHead(REPLICA, newest, Place(number, offset), nonce, PAGE, size, held))
+        replicas.append(RecordHead(REPLICA, newest, RecordLocation(number, offset), nonce, PAGE, size, held))
     return SegmentContent(number, length, replicas, gone=gone)
 
 

@@ -32,10 +32,10 @@ from dfs.disk.interfaces import IDisk
 from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import ChunkRef, chunk_id
 
-SLICE = 256
+FILES_PER_CALL = 256
 """Files examined by one call."""
 
-FOLDERS = 16
+FOLDERS_PER_CALL = 16
 """Folders gone through, or synced, by one call at most."""
 
 MAX_UNREADABLE = 8
@@ -71,9 +71,9 @@ def slices(
         listed = [name for name in disk.list_folder(folder) if names.pop(name, None) is None]
         if names:
             yield evolve(NOTHING, missing=tuple(ChunkRef(*each[1:]) for each in names.values()))
-        for at in range(0, len(listed), SLICE):
-            yield scan(disk, layout, folder, listed[at : at + SLICE], entropy)
-        if number % FOLDERS == 0:
+        for at in range(0, len(listed), FILES_PER_CALL):
+            yield scan(disk, layout, folder, listed[at : at + FILES_PER_CALL], entropy)
+        if number % FOLDERS_PER_CALL == 0:
             yield NOTHING
 
 

@@ -44,12 +44,12 @@ CRC_OF_ZEROS = piece_crc(memoryview(bytes(PIECE)))
 
 @frozen
 class WriteRules:
-    """``marks``: how much of the disk writes leave free.
+    """``watermarks``: how much of the disk writes leave free.
     ``durable``: False skips every sync (DFS_DURABILITY=none).  ``segments``: small replicas are packed into segments
     (DFS_SEGMENTS); those that are packed already are served either way.  ``segment_size``: bytes at which a segment is
     full."""
 
-    marks: WatermarksOf = watermarks_of
+    watermarks: WatermarksOf = watermarks_of
     durable: bool = True
     segments: bool = False
     segment_size: int = 64 << 20
@@ -86,7 +86,7 @@ class ChunkWriter:
         expected: int | None,
         nonce: bytes,
         rules: WriteRules,
-        room: FreeSpace,
+        free_space: FreeSpace,
         description: Description | None = None,
         hashes: bool = True,
         is_spare: bool = False,
@@ -100,7 +100,7 @@ class ChunkWriter:
         self._limit = limit
         self._expected = expected
         self._rules = rules
-        self._room = room
+        self._free_space = free_space
         self._is_upload = is_upload
         self._description = description
         self._temporary = layout.temporary(ref, nonce)
@@ -166,7 +166,7 @@ class ChunkWriter:
     def abort(self) -> None:
         """Leave nothing behind; idempotent, and harmless after :meth:`finish`.  Raises DiskError if the
         temporary file cannot be removed: :meth:`FreeSpace.measure` tries again."""
-        self._room.writers.discard(self)
+        self._free_space.writers.discard(self)
         if self._file is None:
             return
         self._file.close()
@@ -174,7 +174,7 @@ class ChunkWriter:
         try:
             self._disk.unlink(self._temporary)
         except DiskError as error:
-            self._room.abandoned.append(self._temporary)
+            self._free_space.abandoned.append(self._temporary)
             if not isinstance(error, NotFound):  # else the disk is not mounted, or the file was renamed
                 raise
 
@@ -188,9 +188,9 @@ class ChunkWriter:
         if self._file is None:
             wanted = self._limit if self._expected is None else self._expected
             self._promised = wanted
-            self._room.writers.add(self)
-            if self._room.left(self._is_upload) < 0:
-                self._room.has_refused = True
+            self._free_space.writers.add(self)
+            if self._free_space.left(self._is_upload) < 0:
+                self._free_space.has_refused = True
                 raise NoSpace(FULL)
             self._file = self._disk.open(self._temporary, create=True, exclusive=True)
             if self._is_spare or not is_read_soon(self._ref, wanted, self._description):
@@ -263,7 +263,7 @@ class ChunkWriter:
         if self._rules.durable and not is_synced:
             self._disk.sync_folder(self.folder)
         self._file = None
-        self._room.writers.discard(self)
+        self._free_space.writers.discard(self)
 
 
 @frozen

@@ -30,9 +30,9 @@ MAX_ACCEPTED_JOBS = 1000
 """Jobs queued, running or not yet reported; more are not accepted, and metadata gives them again."""
 
 JOB_TIMEOUT = 60.0
-"""Seconds that a job may take, and one more for each SLOWEST bytes of its chunk."""
+"""Seconds that a job may take, and one more for each MIN_BYTES_PER_SECOND bytes of its chunk."""
 
-SLOWEST = 1 << 20
+MIN_BYTES_PER_SECOND = 1 << 20
 
 VERIFY_TIMEOUT = 300.0
 """Seconds that the reading of a replica may take: its order does not name the length."""
@@ -43,7 +43,7 @@ MAX_HANGING = 4
 MAX_WAITING_COPIES = 32
 """Copies that wait for their targets without taking a place."""
 
-FEW = 2
+LOW_QUEUE_LENGTH = 2
 """With no more jobs than this in the queue a heartbeat asks for more."""
 
 Key = tuple[int, JobKind, int, int, int]
@@ -96,11 +96,11 @@ class JobQueue:
         """How many were given up and have not ended."""
         return len(self._hanging)
 
-    def results(self, most: int) -> tuple[JobResult, ...]:
+    def results(self, limit: int) -> tuple[JobResult, ...]:
         """Results that no leader has taken yet, oldest first."""
         found: list[JobResult] = []
         for results in self._results.values():
-            if len(found) + len(results) > most:
+            if len(found) + len(results) > limit:
                 break
             found += results
         return tuple(found)
@@ -146,7 +146,7 @@ class JobQueue:
             job, issuer = self._queue.popleft()
             key = key_of(job)
             self._running[key] = None
-            self._timers[key] = self._clock.callLater(patience_of(job), self._give_up, job)
+            self._timers[key] = self._clock.callLater(timeout_of(job), self._give_up, job)
             task = Deferred.fromCoroutine(self._run(job, issuer))
             if key in self._running:
                 self._running[key] = task
@@ -156,13 +156,15 @@ class JobQueue:
         key = key_of(job)
         del self._timers[key]
         self._hanging[key] = self._running.pop(key)
-        _log.error("job {job} timed out and was abandoned: {kind} of chunk {index} of file {file_id}", **_said(job))
+        _log.error(
+            "job {job} timed out and was abandoned: {kind} of chunk {index} of file {file_id}", **_log_fields(job)
+        )
         self._finish(job, (failed(job, DeadlinePassed("the job timed out; the disk may be hanging")),))
 
     def _finish(self, job: Job, results: tuple[JobResult, ...]) -> None:
         self._results[key_of(job)] = results
         self._sent.discard(key_of(job))
-        if len(self._queue) <= FEW:
+        if len(self._queue) <= LOW_QUEUE_LENGTH:
             self._ended()
         self._next()
 
@@ -178,7 +180,7 @@ class JobQueue:
         key = key_of(job)
         if key in self._hanging:
             del self._hanging[key]
-            _log.info("job {job} ended late: {kind} of chunk {index} of file {file_id}", **_said(job))
+            _log.info("job {job} ended late: {kind} of chunk {index} of file {file_id}", **_log_fields(job))
             self._next()
             return
         del self._running[key]
@@ -190,12 +192,12 @@ class JobQueue:
         self._finish(job, results)
 
 
-def patience_of(job: Job) -> float:
+def timeout_of(job: Job) -> float:
     """Seconds that a job may take."""
-    return VERIFY_TIMEOUT if job.kind is JobKind.VERIFY else JOB_TIMEOUT + job.length / SLOWEST
+    return VERIFY_TIMEOUT if job.kind is JobKind.VERIFY else JOB_TIMEOUT + job.length / MIN_BYTES_PER_SECOND
 
 
-def _said(job: Job) -> dict[str, object]:
+def _log_fields(job: Job) -> dict[str, object]:
     return {"job": job.job, "kind": job.kind.name, "file_id": job.file_id, "index": job.index}
 
 

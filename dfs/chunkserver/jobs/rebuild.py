@@ -3,8 +3,9 @@
 Whoever asks has proved the cluster's key as a metadata server.
 
 A server leaves its cluster only when an operator wants it: the request names the founding that is lost, and a server
-that heard from a metadata server of it within SILENCE refuses.  The new founding is durable before the answer.  Then
-the process ends and is started again, so that nothing of the lost metadata (numbers, term, jobs) is left in memory.
+that heard from a metadata server of it within MIN_SILENCE_SECONDS refuses.  The new founding is durable before the
+answer.  Then the process ends and is started again, so that nothing of the lost metadata (numbers, term, jobs) is left
+in memory.
 """
 
 from __future__ import annotations
@@ -25,16 +26,16 @@ from dfs.protocol.limits import MAX_INDEX_PAGE, MAX_REPLICA_PAGE
 from dfs.protocol.messages import AdoptCluster, DescribedReplica, Done, IndexPage, ListIndex, ListReplicas, ReplicaPage
 from dfs.protocol.messages.rebuild import INDEX_ROW
 
-SILENCE = 10.0
+MIN_SILENCE_SECONDS = 10.0
 """Seconds without an answer from the metadata that is said to be lost."""
 
-SPARE = 24
+SPARE_ROWS = 24
 """Places of a page that are kept for generations of its last chunk."""
 
 MAX_PAGES = 2
 """Pages made at once."""
 
-ENDING = 0.5
+EXIT_DELAY = 0.5
 """Seconds from the answer to the end of the process."""
 
 
@@ -73,15 +74,15 @@ class RebuildRequests:
 
         page = await self.page(request)
         if peer.level >= LINEAGE_LEVEL:
-            page = evolve(page, position=self._store.witness.oldest)
+            page = evolve(page, position=self._store.fork_evidence.oldest)
         if peer.level >= INDEX_LEVEL and request.upto is None:
             page = evolve(page, remaining=self._store.index.count_above(page.upto))
         return page
 
     def index_page(self, request: ListIndex) -> IndexPage:
         """The replicas above a position as the index has them.  The disk is not touched.  Raises BadRequest."""
-        if not 0 < request.limit <= MAX_INDEX_PAGE - SPARE:
-            raise BadRequest(f"a page must have 1 to {MAX_INDEX_PAGE - SPARE} replicas")
+        if not 0 < request.limit <= MAX_INDEX_PAGE - SPARE_ROWS:
+            raise BadRequest(f"a page must have 1 to {MAX_INDEX_PAGE - SPARE_ROWS} replicas")
         rows: list[bytes] = []
         last = request.after
         for records in self._store.index.records_above(request.after):
@@ -109,7 +110,7 @@ class RebuildRequests:
 
     async def _page(self, request: ListReplicas) -> ReplicaPage:
         after = request.after if any(request.after) else b""
-        limit = min(request.limit, MAX_REPLICA_PAGE - SPARE)
+        limit = min(request.limit, MAX_REPLICA_PAGE - SPARE_ROWS)
         listed, upto = self._store.index.page(after, limit, request.upto or LAST)
         replicas = []
         for held in listed[:MAX_REPLICA_PAGE]:
@@ -137,11 +138,11 @@ class RebuildRequests:
             raise WrongCluster(f"{self._node} belongs to the cluster of founding {known.hex()}")
         heard = self._heard()
         silent = None if heard is None else self._seconds() - heard
-        if silent is not None and silent < SILENCE:
+        if silent is not None and silent < MIN_SILENCE_SECONDS:
             raise Forbidden(
                 f"the metadata servers of {self._node} are alive: they answered {silent:.0f} s ago",
                 hint="a rebuild is for lost metadata; to abandon these metadata servers, stop them first",
             )
         await self._founding.change(request.founding)
-        self._end(ENDING, f"{self._node} belongs to the rebuilt cluster now: start it again")
+        self._end(EXIT_DELAY, f"{self._node} belongs to the rebuilt cluster now: start it again")
         return Done()

@@ -9,7 +9,7 @@ committed SHA-256, and the last k shards, which include all parity, must decode 
 shard, so the shards are hashed one by one only after a failed proof, to find the one that is to blame.
 
 All jobs of a process share one budget of memory, however many disks it serves.  A job waits for its part before it
-reads.  It loses its claim after HOLD, so that a hanging disk holds up the jobs of the others no longer.
+reads.  It loses its claim after MEMORY_CLAIM_TIMEOUT, so that a hanging disk holds up the jobs of the others no longer.
 """
 
 from __future__ import annotations
@@ -52,9 +52,9 @@ _log = Logger()
 
 T = TypeVar("T")
 
-WRONG = "the shards do not give the committed SHA-256 of their chunk"
+WRONG_HASH_MESSAGE = "the shards do not give the committed SHA-256 of their chunk"
 READ_TIMEOUT = 10.0  # seconds without progress after which another source is tried
-HOLD = 10.0  # seconds
+MEMORY_CLAIM_TIMEOUT = 10.0  # seconds
 
 
 def memory_to_recode(length: int, order: Recode) -> int:
@@ -100,7 +100,9 @@ class Recoding:
         message = ""
         if job.recode is None or not job.recode.sources:
             raise BadRequest("an order to recode needs sources")
-        claim = await self._runtime.budget.claim(self._runtime.reactor, memory_to_recode(job.length, job.recode), HOLD)
+        claim = await self._runtime.budget.claim(
+            self._runtime.reactor, memory_to_recode(job.length, job.recode), MEMORY_CLAIM_TIMEOUT
+        )
         try:
             await (self._write(job.recode, claim) if job.recode.outputs else self._prove(job.recode.sources))
         except DFSError as error:
@@ -109,8 +111,10 @@ class Recoding:
             message = error.message
         finally:
             claim.keep(0)
-        told = Recoded(tuple(self._written), tuple(self._failed), self._fast_hashes)
-        return JobResult(job.job, job.kind, job.file_id, job.index, job.generation, self._node, 0, code, message, told)
+        recoded = Recoded(tuple(self._written), tuple(self._failed), self._fast_hashes)
+        return JobResult(
+            job.job, job.kind, job.file_id, job.index, job.generation, self._node, 0, code, message, recoded
+        )
 
     async def _prove(self, sources: Sequence[PieceOrder]) -> None:
         if not is_shard(sources[0].index):
@@ -121,7 +125,7 @@ class Recoding:
             if self._error is not None or not await self._is_proven(found):
                 fetched = [source for source in sources if source.index in found]
                 await self._all(fetched, lambda source: self._compare(source, found[source.index]))
-                raise self._error or ReplicaCorrupt(WRONG)
+                raise self._error or ReplicaCorrupt(WRONG_HASH_MESSAGE)
             if self._job.recode and self._job.recode.wants_fast_hashes:
                 self._fast_hashes = await self._runtime.threads.run(fast_hashes_of, found)
         if self._error is not None:
@@ -162,8 +166,8 @@ class Recoding:
             request = copy_request(self._ref(output), length, sha256, (target,), output.grant, description)
             send = partial(send_copy, self._runtime.reactor, request=request, source=_Made(content), sha256=sha256)
             answer = await connected(self._pool, target, partial(send, sent=partial(sent, content)))
-            place = job.file_id, output.index, job.generation
-            self._written.append(ChunkCommit(*place, length, sha256, answer.replicas))
+            piece_id = job.file_id, output.index, job.generation
+            self._written.append(ChunkCommit(*piece_id, length, sha256, answer.replicas))
 
         self._error = None  # sources that failed were made up for
         await self._all(order.outputs, put)
@@ -179,8 +183,10 @@ class Recoding:
             label = ShardLabel.decode(reading.footer.description) if is_shard(source.index) else None
             return reading.footer.description if label is None else label.description
 
-        for said in (await self._all([each for each in sources if each.target.node == self._node], describe)).values():
-            return said
+        for description in (
+            await self._all([each for each in sources if each.target.node == self._node], describe)
+        ).values():
+            return description
         raise self._error or BadRequest("an order to recode must name a source on the server that gets it")
 
     async def _enough(self, sources: Sequence[PieceOrder]) -> dict[int, Parts]:
@@ -277,13 +283,13 @@ class _Blocks:
     """
 
     def __init__(self, length: int) -> None:
-        self._room = length
+        self._remaining = length
         self._blocks: list[Block] = []
         self.done: Deferred[bytes | DFSError] = Deferred()
 
     def block_received(self, block: Block) -> None:
-        self._room -= block.length
-        if self._room >= 0:
+        self._remaining -= block.length
+        if self._remaining >= 0:
             self._blocks.append(block)
 
     def end_received(self, length: int, sha256: bytes) -> None:
@@ -344,7 +350,7 @@ def make_pieces(
     if is_shard(next(iter(found))):  # a copy was compared with the committed hash when it was read
         chunk = erasure.decode_parts({position_of(index): found[index] for index in found}, length)
         if erasure.sha256_of(chunk) != sha256:
-            raise ReplicaCorrupt(WRONG)
+            raise ReplicaCorrupt(WRONG_HASH_MESSAGE)
     if not is_shard(indexes[0]):
         return {indexes[0]: (list(erasure.cut(chunk, 0, length, READ)), sha256)}
     shards = erasure.encode_parts(chunk, data_of(indexes[0]), [position_of(index) for index in indexes], READ)

@@ -107,9 +107,9 @@ class Remover:
         self._keys.check_removal(removal, job.file_id, job.index, job.generation, self._now_ms())
         ref = ChunkRef(job.file_id, job.index, job.generation)
         held = self._store.index.get(ref)
-        sentence = refusal(removal, self._number(), held.number if held is not None else removal.number, self._term())
-        if sentence:
-            raise Forbidden(sentence)
+        message = refusal(removal, self._number(), held.number if held is not None else removal.number, self._term())
+        if message:
+            raise Forbidden(message)
 
         order = Order(Cause.NEVER_COMMITTED if removal.kind is RemovalKind.STALE else Cause.REPLACED, issuer)
         await self._remove_abandoned(ref, Generation(removal.committed - 1), Order(Cause.NEVER_COMMITTED, issuer))

@@ -66,7 +66,7 @@ class Worker:
             case JobKind.DELETE:
                 return [_done(job, self._number(), await self._remover.delete(job, issuer))]
             case JobKind.VERIFY:
-                return [await self._look(job)]
+                return [await self._verify_job(job)]
             case JobKind.TRIM:
                 return [_done(job, self._number(), await self._remover.trim(job, issuer))]
             case JobKind.RESTORE:
@@ -84,7 +84,7 @@ class Worker:
 
         async def check(sha256: bytes) -> None:
             if sha256 != job.sha256:
-                if await self._store.damage.look_again(ref, "its bytes are not those that were committed") is None:
+                if await self._store.damage.recheck(ref, "its bytes are not those that were committed") is None:
                     raise self._other_bytes()
                 raise DiskFailed(f"{self._node} read a replica wrongly once", nodes=(self._node,))
 
@@ -116,15 +116,15 @@ class Worker:
 
     # ---- verify --------------------------------------------------------------------------
 
-    async def _look(self, job: Job) -> JobResult:
+    async def _verify_job(self, job: Job) -> JobResult:
         """A bad or absent replica is a result with the number as of which we looked: it proves nothing of a replica
         that was made later."""
-        looked = _done(job, self._number(), self._store.numbers.as_of)
+        result = _done(job, self._number(), self._store.numbers.as_of)
         try:
             await self._verify(job)
         except (ReplicaCorrupt, ReplicaNotFound) as error:
-            return evolve(looked, code=error.code, message=error.message)
-        return looked
+            return evolve(result, code=error.code, message=error.message)
+        return result
 
     async def _verify(self, job: Job) -> None:
         footer = await self._store.verify(_ref(job))

@@ -30,7 +30,7 @@ _log = Logger()
 MAX_COMMITS = 256
 """Commits in one request."""
 
-WAITING = 4096
+MAX_WAITING_COMMITS = 4096
 """Commits that may wait; above it Busy."""
 
 
@@ -52,7 +52,7 @@ class CommitBatcher:
         Commit a chunk with the next batch, and wait for the outcome.  Raises StaleGeneration, UploadGone, Busy, or what
         the call failed with.
         """
-        if len(self._commits) >= WAITING:
+        if len(self._commits) >= MAX_WAITING_COMMITS:
             raise Busy("too many chunks are waiting to be committed")
         done: Deferred[CommitOutcome] = Deferred()
         self._commits.append((commit, done))
@@ -74,7 +74,7 @@ class CommitBatcher:
 
     def add(self, replicas: ChunkCommit) -> None:
         """Report replicas that became durable after the commit; if that fails, the next inventory reports them."""
-        if len(self._adds) < WAITING:
+        if len(self._adds) < MAX_WAITING_COMMITS:
             self._adds.append(replicas)
             self._kick()
 

@@ -30,16 +30,16 @@ from dfs.protocol.values import NodeNumber
 
 _log = Logger()
 
-PAGE = 256
+REPLICAS_PER_PAGE = 256
 """Replicas in one page of an inventory."""
 
-RANGE = 1024
+REPLICAS_PER_RANGE = 1024
 """Replicas in one range."""
 
-PART = 16
+REPLICAS_PER_PART = 16
 """Replicas in one part of a range that differs."""
 
-RANGES = 64
+RANGES_PER_COMPARISON = 64
 """Ranges in one comparison: metadata looks at as many thousand records before it answers."""
 
 CALL_TIMEOUT = 30.0
@@ -75,7 +75,7 @@ class InventoryReport:
         """Send the whole inventory.  Raises DFSError."""
         after = FIRST
         while self._going_on() and after != LAST:
-            ranges = self._index.ranges(_start(after), RANGES, RANGE)
+            ranges = self._index.ranges(_start(after), RANGES_PER_COMPARISON, REPLICAS_PER_RANGE)
             for begin, upto in await self._differing(after, ranges):
                 await self._narrow(begin, upto)
             after = ranges[-1].upto
@@ -92,7 +92,7 @@ class InventoryReport:
     async def _narrow(self, after: bytes, upto: bytes) -> None:
         """List the parts of a range that differ."""
         if after == FIRST:  # a comparison from there would tell metadata that the inventory begins again
-            after = self._index.page(b"", PART, upto)[1]
+            after = self._index.page(b"", REPLICAS_PER_PART, upto)[1]
             await self._list(FIRST, after)
         while self._going_on() and after != upto:
             parts = self._parts(after, upto)
@@ -103,8 +103,8 @@ class InventoryReport:
 
     def _parts(self, after: bytes, upto: bytes) -> list[RangeDigest]:
         parts: list[RangeDigest] = []
-        while after != upto and len(parts) < RANGES:
-            replicas, after = self._index.page(after, PART, upto)
+        while after != upto and len(parts) < RANGES_PER_COMPARISON:
+            replicas, after = self._index.page(after, REPLICAS_PER_PART, upto)
             total = sum(replica_hash(each.file_id, each.index, each.number) for each in replicas)
             parts.append(RangeDigest(after, len(replicas), digest_of(total)))
         return parts
@@ -112,7 +112,7 @@ class InventoryReport:
     async def _list(self, after: bytes, upto: bytes) -> None:
         """Send the replicas of one range in pages.  Each page carries the change number at which it was made."""
         while self._going_on() and after != upto:
-            (listed, end), as_of = self._index.page(_start(after), PAGE, upto), self._numbers.as_of
+            (listed, end), as_of = self._index.page(_start(after), REPLICAS_PER_PAGE, upto), self._numbers.as_of
             page = Inventory(self._node, self._incarnation, as_of, after, end, tuple(await self._held(listed)))
             taken = await self._connection.call(page, CALL_TIMEOUT)
             if isinstance(taken, InventoryTaken) and taken.unknown:

@@ -25,13 +25,13 @@ from dfs.runtime.ticker import Ticker
 
 _log = Logger()
 
-SECOND = 1.0
+TICK_INTERVAL = 1.0
 
-INTERVAL = 5
+MEMBERS_INTERVAL = 5
 """Seconds between questions who the members are.  An unanswered question is repeated each second, because members are
 often replaced just when there is no leader."""
 
-TIMEOUT = 2.0
+CALL_TIMEOUT = 2.0
 
 
 @frozen(eq=False)
@@ -66,11 +66,11 @@ class Reporters:
         self._given = addresses
         self._contacts: dict[str, _Contact] = {}
         self._names: dict[str, str] = {}  # who was found at an address
-        self._strangers: set[str] = set()  # metadata servers that turned us away
+        self._refusing: set[str] = set()  # metadata servers that turned us away
         self._started = False
         self._ticks = 0
         self._asking: Deferred[None] | None = None
-        self._ticker = Ticker(status.runtime.reactor, SECOND, self._tick, f"members for {identity.name}")
+        self._ticker = Ticker(status.runtime.reactor, TICK_INTERVAL, self._tick, f"members for {identity.name}")
         for address in addresses:
             self._add(address)
 
@@ -107,21 +107,23 @@ class Reporters:
     def _tick(self, _ticks: int) -> None:
         """A server that stays unregistered asks too, because its flags may name only followers."""
         self._ticks += 1
-        if self._asking is None and (self._status.number or self._ticks > INTERVAL):
-            asking = self._leader.call(GetMembers(True), TIMEOUT, TIMEOUT).addCallbacks(self._told, self._not_told)
+        if self._asking is None and (self._status.number or self._ticks > MEMBERS_INTERVAL):
+            asking = self._leader.call(GetMembers(True), CALL_TIMEOUT, CALL_TIMEOUT).addCallbacks(
+                self._members_received, self._members_unknown
+            )
             self._asking = asking
             asking.addBoth(self._asked)  # type: ignore[unused-awaitable]
 
     def _asked(self, _: object) -> None:
         self._asking = None
 
-    def _not_told(self, failure: object) -> None:
+    def _members_unknown(self, failure: object) -> None:
         """Keep the known members if no leader has listed them, and ask again at the next tick."""
         self._ticker.rest(1)
 
-    def _told(self, answer: object) -> None:
+    def _members_received(self, answer: object) -> None:
         assert isinstance(answer, Members)  # nothing else answers this request
-        self._ticker.rest(INTERVAL)
+        self._ticker.rest(MEMBERS_INTERVAL)
         self.follow(answer.members)
 
     def follow(self, members: tuple[MemberInfo, ...]) -> None:
@@ -167,15 +169,15 @@ class Reporters:
         contact.reporter.stop()
         contact.link.stopService()
 
-    def _refused(self, sentence: str) -> None:
+    def _refused(self, message: str) -> None:
         self._ticker.stop()
-        self._on_refusal(sentence)
+        self._on_refusal(message)
 
     def _turned_away(self, address: str, error: DFSError) -> None:
         """A metadata server refuses our connection.  If all do and none ever accepted us, key or addresses are wrong.
         If this server was registered before, metadata has changed: it waits until metadata is repaired or rebuilt."""
         if isinstance(error, Forbidden | WrongCluster):
-            self._strangers.add(address)
+            self._refusing.add(address)
         served = self._status.number or self._status.founding.known
-        if not served and self._strangers.issuperset(self._given):
+        if not served and self._refusing.issuperset(self._given):
             self._refused(f"{error.message}; check --key-file and --meta")

@@ -30,7 +30,7 @@ from dfs.chunkserver.files import reader, startup
 from dfs.chunkserver.files.footer import BadFooter, Footer
 from dfs.chunkserver.files.paths import generation_of
 from dfs.chunkserver.files.quarantine import Entry, Quarantine
-from dfs.chunkserver.files.segment_format import Place
+from dfs.chunkserver.files.segment_format import RecordLocation
 from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.index import ListedReplica, ReplicaIndex
 from dfs.chunkserver.store.locks import RefLocks
@@ -47,16 +47,16 @@ _log = Logger()
 MAX_UNREADABLE = 8
 """Unreadable replicas since the start that are set aside; with more the disk is in trouble."""
 
-SLOW = 10.0
+SLOW_DISK_SECONDS = 10.0
 """Seconds after which a call that has not ended tells that the disk is in trouble."""
 
-SPIN_UP = 30.0
+SPIN_UP_SECONDS = 30.0
 """The same for a disk that is probed so seldom that it may spin down."""
 
-TROUBLED = 3
+UNREADABLE_WARNING_COUNT = 3
 """With this many unreadable replicas since the start the node says that its disk is in trouble."""
 
-PROBATION, SAMPLE = 8, 16
+FIRST_READ_BACKS, READ_BACK_ONE_IN = 8, 16
 """Of shards that replace lost ones so many are read back after a start, and then one in so many.  Reading all would
 halve the speed at which a new disk is filled."""
 
@@ -127,7 +127,7 @@ class UnreadableFiles:
         try:
             footer: Footer = await disk.with_files(startup.examine, *path.rsplit("/", 1))
             async with self._locks.hold(footer.ref):
-                if self._index.get(footer.ref) is None or self._index.place(footer.ref) is not None:
+                if self._index.get(footer.ref) is None or self._index.location(footer.ref) is not None:
                     disk.check_writable()
                     entry = await self.set_aside(footer.ref, "unreadable")
         except ReplicaNotFound:
@@ -186,27 +186,29 @@ class DamageCheck:
         """Why this server should get no new replicas; "" for nothing."""
         if self._disk.failure:
             return f"its disk {describe(self._disk.condition)}"
-        if self._disk.waited > SLOW and self._disk.waited > (slow := SPIN_UP if self._disk.may_sleep else SLOW):
+        if self._disk.waited > SLOW_DISK_SECONDS and self._disk.waited > (
+            slow := SPIN_UP_SECONDS if self._disk.may_sleep else SLOW_DISK_SECONDS
+        ):
             return f"its disk has not answered for more than {slow:g} s"
         if not self._disk.is_space_known:
             return "its data folder cannot be found, or its disk does not report its free space"
         if self._disk.refusal:
             return f"its disk has free space and takes no new files ({self._disk.refusal}): see `df -i` and quotas"
-        if self.unreadable < TROUBLED:
+        if self.unreadable < UNREADABLE_WARNING_COUNT:
             return ""
         return f"its disk could not read {self.unreadable} replicas since the start"
 
     def is_sampled(self) -> bool:
         """Whether the next shard that replaces a lost one is read back.  After any damage on this disk all are."""
         self._replacements += 1
-        is_trusted = self._replacements > PROBATION and not (self.corrupt or self.unreadable)
-        return not is_trusted or self._replacements % SAMPLE == 0
+        is_trusted = self._replacements > FIRST_READ_BACKS and not (self.corrupt or self.unreadable)
+        return not is_trusted or self._replacements % READ_BACK_ONE_IN == 0
 
     def served_again(self, reason: str) -> None:
         """A replica that was set aside for this reason is whole: what the disk did not read it reads again."""
         self.unreadable -= self.unreadable > 0 and reason == DamageKind.UNREADABLE.name.lower()
 
-    async def look_again(self, ref: ChunkRef, why: str) -> Footer | None:
+    async def recheck(self, ref: ChunkRef, why: str) -> Footer | None:
         """Read the whole replica, alone with it: its footer where it is whole after all, None where it is off the list.
         Raises DiskFailed where the disk fails in another way: that tells nothing of the replica."""
         disk = self._disk
@@ -216,7 +218,7 @@ class DamageCheck:
             if held is None:
                 return None
             try:
-                footer: Footer = await disk.with_files(reader.verify, ref, index.place(ref))
+                footer: Footer = await disk.with_files(reader.verify, ref, index.location(ref))
                 _log.warn(
                     "{node} failed to read {ref} once, but the replica is intact: {why}",
                     node=disk.node,
@@ -237,7 +239,7 @@ class DamageCheck:
                 offset=damage.offset,
                 why=why,
             )
-            with self._saved.changing(place.segment if (place := index.place(ref)) else ref):
+            with self._saved.changing(location.segment if (location := index.location(ref)) else ref):
                 await self._take_off(ref, damage)
         self.on_damage(damage)
         return None
@@ -247,40 +249,40 @@ class DamageCheck:
         self.corrupt += damage.kind is DamageKind.CORRUPT
         self.unreadable += damage.kind is DamageKind.UNREADABLE
         length = damage.replica.length
-        place = self._index.place(ref)
+        location = self._index.location(ref)
         number = await self._numbers.take()
         try:
             self._index.remove(ref)
             if damage.kind is DamageKind.MISSING:
-                if place is not None:
-                    self._packed.doubted.add(place.segment)
-                    await self._packed.abandon(place.segment)
+                if location is not None:
+                    self._packed.doubted.add(location.segment)
+                    await self._packed.abandon(location.segment)
             elif self.unreadable > MAX_UNREADABLE:
-                self._leave(ref, place, length)
+                self._leave(ref, location, length)
             else:
-                await self.set_aside(ref, place, length, damage.kind.name.lower())
+                await self.set_aside(ref, location, length, damage.kind.name.lower())
         except DFSError as error:
             _log.error(
                 "{node} cannot move {ref} to the quarantine: {error}", node=self._disk.node, ref=ref, error=error
             )
-            self._leave(ref, place, length)
+            self._leave(ref, location, length)
         finally:
             self._numbers.settle(number)
 
-    def _leave(self, ref: ChunkRef, place: Place | None, length: int) -> None:
+    def _leave(self, ref: ChunkRef, location: RecordLocation | None, length: int) -> None:
         """Leave an unreadable replica in place and out of the index, until the disk can read it again."""
-        if place is None:
+        if location is None:
             self._files.add(self._disk.layout.path(ref))
         else:
-            self._packed.unreadable[place] = (ref, length)
+            self._packed.unreadable[location] = (ref, length)
 
-    async def set_aside(self, ref: ChunkRef, place: Place | None, length: int, reason: str) -> None:
+    async def set_aside(self, ref: ChunkRef, location: RecordLocation | None, length: int, reason: str) -> None:
         """Move a replica into the quarantine: kept, not served, not listed.  Whoever asks holds the lock.  Raises
         DFSError."""
-        if place is None:
+        if location is None:
             await self._files.set_aside(ref, reason)
         else:
-            await self._packed.set_aside(ref, place, length, reason)
+            await self._packed.set_aside(ref, location, length, reason)
 
 
 def _kind(error: DFSError) -> DamageKind:

@@ -26,14 +26,14 @@ from dfs.chunkserver.files.paths import Layout
 from dfs.disk import failed_sync
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, Space
-from dfs.disk.probe import RESTING, SOUND, Condition, DiskState, DiskWatch, describe
+from dfs.disk.probe import SOUND, SPIN_DOWN_INTERVAL, Condition, DiskState, DiskWatch, describe
 from dfs.disk.watermarks import WatermarksOf
 from dfs.protocol.errors import DFSError, DiskFailed, ReplicaNotFound
 from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
 
-REFUSED = 60.0
+REFUSAL_SECONDS = 60.0
 """Seconds for which a disk that refused a file counts as full."""
 
 
@@ -49,7 +49,7 @@ class StoreDisk:
     :ivar is_space_known: whether the disk told its free space when it was last asked.
     """
 
-    def __init__(self, runtime: Runtime, files: IDisk, layout: Layout, node: str, marks: WatermarksOf) -> None:
+    def __init__(self, runtime: Runtime, files: IDisk, layout: Layout, node: str, watermarks: WatermarksOf) -> None:
         self.files = files
         self.layout = layout
         self.node = node
@@ -59,7 +59,7 @@ class StoreDisk:
         self.on_full: Callable[[], None] = lambda: None
         self.on_short: list[Callable[[], None]] = []
         self.reclaimable: Callable[[], int] = int
-        self.room = FreeSpace(files, layout.quarantine, marks)
+        self.free_space = FreeSpace(files, layout.quarantine, watermarks)
         self.is_space_known = True
         self._runtime = runtime
         self._calls: dict[object, float] = {}  # when each began that has not ended
@@ -98,11 +98,11 @@ class StoreDisk:
         """A call on a thread ended, with a Failure or what it returned."""
         del self._calls[call]
         error = result.value if isinstance(result, Failure) else None
-        if self.room.has_refused:
-            self.room.has_refused = False
+        if self.free_space.has_refused:
+            self.free_space.has_refused = False
             self.on_full()
         if self._idle and not self._calls:
-            self._runtime.reactor.callLater(0, self._tell_idle)
+            self._runtime.reactor.callLater(0, self._notify_idle)
         if isinstance(error, NotFound):
             raise ReplicaNotFound(f"{self.node} does not hold this replica", nodes=(self.node,)) from error
         if isinstance(error, DiskError):
@@ -118,7 +118,7 @@ class StoreDisk:
             waiting.callback(None)
         return waiting
 
-    def _tell_idle(self) -> None:
+    def _notify_idle(self) -> None:
         """
         Wake those waiting for idleness.  This runs a turn after the last call, whose caller may have begun another.
         """
@@ -134,7 +134,7 @@ class StoreDisk:
 
     @property
     def may_sleep(self) -> bool:
-        return self.watch is not None and self.watch.interval >= RESTING
+        return self.watch is not None and self.watch.interval >= SPIN_DOWN_INTERVAL
 
     def entropy(self, length: int) -> bytes:
         """Random bytes, for names that no other file has."""
@@ -193,10 +193,10 @@ class StoreDisk:
         for threads that a slow disk holds.
         """
         if self._measuring is None or self._measuring.called:
-            self._measuring = Deferred.fromCoroutine(self._measure_and_tell())
-        if self.room.space is None:
+            self._measuring = Deferred.fromCoroutine(self._measure_and_notify())
+        if self.free_space.space is None:
             await self.measure()
-        space = self.room.space
+        space = self.free_space.space
         assert space is not None
         if self.failure or self.refusal:
             return Space(space.total, 0)
@@ -205,46 +205,46 @@ class StoreDisk:
     def _counted_as_free(self) -> int:
         """The reclaimable bytes, as long as compaction keeps ahead of the uploads.  If it does not, or has no room to
         work in, the leader has to know that this disk is about to refuse them."""
-        space = self.room.space
-        marks = self.room.marks
-        return self.reclaimable() if space is not None and space.free >= marks.uploads + marks.step else 0
+        space = self.free_space.space
+        watermarks = self.free_space.watermarks
+        return self.reclaimable() if space is not None and space.free >= watermarks.uploads + watermarks.step else 0
 
     @property
     def is_short(self) -> bool:
         """Whether the space that is only kept for convenience should be given back."""
-        return self.is_below(self.room.marks.quarantine - self._counted_as_free())
+        return self.is_below(self.free_space.watermarks.quarantine - self._counted_as_free())
 
     def is_below(self, mark: int) -> bool:
         """Whether the disk works, and its file system had fewer free bytes when it was last measured."""
-        space = self.room.space
+        space = self.free_space.space
         return space is not None and space.free < mark and self.is_space_known and not self.failure
 
     @property
     def refusal(self) -> str:
         """Why the disk takes no new file, or took none a moment ago, though it has free bytes: its inodes are used up,
         or a quota is reached.  "" where that is not so."""
-        space = self.room.space
+        space = self.free_space.space
         if space is not None and not space.has_inodes:
             return "no inodes are left"
         reason, at = self._refused
-        if not reason or self._runtime.reactor.seconds() - at > REFUSED:
+        if not reason or self._runtime.reactor.seconds() - at > REFUSAL_SECONDS:
             return ""
-        is_full = space is not None and space.free <= self.room.marks.uploads
+        is_full = space is not None and space.free <= self.free_space.watermarks.uploads
         return "" if is_full else reason
 
-    async def _measure_and_tell(self) -> None:
+    async def _measure_and_notify(self) -> None:
         await self.measure()
-        for listener in self.on_short if self.is_below(self.room.marks.quarantine) else ():
+        for listener in self.on_short if self.is_below(self.free_space.watermarks.quarantine) else ():
             listener()
 
     async def measure(self) -> None:
-        room = self.room
+        free_space = self.free_space
         try:
-            if (await self.run(room.measure)).free <= room.marks.uploads:
+            if (await self.run(free_space.measure)).free <= free_space.watermarks.uploads:
                 self._refused = ("", 0.0)  # the disk was simply full
             self.is_space_known = True
         except DFSError as error:
             if self.is_space_known:
                 _log.warn("the free space is not known: {error}", error=error)
-            room.space = Space(0 if room.space is None else room.space.total, 0)
+            free_space.space = Space(0 if free_space.space is None else free_space.space.total, 0)
             self.is_space_known = False

@@ -137,7 +137,7 @@ class ForkEvidence:
         """The facts by which the gate decides whether this order may be obeyed now."""
         return OrderedPiece(order, self.served, self.is_forked, self.positions)
 
-    def told(self, position: Lineage, is_forked: bool = False) -> None:
+    def observe_leader(self, position: Lineage, is_forked: bool = False) -> None:
         """Take a leader's position.  Unless it has an open fork, it must have been shown all that it lacks."""
         self.served = position
         self.is_forked = is_forked

@@ -16,9 +16,9 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from dfs.chunkserver.store.group_sync import GroupSync
 
 MAX_GROUP_SIZE = 32  # replicas that go on at once
-QUIET = 1.0  # seconds without another replica after which they go on
-LONGEST = 3.0  # seconds that the first of them waits at most
-MEMORY = 6.0  # seconds after the last overlap for which replicas are gathered
+IDLE_TIMEOUT = 1.0  # seconds without another replica after which they go on
+MAX_DELAY = 3.0  # seconds that the first of them waits at most
+OVERLAP_WINDOW_SECONDS = 6.0  # seconds after the last overlap for which replicas are gathered
 
 T = TypeVar("T")
 
@@ -43,7 +43,7 @@ class Gathering:
         """Call ``publish`` when it is time, in one turn with the others."""
         now = self._clock.seconds()
         if self._inside:
-            self._until = now + MEMORY
+            self._until = now + OVERLAP_WINDOW_SECONDS
         self._inside += 1
         try:
             if now < self._until and not self._is_stopped:
@@ -65,7 +65,9 @@ class Gathering:
         else:
             self._timer.cancel()
         self._waiting.append(turn := Deferred[None]())
-        wait = 0.0 if len(self._waiting) >= MAX_GROUP_SIZE else max(0.0, min(QUIET, self._first + LONGEST - now))
+        wait = (
+            0.0 if len(self._waiting) >= MAX_GROUP_SIZE else max(0.0, min(IDLE_TIMEOUT, self._first + MAX_DELAY - now))
+        )
         self._timer = self._clock.callLater(wait, self._go)
         return turn
 

@@ -1,6 +1,6 @@
 """Group sync: work that arrives during a sync is made durable together by the next one.
 
-A single piece of work does not wait; a thousand at once need one sync for as many as fit into GROUP.
+A single piece of work does not wait; a thousand at once need one sync for as many as fit into MAX_GROUP_BYTES.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from dfs.chunkserver.files.writer import NewFile
 from dfs.disk.errors import DiskError
 from dfs.protocol.errors import Busy, DFSError
 
-GROUP = 4 << 20
+MAX_GROUP_BYTES = 4 << 20
 """Bytes after which a group takes no further batch."""
 
-WAITING = 64 << 20
+MAX_WAITING_BYTES = 64 << 20
 """Bytes that may wait for their turn; above it Busy."""
 
 _Work = TypeVar("_Work", bound=Work | NewFile)
@@ -57,10 +57,12 @@ class GroupSync(Generic[_Work]):
     :ivar syncs: groups so far.
     """
 
-    def __init__(self, run: Callable[[Sequence[_Work]], Deferred[Any]], told: Callable[[DiskError], DFSError]) -> None:
+    def __init__(
+        self, run: Callable[[Sequence[_Work]], Deferred[Any]], translate: Callable[[DiskError], DFSError]
+    ) -> None:
         self.syncs = 0
         self._run = run
-        self._told = told
+        self._translate = translate
         self._waiting: deque[_Batch[_Work]] = deque()
         self._bytes = 0
         self._working = False
@@ -78,7 +80,7 @@ class GroupSync(Generic[_Work]):
         Queue a batch for the next sync.  The Deferred fires with an outcome or a DFSError for each piece, and fails
         where the whole group has failed.  Raises Busy.
         """
-        if self._bytes > WAITING:
+        if self._bytes > MAX_WAITING_BYTES:
             raise Busy("too many small chunks are waiting for the disk")
         batch = _Batch(work, sum(map(weight, work)), Deferred())
         self._waiting.append(batch)
@@ -104,7 +106,7 @@ class GroupSync(Generic[_Work]):
         group: list[_Batch[_Work]] = []
         work: list[_Work] = []
         length = 0
-        while self._waiting and length < GROUP:
+        while self._waiting and length < MAX_GROUP_BYTES:
             batch = self._waiting.popleft()
             group.append(batch)
             work += batch.work
@@ -125,7 +127,7 @@ class GroupSync(Generic[_Work]):
             for batch in group:
                 batch.done.errback(result)
         else:
-            outcomes = [self._told(each) if isinstance(each, DiskError) else each for each in result]
+            outcomes = [self._translate(each) if isinstance(each, DiskError) else each for each in result]
             start = 0
             for batch in group:
                 end = start + len(batch.work)

@@ -11,7 +11,7 @@ from twisted.logger import Logger
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files import reader
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.files.segment_format import Place
+from dfs.chunkserver.files.segment_format import RecordLocation
 from dfs.chunkserver.store.damage import DamageCheck
 from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.index import ListedReplica, ReplicaIndex
@@ -23,7 +23,7 @@ from dfs.protocol.values import ChunkRef
 
 _log = Logger()
 
-STEP = 32
+FOOTERS_PER_CALL = 32
 """Footers read by one call on a thread."""
 
 
@@ -34,16 +34,16 @@ class Hashes:
         self._disk = disk
         self._index = index
         self._damage = damage
-        self._looks: dict[ChunkRef, Deferred[None]] = {}
+        self._rechecks: dict[ChunkRef, Deferred[None]] = {}
 
     async def of_all(self, listed: Sequence[ListedReplica]) -> list[HeldReplica]:
         """Read the hashes of replicas, leaving out any that leave the index meanwhile.  Raises DiskFailed."""
         found = []
-        for first in range(0, len(listed), STEP):
-            part = listed[first : first + STEP]
-            wanted = [(each.ref, self._index.place(each.ref)) for each in part]
+        for first in range(0, len(listed), FOOTERS_PER_CALL):
+            part = listed[first : first + FOOTERS_PER_CALL]
+            wanted = [(each.ref, self._index.location(each.ref)) for each in part]
             for each, sha256 in zip(part, await self._disk.with_files(_read, wanted), strict=True):
-                footer = None if sha256 else await self._damage.look_again(each.ref, "its footer cannot be read")
+                footer = None if sha256 else await self._damage.recheck(each.ref, "its footer cannot be read")
                 if (sha256 or footer) and self._index.get(each.ref) == each:
                     found.append(each.held(footer.sha256 if footer else sha256))
         return found
@@ -55,25 +55,25 @@ class Hashes:
         """
         ref = listed.ref
         try:
-            return listed.held((await self._disk.with_files(reader.footer_of, ref, self._index.place(ref))).sha256)
+            return listed.held((await self._disk.with_files(reader.footer_of, ref, self._index.location(ref))).sha256)
         except (ReplicaCorrupt, ReplicaNotFound, Unreadable) as error:
-            if ref not in self._looks:
-                self._looks[ref] = Deferred.fromCoroutine(self._look(ref, str(error)))
+            if ref not in self._rechecks:
+                self._rechecks[ref] = Deferred.fromCoroutine(self._recheck(ref, str(error)))
             raise Busy(f"{self._disk.node} is checking the replica that it has of this chunk") from error
 
-    async def _look(self, ref: ChunkRef, why: str) -> None:
+    async def _recheck(self, ref: ChunkRef, why: str) -> None:
         try:
-            await self._damage.look_again(ref, why)
+            await self._damage.recheck(ref, why)
         except DFSError as error:
             _log.warn("{ref} cannot be checked: {error}", ref=ref, error=error)
         finally:
-            self._looks.pop(ref, None)
+            self._rechecks.pop(ref, None)
 
 
-def _read(disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, Place | None]]) -> list[bytes]:
+def _read(disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, RecordLocation | None]]) -> list[bytes]:
     """Read each replica's SHA-256 from its footer.  A failure gives b"", and a second check finds the reason."""
     found = [b""] * len(wanted)
-    for at, (ref, place) in enumerate(wanted):
+    for at, (ref, location) in enumerate(wanted):
         with suppress(DFSError, DiskError):
-            found[at] = reader.footer_of(disk, layout, ref, place).sha256
+            found[at] = reader.footer_of(disk, layout, ref, location).sha256
     return found

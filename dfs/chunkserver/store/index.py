@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from dfs.chunkserver.files.index_block import EMPTY, KEY, RECORD, SEGMENT, WIDTH, Block, block_of, sum_of
 from dfs.chunkserver.files.saved_index import Snapshot
-from dfs.chunkserver.files.segment_format import Place
+from dfs.chunkserver.files.segment_format import RecordLocation
 from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.messages import HeldReplica, RangeDigest
 from dfs.protocol.redundancy import FIRST_SHARD, MAX_CODED_CHUNKS
@@ -77,20 +77,20 @@ class ReplicaIndex:
         at, is_there = block.search(key)
         return _listed(block.record(at)) if is_there else None
 
-    def place(self, ref: ChunkRef) -> Place | None:
+    def location(self, ref: ChunkRef) -> RecordLocation | None:
         """Where the replica is packed; None where it has a file of its own, or is not held."""
         found = self.locate(ref)
         return None if found is None else found[1]
 
-    def locate(self, ref: ChunkRef) -> tuple[int, Place | None] | None:
-        """The length of a replica and its :meth:`place`, with one search.  None if it is not held."""
+    def locate(self, ref: ChunkRef) -> tuple[int, RecordLocation | None] | None:
+        """The length of a replica and its :meth:`location`, with one search.  None if it is not held."""
         key = KEY.pack(ref.file_id, ref.index, ref.generation)
         block = self._blocks[bisect_right(self._firsts, key) - 1]
         at, is_there = block.search(key)
         if not is_there:
             return None
         _, _, _, length, _, segment, offset = RECORD.unpack(block.record(at))
-        return length, Place(segment, offset) if segment else None
+        return length, RecordLocation(segment, offset) if segment else None
 
     def generations(self, file_id: FileId, index: int) -> list[ListedReplica]:
         """Every generation held of a chunk, lowest first; looks at no more than these and the next record."""
@@ -103,12 +103,12 @@ class ReplicaIndex:
         low = FIRST_SHARD | chunk << 8
         return list(takewhile(lambda each: each[:2] <= (file_id, low | 0xFF), self._from(KEY.pack(file_id, low, 0))))
 
-    def add(self, held: HeldReplica | ListedReplica, place: Place | None = None) -> None:
+    def add(self, held: HeldReplica | ListedReplica, location: RecordLocation | None = None) -> None:
         """Add the replica, or replace the record of the same generation.
 
-        :param place: where it is packed.
+        :param location: where it is packed.
         """
-        where = (0, 0) if place is None else (place.segment, place.offset)
+        where = (0, 0) if location is None else (location.segment, location.offset)
         self.apply(RECORD.pack(held.file_id, held.index, held.generation, held.length, held.number, *where))
 
     def remove(self, ref: ChunkRef) -> bool:

@@ -8,7 +8,7 @@ from contextlib import ExitStack, suppress
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.reader import ChunkReader
-from dfs.chunkserver.files.segment_format import BODY, REPLICA, SMALL, NewerRecord, Place, decode_head
+from dfs.chunkserver.files.segment_format import BODY, REPLICA, SMALL, NewerRecord, RecordLocation, decode_head
 from dfs.chunkserver.files.segment_writer import name_of
 from dfs.chunkserver.store.damage import DamageCheck
 from dfs.chunkserver.store.disk import StoreDisk
@@ -21,22 +21,22 @@ from dfs.protocol.values import ChunkRef
 
 
 async def get_batch(
-    disk: StoreDisk, index: ReplicaIndex, damage: DamageCheck, refs: Sequence[ChunkRef], most: int
+    disk: StoreDisk, index: ReplicaIndex, damage: DamageCheck, refs: Sequence[ChunkRef], limit: int
 ) -> dict[ChunkRef, memoryview | DFSError]:
     """Replicas that are listed, as :func:`read_batch` has them.  A bad one is set aside and reported as any other that
     was read wrongly.  Raises DiskFailed."""
 
-    async def read(refs: Sequence[ChunkRef], most: int) -> dict[ChunkRef, memoryview | DFSError]:
-        wanted = [(ref, place) for ref in refs if (place := index.place(ref)) or index.get(ref)]
-        contents: list[memoryview | DFSError] = await disk.with_files(read_batch, wanted, most)
+    async def read(refs: Sequence[ChunkRef], limit: int) -> dict[ChunkRef, memoryview | DFSError]:
+        wanted = [(ref, location) for ref in refs if (location := index.location(ref)) or index.get(ref)]
+        contents: list[memoryview | DFSError] = await disk.with_files(read_batch, wanted, limit)
         return {ref: content for (ref, _), content in zip(wanted, contents, strict=True)}
 
-    found = await read(refs, most)
-    left = most - sum(len(each) for each in found.values() if isinstance(each, memoryview))
+    found = await read(refs, limit)
+    left = limit - sum(len(each) for each in found.values() if isinstance(each, memoryview))
     for ref, error in list(found.items()):
         if isinstance(error, ReplicaCorrupt | ReplicaNotFound | Unreadable):
             try:
-                if await damage.look_again(ref, str(error)) is not None:  # read wrongly once, or moved meanwhile
+                if await damage.recheck(ref, str(error)) is not None:  # read wrongly once, or moved meanwhile
                     found |= await read([ref], left)
             except DFSError as failed:
                 found[ref] = failed
@@ -46,18 +46,20 @@ async def get_batch(
 
 
 def read_batch(
-    disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, Place | None]], most: int
+    disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, RecordLocation | None]], limit: int
 ) -> list[memoryview | DFSError]:
     """Whole small replicas, each compared with its checksum; an error for each that cannot be had.  Blocks.
 
     :param wanted: with where each is packed, if it is.
-    :param most: bytes of all together; what is beyond is refused.
+    :param limit: bytes of all together; what is beyond is refused.
     """
     found: list[memoryview | DFSError] = []
     sound = _read_sound(disk, layout, wanted)
-    for at, (ref, place) in enumerate(wanted):
+    for at, (ref, location) in enumerate(wanted):
         try:
-            content = sound[at] if at in sound and len(sound[at]) <= most else _read(disk, layout, ref, place, most)
+            content = (
+                sound[at] if at in sound and len(sound[at]) <= limit else _read(disk, layout, ref, location, limit)
+            )
         except NotFound:
             found.append(ReplicaNotFound("the replica is not there"))
         except DiskError as error:
@@ -65,36 +67,38 @@ def read_batch(
         except DFSError as error:
             found.append(error)
         else:
-            most -= len(content)
+            limit -= len(content)
             found.append(content)
     return found
 
 
-def _read_sound(disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, Place | None]]) -> dict[int, memoryview]:
+def _read_sound(
+    disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, RecordLocation | None]]
+) -> dict[int, memoryview]:
     """The packed ones of one piece whose head and hash are right, by their place in ``wanted``.  Each segment is
     opened once.  :func:`_read` reads the others: for a longer one the CRCs of its footer cost less than a hash."""
     sound: dict[int, memoryview] = {}
     files: dict[int, IDiskFile] = {}
     with suppress(DiskError, NewerRecord), ExitStack() as stack:
-        for at, (ref, place) in enumerate(wanted):
-            if place is None:
+        for at, (ref, location) in enumerate(wanted):
+            if location is None:
                 continue
-            if (file := files.get(place.segment)) is None:
-                file = files[place.segment] = disk.open(layout.segment(name_of(place.segment)), writable=False)
+            if (file := files.get(location.segment)) is None:
+                file = files[location.segment] = disk.open(layout.segment(name_of(location.segment)), writable=False)
                 stack.callback(file.close)
-            head = decode_head(file.pread(BODY, place.offset), place, None)
+            head = decode_head(file.pread(BODY, location.offset), location, None)
             if head is not None and head.kind == REPLICA and head.ref == ref and 0 < head.held.length <= SMALL:
-                content = file.pread(head.held.length, place.offset + BODY)
+                content = file.pread(head.held.length, location.offset + BODY)
                 if matches(content, head.held.sha256):
                     sound[at] = memoryview(content)
     return sound
 
 
-def _read(disk: IDisk, layout: Layout, ref: ChunkRef, place: Place | None, most: int) -> memoryview:
-    reader = ChunkReader(disk, layout, ref, place)
+def _read(disk: IDisk, layout: Layout, ref: ChunkRef, location: RecordLocation | None, limit: int) -> memoryview:
+    reader = ChunkReader(disk, layout, ref, location)
     try:
         length = reader.footer.length
-        if not 0 < length <= most:
+        if not 0 < length <= limit:
             raise BadRequest(f"{length} bytes do not fit in a batch here")
         (block,) = reader.read(0, length)
         return block.pieces[0]

@@ -35,8 +35,10 @@ from dfs.protocol.values import ChunkRef, FileId, Generation
 _log = Logger()
 
 MIN_REPLICAS = 5000  # fewer replicas are read within moments, and are checked by that
-LISTED = 20_000  # with fewer files a start lists the folders all the same, and so sees what was changed by hand
-INTERVAL = 10.0  # seconds between two batches
+MIN_FILES_TO_SKIP_LISTING = (
+    20_000  # with fewer files a start lists the folders all the same, and so sees what was changed by hand
+)
+SAVE_INTERVAL = 10.0  # seconds between two batches
 MIN_LOG_BYTES = 256 << 10  # bytes of batches after which a snapshot is due; one for each replica if that is more
 MAX_BATCH_BYTES = 4 << 20  # bytes of one batch
 MAX_CHANGED_SEGMENTS = 4096  # of one batch, whose rows are encoded on the reactor
@@ -100,11 +102,11 @@ class SavedIndex:
         self._is_due = True
         self._begin_marking()
         for ref in marked.refs:
-            if index.place(ref) is None:
+            if index.location(ref) is None:
                 index.remove(ref)
         for number in marked.segments:
             self._segments.discard(number)
-        return Resumed(loaded.batch.must_list or index.files < LISTED, marked.refs, cleaned)
+        return Resumed(loaded.batch.must_list or index.files < MIN_FILES_TO_SKIP_LISTING, marked.refs, cleaned)
 
     def _begin_marking(self) -> None:
         self.is_marking = True
@@ -133,7 +135,7 @@ class SavedIndex:
     async def before_removal(self, name: str) -> None:
         """Leave a marker of :meth:`changing`, if there is room for it.  Raises DFSError."""
         if name and not self._markers[name]:
-            self._markers[name] = await self._disk.with_files(_leave_if_room, name)
+            self._markers[name] = await self._disk.with_files(_create_marker_if_space, name)
 
     async def before_reserving(self, wanted: int) -> None:
         """A new reservation of numbers is about to be made.  Raises DFSError."""
@@ -184,8 +186,8 @@ class SavedIndex:
     async def _save(self) -> None:
         disk = self._disk
         if self._changes is None or self._end - self._base + len(self._changes) > max(MIN_LOG_BYTES, len(self._index)):
-            space: Space = await disk.run(disk.room.measure)
-            if space.writable > WIDTH * len(self._index) + 2 * disk.room.marks.log:
+            space: Space = await disk.run(disk.free_space.measure)
+            if space.writable > WIDTH * len(self._index) + 2 * disk.free_space.watermarks.log:
                 self._changes = None
             elif self._changes is None:
                 raise NoSpace(f"{disk.node} has no room to save its index")
@@ -290,7 +292,7 @@ def _load(disk: IDisk, layout: Layout, index: ReplicaIndex) -> Loaded | None:
     return loaded
 
 
-def _leave_if_room(disk: IDisk, layout: Layout, name: str) -> bool:
+def _create_marker_if_space(disk: IDisk, layout: Layout, name: str) -> bool:
     with suppress(DiskFull):
         markers.leave(disk, layout, [name])
         return True

@@ -41,7 +41,7 @@ def keeping(length):
     return lambda total, tables: Watermarks(length, length, length, length, length, length, length // 4, 64 << 20)
 
 
-RULES = WriteRules(marks=keeping(0))
+RULES = WriteRules(watermarks=keeping(0))
 
 
 @implementer(IThreads)
@@ -225,7 +225,7 @@ async def opened(
 def held_by(store: ChunkStore, ref: ChunkRef) -> HeldReplica | None:
     """What the store lists, with the hash that its disk has."""
     listed, disk = store.index.get(ref), store.disk
-    return listed and listed.held(footer_of(disk.files, disk.layout, ref, store.index.place(ref)).sha256)
+    return listed and listed.held(footer_of(disk.files, disk.layout, ref, store.index.location(ref)).sha256)
 
 
 async def put(store: ChunkStore, ref: ChunkRef, content: bytes) -> None:

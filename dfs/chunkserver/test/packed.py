@@ -23,7 +23,7 @@ from dfs.runtime.interfaces import IThreads
 from dfs.simulation.world.disk import SimulatedDisk
 
 ROOT = "/srv/data"
-PACK = WriteRules(marks=keeping(0), segments=True)
+PACK = WriteRules(watermarks=keeping(0), segments=True)
 
 _Result = TypeVar("_Result")
 
@@ -114,6 +114,6 @@ class PackedCase(SynchronousTestCase):
 
     def offset(self, file_id: int) -> int:
         """Where the record begins."""
-        place = self.store.index.place(ref(file_id))
-        assert place is not None
-        return place.offset
+        location = self.store.index.location(ref(file_id))
+        assert location is not None
+        return location.offset

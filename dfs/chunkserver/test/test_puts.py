@@ -13,7 +13,7 @@ from zope.interface.verify import verifyObject
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.test.fakes import blocks_of, content_of, sha256_of
 from dfs.chunkserver.test.world import CLUSTER, DATA, NOW_MS, Cluster, chunk
-from dfs.chunkserver.transfer.put import HIGH, STALL_TIMEOUT
+from dfs.chunkserver.transfer.put import HIGH_WATERMARK, STALL_TIMEOUT
 from dfs.disk.errors import DiskFull
 from dfs.protocol import messages as m
 from dfs.protocol.errors import (
@@ -221,7 +221,7 @@ class PutTests(SynchronousTestCase):
         put.end(len(content), sha256_of(content))
         written: Any = world.run_until(put.answer, 60.0)
         self.assertEqual(written.dropped, ("chunk-3",))
-        self.assertLess(peak, HIGH + (2 + 2 * 2) * (1 << 20))
+        self.assertLess(peak, HIGH_WATERMARK + (2 + 2 * 2) * (1 << 20))
 
     def test_concurrent_puts_of_one_chunk(self) -> None:
         """Two clients send the same chunk at once: both are answered, one replica is on each disk (S08)."""

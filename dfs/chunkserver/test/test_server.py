@@ -11,9 +11,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files import startup
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.server import DRAIN, ChunkServer
+from dfs.chunkserver.server import DRAIN_TIMEOUT, ChunkServer
 from dfs.chunkserver.store import saved
-from dfs.chunkserver.store.gathering import QUIET
+from dfs.chunkserver.store.gathering import IDLE_TIMEOUT
 from dfs.chunkserver.test.fakes import ENDED, blocks_of, content_of, held_by, sha256_of
 from dfs.chunkserver.test.world import CLUSTER, DATA, NOW_MS, Cluster, chunk
 from dfs.chunkserver.transfer.send import copy_request
@@ -342,13 +342,13 @@ class LifeTests(SynchronousTestCase):
                 puts[-1].write(block)
         world.run(0.5)
         stopped = cluster.servers[1].stopService()
-        world.run(DRAIN - QUIET / 2)
+        world.run(DRAIN_TIMEOUT - IDLE_TIMEOUT / 2)
         for put in puts:
             put.end(len(CONTENT), sha256_of(CONTENT))
         world.run_until(stopped)
         folders = [Layout(DATA, CLUSTER).folder(chunk(file_id)) for file_id in (1, 2, 3)]
         names = list(map(disk.list_folder, folders))
-        world.run(2 * QUIET)
+        world.run(2 * IDLE_TIMEOUT)
         self.assertEqual(list(map(disk.list_folder, folders)), names)
 
     def again(self, cluster: Cluster) -> tuple[ChunkServer, list[str]]:

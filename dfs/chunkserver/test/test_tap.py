@@ -94,14 +94,14 @@ class OptionsTests(SynchronousTestCase):
 
     def test_one_sentence(self) -> None:
         """A mistake in what was typed is one sentence and exit code 1, not a page of usage."""
-        for words, sentence in (
+        for words, message in (
             (["--data", self.folder], "--advertise is needed"),
             (["--frob"], "option --frob not recognized"),
             (["--data=d", "--listen=tcp:1", "--advertise=h:1", "--node-id=a b"], "is not a valid node name"),
         ):
             refused = self.assertRaises(SystemExit, Options().parseOptions, words)
             self.assertTrue(str(refused.code).startswith("dfs-chunk: "), refused.code)
-            self.assertIn(sentence, str(refused.code))
+            self.assertIn(message, str(refused.code))
             self.assertNotIn("\n", str(refused.code))
 
     def test_check_start(self) -> None:

@@ -155,7 +155,7 @@ class Cluster:
         """Start a chunk server on its host's disk; ``also`` are more addresses of metadata servers that it is given."""
         host = self.world.hosts[f"chunk-{number}"]
         config = ChunkServerConfig(
-            host.name, DATA, f"tcp:{PORT}", f"{host.ip}:{PORT}", (*also, self.meta_address), KEY, marks=keeping(0)
+            host.name, DATA, f"tcp:{PORT}", f"{host.ip}:{PORT}", (*also, self.meta_address), KEY, watermarks=keeping(0)
         )
         self.servers[number] = server = ChunkServer(config, host.runtime, host.disk)
         server.startService()

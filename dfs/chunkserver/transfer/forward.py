@@ -17,10 +17,10 @@ from dfs.protocol.values import Target
 
 Answer = TypeVar("Answer")
 
-PENDING_HIGH = 1 << 20
+MAX_PENDING_BYTES = 1 << 20
 """Bytes kept for a child whose connection is not open yet; above it the child counts as paused."""
 
-STUCK = 2.0
+STUCK_SECONDS = 2.0
 """Seconds without progress after which a child with unsent bytes is not worth an ABORT frame."""
 
 PUT_TIMEOUT = 60.0
@@ -113,7 +113,7 @@ class Forwarder:
             return
         self._pending.append(block)
         self._pending_bytes += block.length
-        if self._pending_bytes >= PENDING_HIGH:
+        if self._pending_bytes >= MAX_PENDING_BYTES:
             self.pauseProducing()
 
     def end(self, length: int, sha256: bytes) -> None:
@@ -140,7 +140,7 @@ class Forwarder:
         self._given_up = error
         self._pending.clear()
         if self._put is not None:
-            self._cut = cut or (self._put.buffered > 0 and self._clock.seconds() - self.since > STUCK)
+            self._cut = cut or (self._put.buffered > 0 and self._clock.seconds() - self.since > STUCK_SECONDS)
             self._put.abort(error)
 
     def _flush(self, put: IPut) -> None:

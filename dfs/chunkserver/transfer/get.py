@@ -72,7 +72,7 @@ class Gets:
     async def open(self, request: GetChunk, stream: IOutgoingStream, host: str) -> ChunkHead:
         """The head; the blocks follow from the next turn of the reactor on.  ``host`` is the reader's address.
         Raises ReplicaNotFound, ReplicaCorrupt, BadRequest, Busy, DiskFailed."""
-        self._check_room(host)
+        self._check_capacity(host)
         ref = ChunkRef(request.file_id, request.index, request.generation)
         self._hosts[host] += 1
         try:
@@ -96,7 +96,7 @@ class Gets:
     async def open_many(self, request: GetChunks, stream: IOutgoingStream, host: str) -> ChunksHead:
         """The head of many small chunks; their bytes follow from the next turn of the reactor on.  It counts as one
         read.  Raises Busy, DiskFailed."""
-        self._check_room(host)
+        self._check_capacity(host)
         self._hosts[host] += 1
         try:
             refs = [ChunkRef(each.file_id, each.index, each.generation) for each in request.chunks]
@@ -123,7 +123,7 @@ class Gets:
             stream.end(len(content), b"")
         self._ended(host, stream)
 
-    def _check_room(self, host: str) -> None:
+    def _check_capacity(self, host: str) -> None:
         if len(self) >= MAX_GETS:
             raise Busy(f"{MAX_GETS} reads are in progress")
         if self._hosts[host] >= MAX_GETS_PER_HOST:

@@ -3,19 +3,18 @@
 A put carries one chunk (:class:`ChunkPayload`) or a batch of small ones (dfs.chunkserver.transfer.put_batch).
 
 Flow control is by bytes.  The incoming stream is paused while this disk is behind by
-more than HIGH, or while any child's transport is full; so the slowest member sets the
-pace and memory stays within a bound: for one put at most HIGH, one receive buffer (1 MiB)
+more than HIGH_WATERMARK, or while any child's transport is full; so the slowest member sets the
+pace and memory stays within a bound: for one put at most HIGH_WATERMARK, one receive buffer (1 MiB)
 and one block here, and one transport's high-water mark (1 MiB) for each child.
 
 The primary compares the SHA-256 before it forwards the end of the stream, so its children need compare CRCs only.
 A copy is read back from the disk and compared before anybody hears that it is durable, unless a proof follows.
 Of shards that replace lost ones only a sample is (dfs.chunkserver.store.damage).
 
-A member beyond the quorum is dropped after GRACE seconds without progress, when its connection ends, or when its link
-is silent or far slower than that of another child (dfs.protocol.connecting.paths); repair brings its replica later.
-One that the quorum needs is dropped after STALL_TIMEOUT or with its connection, and then the put fails.
-What is durable stays: an uncommitted replica is nobody's garbage yet, and the next try
-of the same generation finds it.
+A member beyond the quorum is dropped after GRACE_SECONDS seconds without progress, when its connection ends, or when
+its link is silent or far slower than that of another child (dfs.protocol.connecting.paths); repair brings its replica
+later.  One that the quorum needs is dropped after STALL_TIMEOUT or with its connection, and then the put fails.  What
+is durable stays: an uncommitted replica is nobody's garbage yet, and the next try of the same generation finds it.
 
 The order of the answer: own replica durable, quorum durable, the rest durable or dropped,
 committed with metadata if we are the primary, answered.
@@ -67,25 +66,25 @@ from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
 
-HIGH = 4 << 20
+HIGH_WATERMARK = 4 << 20
 """Bytes waiting for this disk above which the incoming stream is paused."""
 
-LOW = 1 << 20
+LOW_WATERMARK = 1 << 20
 """Bytes below which it goes on."""
 
-BATCH = 2 << 20
+WRITE_BATCH_BYTES = 2 << 20
 """Bytes handed to a thread at once."""
 
-GRACE = 5.0
+GRACE_SECONDS = 5.0
 """Seconds without progress after which a member that the quorum does not need is dropped."""
 
 STALL_TIMEOUT = 30.0
 """Seconds without progress after which any member is lost; also of a sender that sends nothing."""
 
-LAG = 0.5
+BAD_LINK_TIMEOUT = 0.5
 """Seconds for which the quorum waits for a member behind a bad link that holds up nothing else."""
 
-TICK = 0.1
+TICK_INTERVAL = 0.1
 
 
 @frozen
@@ -162,13 +161,13 @@ class BlockQueue:
         if self._failure is not None:
             raise self._failure
         batch: list[Block] = []
-        while self._blocks and self._writing < BATCH:
+        while self._blocks and self._writing < WRITE_BATCH_BYTES:
             batch.append(self._blocks.popleft())
             self._writing += batch[-1].length
         return batch, self.end is not None and not self._blocks
 
     def _has_work(self) -> bool:
-        return bool(self._blocks) and not (self.has_all and self.waiting <= BATCH)
+        return bool(self._blocks) and not (self.has_all and self.waiting <= WRITE_BATCH_BYTES)
 
     def close(self) -> None:
         """Nobody reads any more."""
@@ -329,7 +328,7 @@ class Put:
             number: Forwarder(self._clock, services.pool, groups[number], payload.forwarded(at), self._flow)
             for number, (at, *_) in enumerate(below, 1)
         }
-        self._timer: IDelayedCall | None = self._clock.callLater(TICK, self._tick)
+        self._timer: IDelayedCall | None = self._clock.callLater(TICK_INTERVAL, self._tick)
         tasks = [self._store(), *(self._forward(group) for group in list(self._children))]
         self._tasks = DeferredList([Deferred.fromCoroutine(task) for task in tasks]).addCallback(self._members_ended)
         self._conclusion: Deferred[None] | None = None
@@ -390,7 +389,7 @@ class Put:
 
     def _flow(self) -> None:
         """Pause or resume the incoming stream."""
-        wanted = self._blocks.waiting > (LOW if self._paused else HIGH) and not self._blocks.has_all
+        wanted = self._blocks.waiting > (LOW_WATERMARK if self._paused else HIGH_WATERMARK) and not self._blocks.has_all
         for group, child in self._children.items():
             wanted = wanted or (child.paused and self._quorum.pending(group))
         wanted = wanted and self._failure is None and not self._payload.is_bounded
@@ -492,7 +491,7 @@ class Put:
 
     def _tick(self) -> None:
         """Drop any peer that has made no progress for too long, or far less than the others."""
-        self._timer = self._clock.callLater(TICK, self._tick)
+        self._timer = self._clock.callLater(TICK_INTERVAL, self._tick)
         now = self._clock.seconds()
         if self._stream.missing != self._missing:
             self._last_block, self._missing = now, self._stream.missing
@@ -509,13 +508,17 @@ class Put:
             if all(each.paused for each in self._children.values()):  # then it is no slower than the others
                 child.note_drip()
             stalled = now - child.since if child.paused or child.ended else 0.0
-            if stalled > STALL_TIMEOUT or (child.paused and stalled > GRACE and self._quorum.may_lose(group)):
+            if stalled > STALL_TIMEOUT or (child.paused and stalled > GRACE_SECONDS and self._quorum.may_lose(group)):
                 self._quorum.lose(group)
                 child.give_up(DeadlinePassed(f"no progress for {stalled:.0f} s"))
-            elif (child.paused or waited > LAG) and self._has_bad_link(group) and self._quorum.may_lose(group):
+            elif (
+                (child.paused or waited > BAD_LINK_TIMEOUT)
+                and self._has_bad_link(group)
+                and self._quorum.may_lose(group)
+            ):
                 self._quorum.lose(group)
                 child.give_up(DeadlinePassed("its link is slow or silent"), cut=True)
-            elif waited > GRACE and self._quorum.pending(group):
+            elif waited > GRACE_SECONDS and self._quorum.pending(group):
                 self._quorum.lose(group)  # it has all the bytes: it goes on, and is added when it is durable
         self._flow()
         self._review()

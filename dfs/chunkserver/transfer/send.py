@@ -2,7 +2,7 @@
 
 Reads (GetChunk) and copies (repair) both use it.  At most two reads of 1 MiB are in
 memory: the one being written and the next one, besides the transport's own buffer.  A receiver that does not drain
-that buffer (1 MiB) in SLOWEST seconds is given up: a very slow reader cannot keep its place.
+that buffer (1 MiB) in DRAIN_TIMEOUT seconds is given up: a very slow reader cannot keep its place.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from dfs.protocol.interfaces import Block, IConnection, IOutgoingStream
 from dfs.protocol.messages import ChunkWritten, PutChunk, PutLabelled
 from dfs.protocol.values import ChunkRef, Description, Grant, Targets
 
-SLOWEST = 60.0
+DRAIN_TIMEOUT = 60.0
 
 
 class Source(Protocol):
@@ -95,12 +95,12 @@ class Sender:
     async def _ready(self) -> None:
         while self._paused and not self._stopped and not self._late:
             self._wake = Deferred()
-            timer = self._clock.callLater(SLOWEST, self._give_up)
+            timer = self._clock.callLater(DRAIN_TIMEOUT, self._give_up)
             await self._wake
             if timer.active():
                 timer.cancel()
         if self._late:
-            raise DeadlinePassed(f"the receiver read less than one buffer in {SLOWEST:g} s")
+            raise DeadlinePassed(f"the receiver read less than one buffer in {DRAIN_TIMEOUT:g} s")
         if self._stopped:
             raise Cancelled("the receiver is gone")
 
@@ -130,11 +130,11 @@ class Sender:
 
 
 def copy_request(
-    ref: ChunkRef, length: int, sha256: bytes, targets: Targets, grant: Grant, said: Description | None
+    ref: ChunkRef, length: int, sha256: bytes, targets: Targets, grant: Grant, description: Description | None
 ) -> PutChunk:
     """The put by which one server gives a replica to others."""
     fields = ref.file_id, ref.index, ref.generation, length, max(1, length), targets, 0, len(targets), False, grant
-    return PutChunk(*fields) if said is None else PutLabelled(*fields, said, is_fast(sha256))
+    return PutChunk(*fields) if description is None else PutLabelled(*fields, description, is_fast(sha256))
 
 
 async def send_copy(
@@ -162,8 +162,8 @@ async def send_copy(
         put.abort(error)
         try:
             await put.answer
-        except DFSError as told:  # what the target said before we gave up tells more
-            raise told from error
+        except DFSError as target_error:  # what the target said before we gave up tells more
+            raise target_error from error
         raise
     put.end(length, sha256)
     sent()

@@ -77,8 +77,8 @@ class Quorum:
             self._pending.remove(group)
             self._expected -= len(self._groups[group])
         stored: set[NodeNumber] = set()
-        for durable, told in zip(self._durable, replicas, strict=True):
-            for replica in told:
+        for durable, reported in zip(self._durable, replicas, strict=True):
+            for replica in reported:
                 durable[replica.node] = replica
             stored |= durable.keys()
         for target in self._groups[group]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-WINDOW = 2.0
+RATE_WINDOW_SECONDS = 2.0
 """Seconds that a rate is measured over, at least: several metadata servers ask for it."""
 
 
@@ -34,7 +34,7 @@ class ClientTraffic:
         if self._since is None:
             self._since = now
             self._bytes = 0
-        elif now - self._since >= WINDOW:
+        elif now - self._since >= RATE_WINDOW_SECONDS:
             self._rate = int(self._bytes / (now - self._since))
             self._since = now
             self._bytes = 0

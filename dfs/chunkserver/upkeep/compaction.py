@@ -26,7 +26,7 @@ from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files import reader, segment_reader, segment_writer
 from dfs.chunkserver.files.footer import Footer
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.files.segment_format import Place, RecordHead
+from dfs.chunkserver.files.segment_format import RecordHead, RecordLocation
 from dfs.chunkserver.files.segment_table import EMPTY, NOT_DUE, SHORT, SPARSE
 from dfs.chunkserver.files.segment_writer import Record
 from dfs.chunkserver.store.store import ChunkStore
@@ -42,17 +42,17 @@ from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
 
-INTERVAL = 30.0
+ROUND_INTERVAL = 30.0
 """Seconds between two rounds."""
 
-PART = 3
+TIME_SHARE_DIVISOR = 3
 """Rounds take this part of the time: a store from which much is removed gets its space back at the disk's speed."""
 
-BATCH = 64
+BATCH_RECORDS = 64
 BATCH_BYTES = 4 << 20
 """Records moved at once, and the bytes of their chunks."""
 
-WORTH_FREEING = 1 << 20
+MIN_WASTED_BYTES = 1 << 20
 """The segment that is written is closed once so much of it is wasted, if that is all or the space is needed."""
 
 MAX_CANDIDATES = 64
@@ -64,7 +64,7 @@ def batches(heads: Sequence[RecordHead]) -> Iterator[list[RecordHead]]:
     batch: list[RecordHead] = []
     length = 0
     for head in heads:
-        if len(batch) == BATCH or length + head.held.length > BATCH_BYTES:
+        if len(batch) == BATCH_RECORDS or length + head.held.length > BATCH_BYTES:
             yield batch
             batch = []
             length = 0
@@ -82,7 +82,7 @@ class Compactor:
     :ivar removed: segments that went.
     """
 
-    def __init__(self, runtime: Runtime, store: ChunkStore, interval: float = INTERVAL) -> None:
+    def __init__(self, runtime: Runtime, store: ChunkStore, interval: float = ROUND_INTERVAL) -> None:
         self.moved = self.removed = 0
         self._store = store
         self._seconds = runtime.reactor.seconds
@@ -107,25 +107,29 @@ class Compactor:
     def _is_short(self) -> bool:
         """Later than for the quarantine, because a byte that is freed may now cost fifteen that are written."""
         disk = self._store.disk
-        marks = disk.room.marks
-        return disk.is_below(min(marks.quarantine, marks.trash + 2 * marks.step))
+        watermarks = disk.free_space.watermarks
+        return disk.is_below(min(watermarks.quarantine, watermarks.trash + 2 * watermarks.step))
 
     @property
     def _is_full(self) -> bool:
         disk = self._store.disk
-        return disk.is_below(disk.room.marks.uploads + 16 * disk.room.marks.step)
+        return disk.is_below(disk.free_space.watermarks.uploads + 16 * disk.free_space.watermarks.step)
 
-    def make_room(self) -> None:
+    def reclaim_space(self) -> None:
         """The disk is short of space, so what was removed does not wait for the next round.  It takes more than
         the rounds' part of the time only when uploads are about to be refused."""
         if self.is_freeing and (self._is_full or self._seconds() >= self._rests_until):
-            self._rounds.extra(self._make_room)
+            self._rounds.extra(self._reclaim_space)
 
-    async def _make_room(self) -> None:
+    async def _reclaim_space(self) -> None:
         store = self._store
         began = self._seconds()
         try:
-            while self._is_short and not self._rounds.stopped and self._seconds() < began + self._interval / PART:
+            while (
+                self._is_short
+                and not self._rounds.stopped
+                and self._seconds() < began + self._interval / TIME_SHARE_DIVISOR
+            ):
                 removals = store.packed.removals
                 if not await self.round():
                     self._removals = removals
@@ -134,11 +138,11 @@ class Compactor:
             self._removals = store.packed.removals  # the next regular round tries again
             raise
         finally:
-            self._rests_until = began + PART * (self._seconds() - began)
+            self._rests_until = began + TIME_SHARE_DIVISOR * (self._seconds() - began)
 
     async def _round(self) -> None:
         packing = self._store.packed
-        end = self._seconds() + self._interval / PART
+        end = self._seconds() + self._interval / TIME_SHARE_DIVISOR
         for step in (self.round, packing.summarise, packing.punch_next):
             while await step() and self._seconds() < end and not self._rounds.stopped:
                 pass
@@ -165,7 +169,7 @@ class Compactor:
         usage = self._store.packed.usage
         current = self._store.packed.current
         is_wasteful = usage.rank(current) >= (SPARSE if self._is_short else EMPTY)
-        if is_wasteful and usage[current].gone >= WORTH_FREEING:
+        if is_wasteful and usage[current].gone >= MIN_WASTED_BYTES:
             await self._store.packed.abandon(current)
 
     @property
@@ -181,10 +185,10 @@ class Compactor:
     def _is_due(self, number: int) -> bool:
         """Whether a segment should be compacted now, and its replicas fit into the free space."""
         packing = self._store.packed
-        room = self._store.disk.room
+        free_space = self._store.disk.free_space
         if number == packing.current or packing.usage.rank(number) < self._lowest_rank:
             return False
-        scratch = room.marks.scratch(room.space.writable if room.space else 0)
+        scratch = free_space.watermarks.scratch(free_space.space.writable if free_space.space else 0)
         return packing.usage[number].live <= scratch and not self._is_alone(number)
 
     def _is_alone(self, number: int) -> bool:
@@ -192,7 +196,7 @@ class Compactor:
         packing = self._store.packed
         if packing.current or packing.usage.rank(number) != SHORT:
             return False
-        if self._is_short and packing.usage[number].gone >= WORTH_FREEING:
+        if self._is_short and packing.usage[number].gone >= MIN_WASTED_BYTES:
             return False
         return list(islice(packing.usage.ranked(SHORT), 2)) == [number]
 
@@ -225,7 +229,7 @@ class Compactor:
         with self._store.packed.appending():
             why = await self._moved(head)
         if why:
-            await self._store.damage.look_again(head.ref, why)
+            await self._store.damage.recheck(head.ref, why)
 
     async def _moved(self, head: RecordHead) -> str:
         """What is wrong with the bytes of a record that had to stay; "" if nothing is."""
@@ -234,23 +238,23 @@ class Compactor:
         ref = head.ref
         async with store.locks.hold(ref):
             store.disk.check_writable()
-            if store.index.place(ref) != head.place:
+            if store.index.location(ref) != head.location:
                 await self._mark_moved(head)
                 return ""
             try:
-                body: bytes = await store.disk.with_files(read_body, ref, head.place)
+                body: bytes = await store.disk.with_files(read_body, ref, head.location)
             except (ReplicaCorrupt, ReplicaNotFound, Unreadable) as error:
                 return str(error)
-            place: Place = await packing.groups.add(Record(head.held, body))
-            packing.grown(place, len(body))
+            location: RecordLocation = await packing.groups.add(Record(head.held, body))
+            packing.grown(location, len(body))
             try:
-                moved: Footer = await store.disk.with_files(reader.verify, ref, place)
+                moved: Footer = await store.disk.with_files(reader.verify, ref, location)
             except DFSError:  # the new record goes, or it would come back after the removal of the old one
-                await packing.erase(place, ref, gate.permit(DuplicatePiece(ref, kept=head.ref)))
+                await packing.erase(location, ref, gate.permit(DuplicatePiece(ref, kept=head.ref)))
                 raise
-            store.index.add(head.held, place)
+            store.index.add(head.held, location)
             self.moved += 1
-            await packing.erase(head.place, ref, gate.permit(DuplicatePiece(ref, moved.ref)), punches=False)
+            await packing.erase(head.location, ref, gate.permit(DuplicatePiece(ref, moved.ref)), punches=False)
             return ""
 
     async def _mark_moved(self, head: RecordHead) -> None:
@@ -263,19 +267,19 @@ class Compactor:
         if store.index.get(ref) is None:
             return
         try:
-            footer: Footer = await store.disk.with_files(reader.verify, ref, store.index.place(ref))
+            footer: Footer = await store.disk.with_files(reader.verify, ref, store.index.location(ref))
         except DFSError as error:
             _log.warn("{ref} is left in two segments: {error}", ref=ref, error=error)
             return
         if footer.sha256 == head.held.sha256:
-            await store.packed.erase(head.place, ref, gate.permit(DuplicatePiece(ref, footer.ref)), punches=False)
+            await store.packed.erase(head.location, ref, gate.permit(DuplicatePiece(ref, footer.ref)), punches=False)
 
 
-def read_body(disk: IDisk, layout: Layout, ref: ChunkRef, place: Place) -> bytes:
+def read_body(disk: IDisk, layout: Layout, ref: ChunkRef, location: RecordLocation) -> bytes:
     """Chunk and footer of a record, compared with its checksums; blocking.  Raises ReplicaCorrupt, Unreadable,
     NotFound, DiskError."""
-    reader.verify(disk, layout, ref, place)
-    record = segment_reader.open_record(disk, layout, ref, place)
+    reader.verify(disk, layout, ref, location)
+    record = segment_reader.open_record(disk, layout, ref, location)
     try:
         return record.pread(record.size(), 0)
     finally:

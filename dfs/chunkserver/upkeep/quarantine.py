@@ -45,13 +45,13 @@ from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
 
-LOOKS = 8
+ROUNDS_PER_PERIOD = 8
 """Rounds in the time that an entry is kept."""
 
-LONGEST_INTERVAL = 600.0
-SHORTEST_INTERVAL = 1.0
+MAX_INTERVAL = 600.0
+MIN_INTERVAL = 1.0
 
-BATCH = 64
+BATCH_ENTRIES = 64
 """Entries of which metadata is asked at once."""
 
 MAX_FAILURES = 8
@@ -63,14 +63,14 @@ UNFINISHED = "unfinished"
 TRIMMED = frozenset((UNFINISHED, *(kind.name.lower() for kind in RemovalKind)))
 """Reasons of replicas that were whole when they were set aside."""
 
-AHEAD_MS = 60_000
+MAX_CLOCK_SKEW_MS = 60_000
 """By so much two leaders' clocks may differ; an entry that is further ahead came under a clock that was set back."""
 
-SLOWEST_LOOKS = 64
+MAX_BACKOFF_INTERVALS = 64
 """Intervals between two looks at an entry that was looked at often."""
 
-ASK_AGAIN = 5.0
-"""Seconds until entries that must stay are offered again on a short disk.  It doubles up to LONGEST_INTERVAL."""
+FIRST_RETRY_DELAY = 5.0
+"""Seconds until entries that must stay are offered again on a short disk.  It doubles up to MAX_INTERVAL."""
 
 
 class QuarantineReview:
@@ -97,12 +97,14 @@ class QuarantineReview:
         self._period = period
         self._ask = ask
         self._admitted = admitted
-        self._interval = min(LONGEST_INTERVAL, max(SHORTEST_INTERVAL, period / LOOKS))
-        self._looks: list[tuple[float, int, int, Entry]] = []  # a heap: when the next is due, and how many there were
+        self._interval = min(MAX_INTERVAL, max(MIN_INTERVAL, period / ROUNDS_PER_PERIOD))
+        self._schedule: list[
+            tuple[float, int, int, Entry]
+        ] = []  # a heap: when the next is due, and how many there were
         self._order = itertools.count()
         self._staying: set[Entry] = set()  # were offered early, and had to stay
         self._ask_at = 0.0
-        self._ask_again = ASK_AGAIN
+        self._ask_again = FIRST_RETRY_DELAY
         self._rounds = Rounds(runtime, self._interval, self.round, "quarantine")
 
     def start(self) -> None:
@@ -118,12 +120,14 @@ class QuarantineReview:
         if not now_ms:
             return
         await self._stamp(now_ms)
-        if self._store.witness.is_forked:
+        if self._store.fork_evidence.is_forked:
             await self._return_unfinished()
-        while taken := await self._take_up():  # nobody else may have these chunks: they do not wait for their turn
-            await self._judge(taken, now_ms)
+        while (
+            taken := await self._recover_unreadable()
+        ):  # nobody else may have these chunks: they do not wait for their turn
+            await self._review_entries(taken, now_ms)
         while due := self._due(now_ms):
-            await self._judge(due, now_ms)
+            await self._review_entries(due, now_ms)
             now_ms = self._store.quarantine.time_ms() or now_ms  # else what expires meanwhile is due again and again
 
     def review_unfinished(self) -> None:
@@ -136,10 +140,10 @@ class QuarantineReview:
         return [(entry, entry.ref) for entry in entries if entry.reason == UNFINISHED and entry.ref]
 
     async def _review_unfinished(self) -> None:
-        waiting = [] if self._store.witness.is_forked else self._unfinished()
-        for start in range(0, len(waiting), BATCH):
-            await self._judge(waiting[start : start + BATCH], self._store.quarantine.time_ms())
-        if self._store.witness.is_forked:
+        waiting = [] if self._store.fork_evidence.is_forked else self._unfinished()
+        for start in range(0, len(waiting), BATCH_ENTRIES):
+            await self._review_entries(waiting[start : start + BATCH_ENTRIES], self._store.quarantine.time_ms())
+        if self._store.fork_evidence.is_forked:
             await self._return_unfinished()
 
     async def _return_unfinished(self) -> None:
@@ -153,7 +157,7 @@ class QuarantineReview:
         """Whether the disk is short of space, and some entries have not been offered for that yet."""
         return len(self._store.quarantine) > len(self._staying) and self._store.disk.is_short
 
-    def make_room(self) -> None:
+    def reclaim_space(self) -> None:
         """The disk is short of space."""
         if self.is_freeing or (self._staying and self._runtime.reactor.seconds() >= self._ask_at):
             self._rounds.extra(self._end_early)
@@ -166,17 +170,17 @@ class QuarantineReview:
         waiting = [entry for entry in store.quarantine.all() if now >= self._ask_at or entry not in self._staying]
         waiting.sort(key=lambda entry: entry.at_ms)
         if now >= self._ask_at:
-            self._ask_again = min(2 * self._ask_again, LONGEST_INTERVAL) if self._staying else ASK_AGAIN
+            self._ask_again = min(2 * self._ask_again, MAX_INTERVAL) if self._staying else FIRST_RETRY_DELAY
             self._ask_at = now + self._ask_again
-        for start in range(0, len(waiting), BATCH):
+        for start in range(0, len(waiting), BATCH_ENTRIES):
             if self._rounds.stopped or not store.disk.is_short:
                 return
-            batch = [entry for entry in waiting[start : start + BATCH] if entry in store.quarantine]
-            await self._judge([(entry, entry.ref) for entry in batch if entry.ref], now_ms, is_early=True)
+            batch = [entry for entry in waiting[start : start + BATCH_ENTRIES] if entry in store.quarantine]
+            await self._review_entries([(entry, entry.ref) for entry in batch if entry.ref], now_ms, is_early=True)
             self._staying.update(entry for entry in batch if entry in store.quarantine)
             await store.disk.measure()
 
-    async def _judge(self, due: Sequence[tuple[Entry, ChunkRef]], now_ms: int, is_early: bool = False) -> None:
+    async def _review_entries(self, due: Sequence[tuple[Entry, ChunkRef]], now_ms: int, is_early: bool = False) -> None:
         asked: list[tuple[Entry, ChunkRef, SetAside]] = []
         for entry, ref in due:
             if self._rounds.stopped:
@@ -188,7 +192,7 @@ class QuarantineReview:
                 continue
             asked.append((entry, ref, await self._offer(entry, ref, expired)))
         if asked and not self._rounds.stopped:
-            order = Order(Cause.QUARANTINE_OVER, self._store.witness.served)
+            order = Order(Cause.QUARANTINE_OVER, self._store.fork_evidence.served)
             verdicts = await self._ask(tuple(offer for _, _, offer in asked))
             for (entry, ref, offer), verdict in zip(asked, verdicts, strict=True):
                 await self._tried(entry, self._obey(entry, ref, offer, verdict, order))
@@ -212,28 +216,31 @@ class QuarantineReview:
     async def _stamp(self, now_ms: int) -> None:
         """Entries of unknown time begin to age, and those of a time that metadata's clock has not reached."""
         store = self._store
-        unknown = [entry for entry in store.quarantine.all() if not entry.at_ms or entry.at_ms > now_ms + AHEAD_MS]
-        for entry in unknown[:BATCH]:
+        unknown = [
+            entry for entry in store.quarantine.all() if not entry.at_ms or entry.at_ms > now_ms + MAX_CLOCK_SKEW_MS
+        ]
+        for entry in unknown[:BATCH_ENTRIES]:
             stamped = await store.disk.with_files(quarantine.stamp, entry, now_ms, store.disk.entropy(8))
             self._forget(entry)
             store.quarantine.add(stamped)
 
-    async def _take_up(self) -> list[tuple[Entry, ChunkRef]]:
-        """Replicas that the disk did not read and reads now: BATCH of each kind at most, entries from now on."""
+    async def _recover_unreadable(self) -> list[tuple[Entry, ChunkRef]]:
+        """Replicas that the disk did not read and reads now: BATCH_ENTRIES of each kind at most, entries from now
+        on."""
         unread = self._store.unreadable
         packing = self._store.packed
         files = await self._read_again([partial(unread.retry, path) for path in unread.paths])
-        return files + await self._read_again([partial(packing.retry, place) for place in packing.unreadable])
+        return files + await self._read_again([partial(packing.retry, location) for location in packing.unreadable])
 
     async def _read_again(self, waiting: list[Callable[[], Awaitable[Entry | None]]]) -> list[tuple[Entry, ChunkRef]]:
         taken: list[tuple[Entry, ChunkRef]] = []
         failures = 0
-        for take_up in waiting:
-            if self._rounds.stopped or failures == MAX_FAILURES or len(taken) == BATCH:
+        for retry in waiting:
+            if self._rounds.stopped or failures == MAX_FAILURES or len(taken) == BATCH_ENTRIES:
                 break
             failures += 1
             try:
-                entry = await take_up()
+                entry = await retry()
             except DFSError as error:
                 _log.warn(
                     "{node} cannot move an unreadable replica to the quarantine yet: {error}",
@@ -248,38 +255,38 @@ class QuarantineReview:
 
     def _due(self, now_ms: int) -> list[tuple[Entry, ChunkRef]]:
         """
-        Up to BATCH entries that are due for review.  An entry is first due one interval after it arrived, or when it
-        expires.
+        Up to BATCH_ENTRIES entries that are due for review.  An entry is first due one interval after it arrived, or
+        when it expires.
         """
         now = self._runtime.reactor.seconds()
         for entry in self._store.quarantine.take_new():
             left = (entry.at_ms - now_ms) / 1000 + self._period
-            self._look_at(now + max(0.0, min(self._interval, left)), 0, entry)
+            self._schedule_review(now + max(0.0, min(self._interval, left)), 0, entry)
         due: list[tuple[Entry, ChunkRef]] = []
-        while self._looks and self._looks[0][0] <= now and len(due) < BATCH:
-            _, _, count, entry = heappop(self._looks)
+        while self._schedule and self._schedule[0][0] <= now and len(due) < BATCH_ENTRIES:
+            _, _, count, entry = heappop(self._schedule)
             if entry in self._store.quarantine and entry.ref is not None:
                 due.append((entry, entry.ref))
-                self._look_at(now + self._next_look(entry, count, now_ms), count + 1, entry)
+                self._schedule_review(now + self._next_review_delay(entry, count, now_ms), count + 1, entry)
         return due
 
-    def _look_at(self, time: float, count: int, entry: Entry) -> None:
-        heappush(self._looks, (time, next(self._order), count, entry))
+    def _schedule_review(self, time: float, count: int, entry: Entry) -> None:
+        heappush(self._schedule, (time, next(self._order), count, entry))
 
-    def _next_look(self, entry: Entry, count: int, now_ms: int) -> float:
+    def _next_review_delay(self, entry: Entry, count: int, now_ms: int) -> float:
         """Seconds: twice as long each time, but not past the moment when its time is over."""
         left = (entry.at_ms - now_ms) / 1000 + self._period
-        later = self._interval * min(SLOWEST_LOOKS, 1 << count)
+        later = self._interval * min(MAX_BACKOFF_INTERVALS, 1 << count)
         return min(later, left) if left > 0 else later
 
     async def _offer(self, entry: Entry, ref: ChunkRef, expired: bool) -> SetAside:
         was_trimmed = entry.reason in TRIMMED
-        footer = await self._look(entry, ref, reading.footer_of if was_trimmed else reading.verify)
+        footer = await self._footer_if_intact(entry, ref, reading.footer_of if was_trimmed else reading.verify)
         length, sha256 = (0, bytes(32)) if footer is None else (footer.length, footer.sha256)
         is_whole = footer is not None
         return SetAside(ref.file_id, ref.index, ref.generation, length, sha256, is_whole, expired, was_trimmed)
 
-    async def _look(self, entry: Entry, ref: ChunkRef, read: Callable[..., Footer]) -> Footer | None:
+    async def _footer_if_intact(self, entry: Entry, ref: ChunkRef, read: Callable[..., Footer]) -> Footer | None:
         """The footer where the file is whole, by itself, as far as ``read`` looks."""
         store = self._store
         try:
@@ -317,7 +324,7 @@ class QuarantineReview:
 
     def _permit(self, order: Order) -> ErasurePermit:
         """Raises Forbidden unless the order may be obeyed now."""
-        return gate.permit(self._store.witness.proof(order))
+        return gate.permit(self._store.fork_evidence.proof(order))
 
     async def _erase(self, entry: Entry, permit: ErasurePermit) -> None:
         """Delete the file for good.  Raises DFSError."""
@@ -372,7 +379,7 @@ class QuarantineReview:
         if listed is not None:
             await self._store.trim(ref, listed.number, "surplus")
         for entry in self._store.quarantine.of(ref)[::-1]:
-            if await self._look(entry, ref, reading.verify) is not None:
+            if await self._footer_if_intact(entry, ref, reading.verify) is not None:
                 return await self.admit(entry, ref, sha256)
         raise ReplicaNotFound(f"{self._node} has no intact replica to restore", nodes=(self._node,))
 

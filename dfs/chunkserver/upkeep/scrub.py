@@ -42,7 +42,7 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from dfs.chunkserver.files.reader import READ, WantedRange
-from dfs.chunkserver.files.segment_format import Place
+from dfs.chunkserver.files.segment_format import RecordLocation
 from dfs.chunkserver.store.handles import ReadHandle
 from dfs.chunkserver.store.index import FIRST, LAST, ListedReplica
 from dfs.chunkserver.store.store import ChunkStore
@@ -54,15 +54,15 @@ from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
 
-BATCH = 512
+BATCH_REPLICAS = 512
 """Replicas taken from the index in one turn of the reactor."""
 
-STEP = 1.0
+MAX_PAUSE = 1.0
 """Longest wait in seconds before the pace is asked for anew."""
 
 SAVE_INTERVAL = 60.0
 
-WAIT = 60.0
+ERROR_RETRY_DELAY = 60.0
 """Seconds to wait after a disk's error."""
 
 VERSION = 2
@@ -77,13 +77,13 @@ IDLE_RATE = 32 << 20
 MAX_RATE = 64 << 20
 """Bytes/s at most, also where the period is too short for what there is."""
 
-SEEK = 1 << 20
+SEEK_COST = 1 << 20
 """Bytes that a spinning disk reads in the time of one seek, about."""
 
-NEAR = 256 << 10
+NEAR_COST = 256 << 10
 """What a packed replica costs that needs no seek.  It bounds the CPU time that tiny replicas take."""
 
-MARGIN = 0.9
+PERIOD_SHARE = 0.9
 """Of the period: the pass aims at its end a little before."""
 
 
@@ -106,18 +106,20 @@ class ScrubPass:
         return evolve(self, elapsed=self.elapsed + max(0, now_ms - self.saved_ms) / 1000)
 
 
-def seek_cost(place: Place | None, former: Place | None) -> int:
+def seek_cost(location: RecordLocation | None, former: RecordLocation | None) -> int:
     """What it costs to reach a replica from the packed one that was read before, in bytes.  A file takes one seek for
     its inode and one for its bytes."""
-    if place is None:
-        return 2 * SEEK
-    is_near = former is not None and former.segment == place.segment and abs(place.offset - former.offset) <= SEEK
-    return NEAR if is_near else SEEK
+    if location is None:
+        return 2 * SEEK_COST
+    is_near = (
+        former is not None and former.segment == location.segment and abs(location.offset - former.offset) <= SEEK_COST
+    )
+    return NEAR_COST if is_near else SEEK_COST
 
 
 def rate(remaining: int, elapsed: float, period: float, busy: bool) -> float:
     """Bytes/s for ``remaining`` bytes of a pass that has gone on for ``elapsed`` seconds; above 0."""
-    needed = max(1.0, remaining / max(1.0, period * MARGIN - elapsed))
+    needed = max(1.0, remaining / max(1.0, period * PERIOD_SHARE - elapsed))
     return min(float(MAX_RATE), needed if busy else max(needed, float(IDLE_RATE)))
 
 
@@ -186,7 +188,7 @@ class Scrubber:
         self._path = store.disk.layout.scrub
         self._slot = 0
         self._remaining = self._seeks = 0  # bytes that are left of the pass, and the cost of its seeks; estimates
-        self._place: Place | None = None  # of the packed replica that was read last
+        self._location: RecordLocation | None = None  # of the packed replica that was read last
         self._counted = self._saved = 0.0
         self._running = False
         self._task: Deferred[None] | None = None
@@ -225,10 +227,10 @@ class Scrubber:
                 await self._round()
             except DFSError as error:
                 _log.warn("the scrub waits after an error: {error}", error=error)
-                await self._wait(WAIT)
+                await self._wait(ERROR_RETRY_DELAY)
             except Exception:  # noqa: BLE001 - a defect must not end the scrub for good
                 _log.failure("a round of the scrub failed")
-                await self._wait(WAIT)
+                await self._wait(ERROR_RETRY_DELAY)
         await self._save()
 
     async def _round(self) -> None:
@@ -241,7 +243,7 @@ class Scrubber:
                 self._counted = self._clock.seconds()
                 self._estimate()
             return
-        batch, upto = self._store.index.page(b"" if state.after == FIRST else state.after, BATCH)
+        batch, upto = self._store.index.page(b"" if state.after == FIRST else state.after, BATCH_REPLICAS)
         ends = [held.position for held in batch]
         for at, held in enumerate(batch):
             if held.number > state.top:
@@ -270,7 +272,7 @@ class Scrubber:
         index = self._store.index
         share = index.count_above(self.state.after) / max(1, len(index))
         self._remaining = max(index.bytes - self.state.done, round(index.bytes * share)) if share else 0
-        self._seeks = round(share * (index.files * 2 * SEEK + (len(index) - index.files) * SEEK))
+        self._seeks = round(share * (index.files * 2 * SEEK_COST + (len(index) - index.files) * SEEK_COST))
 
     def _now_ms(self) -> int:
         return max(0, int(self._wall_time() * 1000))
@@ -288,9 +290,9 @@ class Scrubber:
         ref = held.ref
         if self._store.index.get(ref) != held:
             return
-        place = self._store.index.place(ref)
-        cost = seek_cost(place, self._place)
-        self._place = place
+        location = self._store.index.location(ref)
+        cost = seek_cost(location, self._location)
+        self._location = location
         try:
             reading = await self._store.open_reader(ref, WantedRange(0, held.length, is_hashed=True, from_disk=True))
             try:
@@ -301,9 +303,9 @@ class Scrubber:
             return  # told by the store
         except DiskFailed as error:
             _log.warn("the scrub skips {ref}: {error}", ref=ref, error=error)
-            await self._wait(STEP)
+            await self._wait(MAX_PAUSE)
         finally:
-            self._seeks = max(0, self._seeks - max(cost, SEEK))
+            self._seeks = max(0, self._seeks - max(cost, SEEK_COST))
 
     async def _read(self, ref: ChunkRef, reading: ReadHandle, cost: int) -> None:
         length = reading.footer.length
@@ -314,7 +316,7 @@ class Scrubber:
             await reading.read(offset, READ, digest)
             await self._pay(min(READ, length - offset) + (0 if offset else cost))
         if self._running and (digest is None or digest.digest() != reading.footer.sha256):
-            await self._store.damage.look_again(ref, "the bytes on disk do not match the hash in the footer")
+            await self._store.damage.recheck(ref, "the bytes on disk do not match the hash in the footer")
 
     async def _pay(self, length: int) -> None:
         """Wait as long as ``length`` bytes take at the present pace, which may change meanwhile."""
@@ -322,7 +324,7 @@ class Scrubber:
         while debt > 0 and self._running:
             speed = rate(self._remaining + self._seeks, self._count().elapsed, self._period, self._busy())
             before = self._clock.seconds()
-            await self._wait(min(debt / speed, STEP))
+            await self._wait(min(debt / speed, MAX_PAUSE))
             debt -= max(1.0, speed * (self._clock.seconds() - before))
 
     async def _save(self) -> None:

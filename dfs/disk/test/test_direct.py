@@ -9,12 +9,12 @@ from random import Random
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from dfs.disk import direct
-from dfs.disk.direct import BUFFER, MIN_DIRECT_BYTES, DirectDisk
+from dfs.disk.direct import BUFFER_BYTES, MIN_DIRECT_BYTES, DirectDisk
 from dfs.disk.encrypted import EncryptedDisk
 from dfs.disk.errors import DiskError, DiskFull
 from dfs.disk.real import PAGE
 
-CONTENT = Random(1).randbytes(2 * BUFFER + PAGE + 77)
+CONTENT = Random(1).randbytes(2 * BUFFER_BYTES + PAGE + 77)
 
 
 class DirectTests(SynchronousTestCase):
@@ -41,9 +41,9 @@ class DirectTests(SynchronousTestCase):
 
     def test_long_write(self):
         """Its whole pages are direct, however the pieces are cut, and the rest follows in the ordinary way."""
-        pieces = [CONTENT[:5], b"", memoryview(CONTENT)[5 : BUFFER + 9], bytearray(CONTENT[BUFFER + 9 :])]
+        pieces = [CONTENT[:5], b"", memoryview(CONTENT)[5 : BUFFER_BYTES + 9], bytearray(CONTENT[BUFFER_BYTES + 9 :])]
         self.assertEqual(self.file.pwrite(pieces, 0), len(CONTENT))
-        self.assertEqual(self.direct, [(0, BUFFER), (BUFFER, BUFFER), (2 * BUFFER, PAGE)])
+        self.assertEqual(self.direct, [(0, BUFFER_BYTES), (BUFFER_BYTES, BUFFER_BYTES), (2 * BUFFER_BYTES, PAGE)])
         self.check(CONTENT)
 
     def test_beside_cached_writes(self):

@@ -15,11 +15,11 @@ class WatermarksTests(SynchronousTestCase):
     @given(TOTALS, st.integers(0, 100 << 30))
     def test_order(self, total, tables):
         """On a disk of any size each mark comes before the next, and the member has room for its log."""
-        marks = watermarks_of(total, tables)
-        falling = astuple(marks)[:7]
+        watermarks = watermarks_of(total, tables)
+        falling = astuple(watermarks)[:7]
         self.assertEqual(list(falling), sorted(set(falling), reverse=True))
-        self.assertGreater(marks.member, marks.log + 2 * LOG_SEGMENT)
-        self.assertGreaterEqual(marks.uploads - marks.healing, 16 * MIB)
+        self.assertGreater(watermarks.member, watermarks.log + 2 * LOG_SEGMENT)
+        self.assertGreaterEqual(watermarks.uploads - watermarks.healing, 16 * MIB)
 
     @settings(derandomize=True, database=None, deadline=None)
     @given(TOTALS, st.integers(0, 1000))
@@ -32,9 +32,9 @@ class WatermarksTests(SynchronousTestCase):
     @given(TOTALS, st.integers(0, 100 << 30))
     def test_reserve(self, total, tables):
         """Its parts are as large as the member's part together, and the ballast alone lets the log go on."""
-        marks = watermarks_of(total, tables)
-        self.assertEqual(marks.log_reserve + marks.tables_reserve + marks.ballast, marks.member)
-        self.assertGreater(marks.ballast, marks.log)
+        watermarks = watermarks_of(total, tables)
+        self.assertEqual(watermarks.log_reserve + watermarks.tables_reserve + watermarks.ballast, watermarks.member)
+        self.assertGreater(watermarks.ballast, watermarks.log)
 
     def test_documented(self):
         """The figures of the manual."""
@@ -44,18 +44,27 @@ class WatermarksTests(SynchronousTestCase):
 
     def test_own_log(self):
         """A member whose log grows on a disk that healing has filled is no reason to move it."""
-        marks = watermarks_of(128 * MIB)
-        self.assertIs(marks.fullness(marks.healing - 2 * LOG_SEGMENT), Fullness.NO_HEALING)
+        watermarks = watermarks_of(128 * MIB)
+        self.assertIs(watermarks.fullness(watermarks.healing - 2 * LOG_SEGMENT), Fullness.NO_HEALING)
 
     def test_fullness(self):
         """A disk that stands exactly at a mark has not passed it."""
-        marks = watermarks_of(512 * MIB)
-        free = marks.warning, marks.quarantine, marks.uploads, marks.healing, marks.member // 2, 0
-        self.assertEqual([marks.fullness(each) for each in free], list(Fullness))
+        watermarks = watermarks_of(512 * MIB)
+        free = (
+            watermarks.warning,
+            watermarks.quarantine,
+            watermarks.uploads,
+            watermarks.healing,
+            watermarks.member // 2,
+            0,
+        )
+        self.assertEqual([watermarks.fullness(each) for each in free], list(Fullness))
 
     def test_backlog(self):
         """The log for an absent member is bounded by 1 GiB and by the tables, and ends before the owner is warned."""
-        marks, large = watermarks_of(16 * 10**12), 100 << 30
-        self.assertEqual(marks.backlog(10**13, large), 1 << 30)
-        self.assertEqual(marks.backlog(10**13, 50 * MIB), 50 * MIB)
-        self.assertEqual([marks.backlog(marks.warning + more, large) for more in (2 * MIB, 0, -1)], [MIB, 0, 0])
+        watermarks, large = watermarks_of(16 * 10**12), 100 << 30
+        self.assertEqual(watermarks.backlog(10**13, large), 1 << 30)
+        self.assertEqual(watermarks.backlog(10**13, 50 * MIB), 50 * MIB)
+        self.assertEqual(
+            [watermarks.backlog(watermarks.warning + more, large) for more in (2 * MIB, 0, -1)], [MIB, 0, 0]
+        )

@@ -22,7 +22,7 @@ class MediumTests(GatewayCase):
         """For each replica with these bytes, whether it is in a segment."""
         stores = [server.store for _, server in self.cluster.chunk_servers()]
         return [
-            store.index.place(listed.ref) is not None
+            store.index.location(listed.ref) is not None
             for store in stores
             for listed in store.index.page(b"", 100)[0]
             if held_by(store, listed.ref).sha256 == sha256(content).digest()

@@ -26,7 +26,7 @@ class BackupLog:
     def index(self) -> int:
         return backups.newest_index(self._machine.store)
 
-    def most_length(self) -> int:
+    def max_length(self) -> int:
         spare = self._disk_space.spare_for_log
         return min(spare, REPLICATED_LENGTH) if len(self._disk_space.voters) > 2 else spare
 

@@ -15,7 +15,7 @@ from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk, Space
-from dfs.disk.watermarks import LAST_PART, LOG_SEGMENT, LOG_WATERMARK, LONGEST_BACKLOG, MIB, Watermarks, WatermarksOf
+from dfs.disk.watermarks import LAST_PART, LOG_SEGMENT, LOG_WATERMARK, MAX_BACKLOG, MIB, Watermarks, WatermarksOf
 from dfs.kv.errors import StoreError
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.machine import MetadataMachine
@@ -98,8 +98,8 @@ class DiskSpace:
     def spare_for_log(self) -> int:
         """How long a log the disk can spare.  Nothing is given up before the first look at the disk."""
         if self._space is None:
-            return LONGEST_BACKLOG
-        return self._marks(self._space.total, self.tables).backlog(self._space.writable, LONGEST_BACKLOG)
+            return MAX_BACKLOG
+        return self._marks(self._space.total, self.tables).backlog(self._space.writable, MAX_BACKLOG)
 
     def _backlog(self) -> int:
         space = self._space

@@ -10,7 +10,7 @@ import math
 from collections.abc import Callable
 
 from dfs.disk.interfaces import IDisk
-from dfs.disk.probe import DOUBT, Condition, DiskState, DiskWatch, Probe, describe
+from dfs.disk.probe import SUSPECT_AFTER_SECONDS, Condition, DiskState, DiskWatch, Probe, describe
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.config import MetaConfig
 from dfs.protocol.messages import ProblemKind
@@ -50,7 +50,7 @@ class OwnDisk:
         self._executor = executor = self._runtime.threads.serial_executor(f"probe {config.node}")
         probe = await executor.run(Probe, disk, config.folder, "LOCK", WITNESSES)
         self._watch = watch = DiskWatch(probe, executor.run, config.probe_interval, self._found)
-        watch.is_in_doubt = lambda: waited() > DOUBT
+        watch.is_in_doubt = lambda: waited() > SUSPECT_AFTER_SECONDS
         self._ticker = Ticker(self._runtime.reactor, watch.tick_length, watch.tick, "probe")
         self._ticker.start()
         self._first = watch.check()

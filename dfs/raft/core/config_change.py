@@ -136,8 +136,8 @@ def tick_leaving(s: State) -> None:
         committed = s.commit >= progress.leaving_index
         if committed and not progress.farewell_round and progress.match >= progress.leaving_index:
             progress.farewell_round = s.round + 1
-        told = progress.farewell_round and progress.acked_round >= progress.farewell_round
-        if told or (committed and progress.leaving_ticks <= 0):
+        is_notified = progress.farewell_round and progress.acked_round >= progress.farewell_round
+        if is_notified or (committed and progress.leaving_ticks <= 0):
             del s.progress[member]
             s.membership_changed = True
             s.trace(f"lets go of {member}")
@@ -175,7 +175,7 @@ def refuses(s: State) -> tuple[Refusal, str] | None:
     return None
 
 
-def judge(s: State, change: Change, known: Mapping[str, str]) -> Configuration | tuple[Refusal, str]:
+def next_configuration(s: State, change: Change, known: Mapping[str, str]) -> Configuration | tuple[Refusal, str]:
     """The configuration that a change asks for, or why it is refused; the active one where nothing would change."""
     configuration = s.configuration
     name = change.name
@@ -245,7 +245,7 @@ def taken(s: State, change: Change, known: Mapping[str, str]) -> ChangeTaken | b
     """Decide on a change: an answer, or the payload of the entry to append."""
     if not s.serves:
         return _refused(s, (Refusal.NOT_LEADER, "this member is not the leader"))
-    wanted = judge(s, change, known)
+    wanted = next_configuration(s, change, known)
     if wanted == s.configuration:
         last = s.configurations[-1]
         return ChangeTaken(last.index, s.log.term(last.index) or s.term, s.configuration)

@@ -71,7 +71,7 @@ def elect(s: State, transfer: bool = False) -> None:
     _ask(s, VoteRequest(s.term, s.log.last_index, s.log.last_term, pre=False, transfer=transfer))
 
 
-def told_to(s: State, sender: str, message: TimeoutNow) -> None:
+def timeout_now_received(s: State, sender: str, message: TimeoutNow) -> None:
     """The leader of this term asks this member to take over: only a voter does, and only one that may lead."""
     follows = s.role is Role.FOLLOWER and s.leader == sender and message.term == s.term
     if follows and s.is_voter and s.may_campaign and not s.disk_slow:
@@ -175,8 +175,8 @@ def disk_slow(s: State, slow: bool) -> None:
 
 def removed(s: State, sender: str) -> None:
     """Another member says that this one was removed: it takes no further part."""
-    if s.role is not Role.LEADER and not s.told_removed:
+    if s.role is not Role.LEADER and not s.was_notified_of_removal:
         s.trace(f"is told by {sender} that it was removed")
-        s.told_removed = s.membership_changed = True
+        s.was_notified_of_removal = s.membership_changed = True
         if s.role is not Role.FOLLOWER:
             s.follow(s.term, None)

@@ -48,7 +48,7 @@ def begin(s: State, to: str | None) -> TransferTaken:
     s.transferee = target
     s.transfer_elapsed = 0
     s.trace(f"hands term {s.term} over to {target}")
-    press(s)
+    send_timeout_now(s)
     return TransferTaken(target)
 
 
@@ -58,13 +58,13 @@ def best(s: State) -> str | None:
     return max(able, key=lambda member: s.progress[member].match, default=None)
 
 
-def press_if_caught_up(s: State, member: str) -> None:
+def acknowledged(s: State, member: str) -> None:
     """Called when ``member`` has acknowledged something."""
     if member == s.transferee:
-        press(s)
+        send_timeout_now(s)
 
 
-def press(s: State) -> None:
+def send_timeout_now(s: State) -> None:
     """Tell the target to campaign if it has caught up; repeated with each heartbeat, since the message may be lost."""
     if s.transferee is not None and s.progress[s.transferee].match == s.log.last_index:
         s.send(s.transferee, TimeoutNow(s.term))

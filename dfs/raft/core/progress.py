@@ -136,7 +136,7 @@ class Progress:
         self.oldest = self.flights[0][0] if self.flights else 0
         return self.oldest != 0 and self.oldest == former
 
-    def has_room(self, messages: int, length: int) -> bool:
+    def window_is_open(self, messages: int, length: int) -> bool:
         """Whether the window takes another append."""
         return len(self.flights) < messages and self.flight_bytes < length
 

@@ -27,8 +27,8 @@ def owes(s: State) -> bool:
 def _owes_more(s: State) -> bool:
     """Than messages that wait for nothing."""
     log = s.log
-    hard = s.told_hard
-    soft_state = s.told
+    hard = s.reported_hard
+    soft_state = s.reported_soft
     return (
         (s.handed_apply < s.commit and s.is_apply_due)
         or log.handed != log.last_index
@@ -40,7 +40,7 @@ def _owes_more(s: State) -> bool:
         or soft_state.term != s.term
         or soft_state.leader != s.leader
         or bool(s.waiting_reads or s.forward_waiting)
-        or _speaks(s)
+        or _has_other_output(s)
     )
 
 
@@ -52,20 +52,20 @@ def take(s: State) -> Ready | None:
         replication.read_round(s)
     read_index.send_forwarded(s)
     log = s.log
-    hard = s.told_hard
-    soft_state = s.told
+    hard = s.reported_hard
+    soft_state = s.reported_soft
     if hard.term != s.term or hard.vote != s.vote:
         hard = HardState(s.term, s.vote)
     if soft_state.role is not s.role or soft_state.term != s.term or soft_state.leader != s.leader:
         soft_state = SoftState(s.role, s.term, s.leader)
     committed = _take_committed(s)
-    writes = log.handed != log.last_index or hard is not s.told_hard or log.truncate_from is not None
+    writes = log.handed != log.last_index or hard is not s.reported_hard or log.truncate_from is not None
     writes = writes or log.reset_to is not None
-    if not (writes or committed or soft_state is not s.told or s.now or _speaks(s)):
+    if not (writes or committed or soft_state is not s.reported_soft or s.now or _has_other_output(s)):
         return None
     ready = Ready(
         number=s.last_ready + 1,
-        hard_state=hard if hard is not s.told_hard else None,
+        hard_state=hard if hard is not s.reported_hard else None,
         reset_to=log.reset_to,
         truncate_from=log.truncate_from,
         entries=log.take_unhanded(),
@@ -78,13 +78,13 @@ def take(s: State) -> Ready | None:
         entry_reads=tuple(s.entry_reads),
         snapshots_wanted=tuple(s.snapshots_wanted),
         snapshot_messages=tuple(s.snapshot_messages),
-        soft_state=soft_state if soft_state is not s.told else None,
+        soft_state=soft_state if soft_state is not s.reported_soft else None,
         commit_index=s.commit,
         reset_configuration=s.reset_configuration,
         membership=_membership(s) if s.membership_changed else None,
     )
-    s.told = soft_state
-    s.told_hard = hard
+    s.reported_soft = soft_state
+    s.reported_hard = hard
     s.last_ready += 1
     if writes:
         s.in_flight.append(InFlight(ready.number, hard, log.handed))
@@ -101,7 +101,7 @@ def take(s: State) -> Ready | None:
     return ready
 
 
-def _speaks(s: State) -> bool:
+def _has_other_output(s: State) -> bool:
     return bool(
         s.after
         or s.reads

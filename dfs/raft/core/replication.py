@@ -112,7 +112,7 @@ def send_appends(s: State, member: str) -> None:
         progress.mode is Mode.REPLICATE
         and progress.reading is None
         and progress.next <= s.log.last_index
-        and progress.has_room(config.window_messages, config.window_bytes)
+        and progress.window_is_open(config.window_messages, config.window_bytes)
     ):
         entries = s.log.cached(progress.next, s.log.last_index, config.message_bytes)
         if entries is None:
@@ -252,7 +252,7 @@ def _accepted(s: State, member: str, progress: Progress, reply: AppendReply) -> 
     if news:
         advance_commit(s)
     if member in s.progress:  # else it was the commit that ended this leadership
-        leader_transfer.press_if_caught_up(s, member)
+        leader_transfer.acknowledged(s, member)
         send_appends(s, member)
 
 
@@ -321,7 +321,7 @@ def tick_leader(s: State) -> None:
         s.step_down("no quorum answered")
         return
     s.lag_ticks = s.lag_ticks + 1 if s.disk_slow and s.commit > s.log.durable else max(0, s.lag_ticks - 1)
-    if s.lag_ticks > s.config.patience_ticks:
+    if s.lag_ticks > s.config.max_lag_ticks:
         step_aside(s, "its disk does not keep up with the others")
         return
     leader_transfer.tick(s)
@@ -333,11 +333,11 @@ def tick_leader(s: State) -> None:
         s.heartbeat_elapsed = 0
         s.commit_before, s.commit_then = s.commit_then, s.commit
         heartbeat(s)
-        _press(s)
-        leader_transfer.press(s)
+        _probe_stuck_followers(s)
+        leader_transfer.send_timeout_now(s)
 
 
-def _press(s: State) -> None:
+def _probe_stuck_followers(s: State) -> None:
     """An append unanswered since the former heartbeat, or its answer, may be lost: ask whether all that was sent
     is there.  This does not stand in for the heartbeat, as the answer may have to wait for the follower's disk."""
     for member, progress in s.progress.items():

@@ -84,7 +84,7 @@ class State:
     :ivar fetches: disk reads asked for: number to member, or to None for the applier.
     :ivar configurations: the latest at or below the boundary and all later ones; the last is active (config_change.py).
     :ivar membership_changed: whom to reach was not told since it changed.
-    :ivar told_removed: another member said that this one was removed.
+    :ivar was_notified_of_removal: another member said that this one was removed.
     :ivar needs_snapshot: the tables end before the log begins: nothing is applied before one is installed, and an
         election begun as a last resort only, to hand the log over (leader_transfer.py).
     :ivar commit_before: what was committed at the heartbeat before last, for R54; ``commit_then`` at the last one.
@@ -101,7 +101,7 @@ class State:
         self.configurations = [Adopted(log.boundary.index, payload, configuration)]
         self.configuration = configuration
         self.membership_changed = True
-        self.told_removed = False
+        self.was_notified_of_removal = False
         self.needs_snapshot = False
         self.chance = chance
         self.trace_line = trace
@@ -150,8 +150,8 @@ class State:
         self.last_fetch = 0
         self.last_ready = 0
         self.in_flight: list[InFlight] = []
-        self.told = SoftState(Role.FOLLOWER, hard.term, None)
-        self.told_hard = hard
+        self.reported_soft = SoftState(Role.FOLLOWER, hard.term, None)
+        self.reported_hard = hard
         # what the next Ready takes
         self.now: list[Outgoing] = []
         self.after: list[Outgoing] = []
@@ -183,11 +183,12 @@ class State:
             tuple(sorted(self.votes.items())), self.elapsed, self.timeout, self.heard_ticks, self.heartbeat_elapsed,
             self.disk_slow, self.round, tuple(self.waiting_reads), tuple(self.round_reads), tuple(self.uncommitted),
             self.first_own_index, tuple(self.fetches.items()), self.fetched,
-            tuple((i.number - shift, i.hard_state, i.last_index) for i in self.in_flight), self.told, self.told_hard,
+            tuple((i.number - shift, i.hard_state, i.last_index) for i in self.in_flight),
+            self.reported_soft, self.reported_hard,
             tuple(self.now), tuple(self.after), tuple(self.reads), tuple(self.reads_lost), self.unknown,
             tuple(self.entry_reads), tuple(self.snapshots_wanted), tuple(self.snapshot_messages),
             tuple((adopted.index, adopted.payload) for adopted in self.configurations), self.membership_changed,
-            self.told_removed, self.needs_snapshot, self.installing_configuration, self.reset_configuration,
+            self.was_notified_of_removal, self.needs_snapshot, self.installing_configuration, self.reset_configuration,
             self.last_forward, tuple(self.forward_waiting), self.forward_out, self.forward_elapsed,
             self.transferee, self.transfer_elapsed, self.commit_before, self.commit_then, self.is_appending,
             self.early_campaigns,
@@ -208,7 +209,7 @@ class State:
     def may_campaign(self) -> bool:
         """A voter, or one whose removal is not known to be committed: the others may need its log (thesis 4.2.2)."""
         early = self.heard_ticks < LAST_RESORT_TIMEOUTS * self.config.election_ticks
-        if self.told_removed or (self.needs_snapshot and early):
+        if self.was_notified_of_removal or (self.needs_snapshot and early):
             return False
         last = self.configurations[-1]
         uncommitted = last.index > self.commit and len(self.configurations) > 1
@@ -233,9 +234,9 @@ class State:
     def removed(self) -> bool:
         """Whether this member knows that it was removed for good."""
         if self.me in self.configuration.members:
-            return self.told_removed
+            return self.was_notified_of_removal
         committed = self.configurations[-1].index <= self.commit
-        return self.told_removed or (committed and self.me in self.configuration.removed)
+        return self.was_notified_of_removal or (committed and self.me in self.configuration.removed)
 
     def commit_to(self, index: int) -> None:
         """Entries up to ``index`` are committed; if the active configuration is among them, the former one's members

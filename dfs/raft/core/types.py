@@ -53,7 +53,7 @@ class Config:
     me: str
     election_ticks: int = 10  # a leader unheard for so long is given up; the timer is drawn from [this, 2 x this]
     heartbeat_ticks: int = 2
-    patience_ticks: int = 200  # for so long a leader's slow disk may lag behind a quorum of the others
+    max_lag_ticks: int = 200  # for so long a leader's slow disk may lag behind a quorum of the others
     message_bytes: int = 256 << 10
     window_messages: int = 8
     window_bytes: int = 4 << 20

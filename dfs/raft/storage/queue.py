@@ -132,7 +132,7 @@ class StorageQueue:
         """Fires when nothing is being written any more."""
         waiter: Deferred[None] = Deferred()
         self._idle_waiters.append(waiter)
-        self._tell_idle()
+        self._notify_idle()
         return waiter
 
     def stop(self) -> None:
@@ -144,7 +144,7 @@ class StorageQueue:
             self._retry.cancel()
             self._retry = None
             self._writing.clear()
-        self._tell_idle()
+        self._notify_idle()
 
     def _begin(self) -> None:
         while self._waiting and not self._writing and not self.stopped:
@@ -192,12 +192,12 @@ class StorageQueue:
             self._durable(ready)
         while self._barriers and self._barriers[0][0] <= self._reported:
             self._barriers.popleft()[1]()
-        self._tell_idle()
+        self._notify_idle()
 
     def _not_written(self, failure: Failure) -> object:
         if failure.check(NoSpace) is None or self.stopped:
             self._writing.clear()
-            self._tell_idle()
+            self._notify_idle()
             self._failed(failure)
             return _NOT_WRITTEN
         if not self.is_full:
@@ -207,7 +207,7 @@ class StorageQueue:
         self._full()
         return _NOT_WRITTEN
 
-    def _tell_idle(self) -> None:
+    def _notify_idle(self) -> None:
         if not self._writing:
             waiters = self._idle_waiters
             self._idle_waiters = []

@@ -13,7 +13,7 @@ from zope.interface.verify import verifyObject
 from dfs.disk.errors import DiskError
 from dfs.raft.errors import NotLeader, OutcomeUnknown, Stopped, StorageCorrupt, StorageFailed, WrongCluster
 from dfs.raft.interfaces import IStateMachine
-from dfs.raft.run_loop import HANG, RunLoop
+from dfs.raft.run_loop import HANG_TIMEOUT, RunLoop
 from dfs.raft.storage.queue import MAX_WAITING_READYS
 from dfs.raft.test.shells import Cluster, ListMachine, Member, Store, node_of, outcome
 
@@ -389,7 +389,7 @@ class DiskTests(SynchronousTestCase):
             for disk in capacities:
                 disk.capacity = disk.used
             answer = outcome(node_of(leader).propose(b"x" * 40_000))
-            cluster.world.run(2 * HANG)
+            cluster.world.run(2 * HANG_TIMEOUT)
             cluster.world.run_until(node_of(leader).read_index(), 1.0)
             self.assertEqual((answer, leader.store.now[1]), ([], (b"one",)))
             for disk, capacity in capacities.items():

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.codec import decode_message
 from dfs.raft.messages import SnapshotPiece
-from dfs.raft.run_loop import HANG, RESTED
+from dfs.raft.run_loop import HANG_TIMEOUT, SPIN_DOWN_SECONDS
 from dfs.raft.test.shells import Cluster, Member, node_of, outcome
 
 SEGMENT = 1 << 14
@@ -78,12 +78,12 @@ class SlowDiskTests(SynchronousTestCase):
 
     def test_hang(self) -> None:
         """R12: but not with a disk that hangs for good."""
-        self.stall([self.leader, *self.others], HANG + 1)
+        self.stall([self.leader, *self.others], HANG_TIMEOUT + 1)
         self.assertEqual(self.reasons(), ["its disk has not answered for 60 s"])
 
     def test_spin_up(self) -> None:
         """R12: after a rest the leader's disk may take 25 s, although the others answer at once."""
-        self.cluster.world.run(RESTED + 1)
+        self.cluster.world.run(SPIN_DOWN_SECONDS + 1)
         self.assertIsInstance(self.stall([self.leader], 25.0)[0], bytes)
         self.assert_no_election()
 

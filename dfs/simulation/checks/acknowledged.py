@@ -71,10 +71,10 @@ class AcknowledgedCheck:
         """Where it may be; what a running server knows costs no walk through its segments."""
         yield self._layout.path(chunk.ref), 0
         server = dict(self._cluster.chunk_servers()).get(node)
-        place = None if server is None or server.store is None else server.store.index.place(chunk.ref)
+        place = None if server is None or server.store is None else server.store.index.location(chunk.ref)
         if place is not None:
             yield self._layout.segment(name_of(place.segment)), place.offset + BODY
             return
         for path, head in heads(self._cluster.chunks[node].host.disk, f"{DATA}/segments"):
             if head.ref == chunk.ref:
-                yield path, head.place.offset + BODY
+                yield path, head.location.offset + BODY

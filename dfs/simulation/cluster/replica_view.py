@@ -10,7 +10,7 @@ from attrs import frozen
 
 from dfs.chunkserver.files import footer, segment_format
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.files.segment_format import BODY, PAGE, REPLICA, Place, RecordHead
+from dfs.chunkserver.files.segment_format import BODY, PAGE, REPLICA, RecordHead, RecordLocation
 from dfs.chunkserver.files.segment_writer import name_of, number_of
 from dfs.chunkserver.store.index import ListedReplica
 from dfs.protocol.digests import hash_of, matches
@@ -26,7 +26,7 @@ def heads(disk: SimulatedDisk, folder: str) -> Iterator[tuple[str, RecordHead]]:
         number = number_of(path.rpartition("/")[2])
         at = PAGE
         while number is not None and at < length_of(disk, path):
-            head = segment_format.decode_head(peek_part(disk, path, at, BODY), Place(number, at), None)
+            head = segment_format.decode_head(peek_part(disk, path, at, BODY), RecordLocation(number, at), None)
             if head is not None and head.kind == REPLICA:
                 yield path, head
             at = at + PAGE if head is None else head.end
@@ -46,7 +46,7 @@ class PackedReplicas:
         for path, at in self._all(disk).get(ref, []):
             number = number_of(path.rpartition("/")[2])
             assert number is not None, path
-            head = segment_format.decode_head(peek_part(disk, path, at, BODY), Place(number, at), None)
+            head = segment_format.decode_head(peek_part(disk, path, at, BODY), RecordLocation(number, at), None)
             if head is not None and head.kind == REPLICA and head.ref == ref:
                 yield peek_part(disk, path, at + BODY, head.held.length)
 
@@ -55,7 +55,7 @@ class PackedReplicas:
         if known is None or known[0] != disk.operations:
             found: dict[ChunkRef, list[tuple[str, int]]] = {}
             for path, head in heads(disk, self._folder):
-                found.setdefault(head.ref, []).append((path, head.place.offset))
+                found.setdefault(head.ref, []).append((path, head.location.offset))
             known = self._places[disk] = disk.operations, found
         return known[1]
 
@@ -104,7 +104,7 @@ def stored(disk: SimulatedDisk, cluster_id: bytes) -> list[StoredReplica]:
     for path, head in heads(disk, SEGMENTS):
         held = head.held
         name = f"{chunk_id(cluster_id, held.file_id, held.index).hex()}.{held.generation}"
-        found.append(StoredReplica(name, path, head.place.offset + BODY, head.body, held.sha256, held.length))
+        found.append(StoredReplica(name, path, head.location.offset + BODY, head.body, held.sha256, held.length))
     return sorted(found, key=lambda each: (each.name, each.path, each.start))
 
 
@@ -174,7 +174,7 @@ class ReplicaView:
         assert store is not None, f"{node} is not ready"
         for held in store.index.page(b"", EVERY)[0]:
             ref = ChunkRef(held.file_id, held.index, held.generation)
-            place = store.index.place(ref)
+            place = store.index.location(ref)
             if place is None:
                 yield held, self._layout.path(ref), 0
             else:

@@ -14,7 +14,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from dfs.chunkserver.reports.members import INTERVAL
+from dfs.chunkserver.reports.members import MEMBERS_INTERVAL
 from dfs.client.admin.keys import Rotation
 from dfs.client.admin.members import Membership, NoSuchMember
 from dfs.client.errors import DFSError
@@ -84,7 +84,7 @@ class MetadataAdmin:
         self._made += 1
         node = cluster.joiner(f"meta-{cluster.settings.meta_nodes + self._made}")
         node.start()
-        self._known_at[node.name] = self._context.world.clock.now + 2 * INTERVAL
+        self._known_at[node.name] = self._context.world.clock.now + 2 * MEMBERS_INTERVAL
         membership = await self._membership()
         await membership.let_in(node.name, cluster.joined[node.name])
         await membership.caught_up(node.name)

@@ -78,7 +78,7 @@ class RotMap:
         disk = self._cluster.chunks[node].host.disk
         cluster = self._cluster.cluster_id
         return [(path, 0, length_of(disk, path)) for path in self.replicas(node)] + [
-            (path, head.place.offset, head.end - head.place.offset)
+            (path, head.location.offset, head.end - head.location.offset)
             for path, head in heads(disk, SEGMENTS)
             if self.victim(chunk_id(cluster, head.held.file_id, head.held.index).hex()) == node
         ]

@@ -9,7 +9,7 @@ from weakref import WeakKeyDictionary
 from attrs import define, field
 
 from dfs.chunkserver.files import footer, segment_format
-from dfs.chunkserver.files.segment_format import ASIDE, BODY, PAGE, REPLICA, Place
+from dfs.chunkserver.files.segment_format import ASIDE, BODY, PAGE, REPLICA, RecordLocation
 from dfs.chunkserver.files.segment_writer import number_of
 from dfs.metaserver.damaged_tables import DAMAGED
 from dfs.protocol.redundancy import chunk_of, data_of
@@ -128,7 +128,9 @@ def _read_segment(number: int, content: bytearray, found: Holdings) -> None:
     while offset < len(content):
         head = None
         if content[offset]:  # most of a segment is zeros
-            head = segment_format.decode_head(bytes(content[offset : offset + BODY]), Place(number, offset), None)
+            head = segment_format.decode_head(
+                bytes(content[offset : offset + BODY]), RecordLocation(number, offset), None
+            )
         if head is not None and head.kind in (REPLICA, ASIDE):
             pieces = found.replicas if head.kind == REPLICA else found.pieces
             pieces.add((head.held.file_id, head.held.index))

@@ -75,7 +75,7 @@ class SimulatedLock:
             del self._disk.locks[self._path]
 
 
-_PAGES = PageWriter(least=PAGE)  # simulated chunks are short
+_PAGES = PageWriter(min_direct_bytes=PAGE)  # simulated chunks are short
 
 
 @implementer(IDiskFile)

@@ -31,7 +31,15 @@ def main(name: str, folder: str, seed: str, steps: str, end: str) -> None:
     given_up: tuple[type[Exception], ...] = (Refused, *subject.failures)
     with subject.small():
         try:
-            live(subject, DirectDisk(least=PAGE), folder, Random(int(seed)), int(steps), mark, clean=end == "close")
+            live(
+                subject,
+                DirectDisk(min_direct_bytes=PAGE),
+                folder,
+                Random(int(seed)),
+                int(steps),
+                mark,
+                clean=end == "close",
+            )
         except given_up as error:
             os.write(2, f"{error}\n".encode())
             os._exit(FAILED)  # as a daemon ends that cannot go on

@@ -128,7 +128,7 @@ class Recorder:
         self.note(Remove(path))
 
 
-_PAGES = PageWriter(least=PAGE)
+_PAGES = PageWriter(min_direct_bytes=PAGE)
 
 
 @implementer(IDiskFile)

@@ -22,7 +22,7 @@ class LookingCase(PackedCase):
     def setUp(self) -> None:
         super().setUp()
         self.put(1, 2)
-        self.store = self.start(rules=WriteRules(marks=keeping(0)))
+        self.store = self.start(rules=WriteRules(watermarks=keeping(0)))
         self.put(3)
 
     def look(self, prefix: str = "", verify: bool = False) -> list[FoundReplica]:
@@ -61,14 +61,19 @@ class LookTests(LookingCase):
         odd = self.layout.path(ref(5)).replace(".1.chunk", ".one.chunk")
         self.disk.open(odd, create=True)
         segment = self.disk.open(self.segment())
-        place = segment_format.Place(1, self.offset(1))
-        head = segment_format.decode_head(segment.pread(BODY, place.offset), place, None)
+        location = segment_format.RecordLocation(1, self.offset(1))
+        head = segment_format.decode_head(segment.pread(BODY, location.offset), location, None)
         assert head is not None
-        segment.pwrite([segment_format.encode_head(evolve(head, kind=ASIDE))], place.offset)
+        segment.pwrite([segment_format.encode_head(evolve(head, kind=ASIDE))], location.offset)
         end = self.offset(2) + segment_format.PAGE
         body = body_of(CLUSTER, small(6), 9)
         torn = evolve(
-            head, place=segment_format.Place(1, end), group=end, held=small(6).held(9), body=len(body), nonce=nonce
+            head,
+            location=segment_format.RecordLocation(1, end),
+            group=end,
+            held=small(6).held(9),
+            body=len(body),
+            nonce=nonce,
         )
         segment.pwrite([segment_format.encode_head(evolve(torn, nonce=head.nonce)), bytes(len(body))], end)
         self.run_now(self.store.delete(ref(3), ENDED))
@@ -77,7 +82,7 @@ class LookTests(LookingCase):
             (path, 0): "unfinished",
             (odd, 0): "name",
             (self.segment(), self.offset(2) + BODY): "",
-            (self.segment(), place.offset + BODY): "marked as quarantined, but not moved",
+            (self.segment(), location.offset + BODY): "marked as quarantined, but not moved",
             (self.segment(), end): "unfinished",
         })  # fmt: skip
 

@@ -14,8 +14,8 @@ from dfs.chunkserver.files.segment_format import (
     REMOVED,
     REPLICA,
     NewerRecord,
-    Place,
     RecordHead,
+    RecordLocation,
     SegmentHead,
 )
 from dfs.protocol.messages import HeldReplica
@@ -24,7 +24,7 @@ from dfs.protocol.values import FileId, Generation
 HEAD = RecordHead(
     REPLICA,
     1,
-    Place(3, 8192),
+    RecordLocation(3, 8192),
     b"12345678",
     4096,
     1112,
@@ -53,16 +53,16 @@ class RecordTests(SynchronousTestCase):
         for kind in (REPLICA, REMOVED, ASIDE):
             head = evolve(HEAD, kind=kind)
             content = segment_format.encode_head(head)
-            self.assertEqual(segment_format.decode_head(content, head.place, head.nonce), head)
-            self.assertEqual(segment_format.decode_head(content, head.place, None), head)
-            self.assertIsNone(segment_format.decode_head(content, Place(3, 4096), head.nonce))
-            self.assertIsNone(segment_format.decode_head(content, Place(4, 8192), head.nonce))
-            self.assertIsNone(segment_format.decode_head(content, head.place, b"87654321"))
+            self.assertEqual(segment_format.decode_head(content, head.location, head.nonce), head)
+            self.assertEqual(segment_format.decode_head(content, head.location, None), head)
+            self.assertIsNone(segment_format.decode_head(content, RecordLocation(3, 4096), head.nonce))
+            self.assertIsNone(segment_format.decode_head(content, RecordLocation(4, 8192), head.nonce))
+            self.assertIsNone(segment_format.decode_head(content, head.location, b"87654321"))
 
     def test_flipped_and_cut(self) -> None:
         """A head with any bit flipped, or cut at any byte, is none (S11)."""
         for content, length, decode in (
-            (segment_format.encode_head(HEAD), 100, lambda raw: segment_format.decode_head(raw, HEAD.place, None)),
+            (segment_format.encode_head(HEAD), 100, lambda raw: segment_format.decode_head(raw, HEAD.location, None)),
             (segment_format.encode_segment(SEGMENT), 36, segment_format.decode_segment),
         ):
             for at in range(length):
@@ -75,7 +75,7 @@ class RecordTests(SynchronousTestCase):
     def test_newer(self) -> None:
         """What a newer program wrote is told, not taken for damage (S39)."""
         for content, decode in (
-            (segment_format.encode_head(HEAD), lambda raw: segment_format.decode_head(raw, HEAD.place, None)),
+            (segment_format.encode_head(HEAD), lambda raw: segment_format.decode_head(raw, HEAD.location, None)),
             (segment_format.encode_segment(SEGMENT), segment_format.decode_segment),
         ):
             length = 96 if content[3:4] == b"R" else 32

@@ -13,7 +13,7 @@ from twisted.internet.task import Clock
 
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files import segment_format, segment_scan, segment_summary
-from dfs.chunkserver.files.segment_format import PAGE, REPLICA, Place, RecordHead, SegmentHead
+from dfs.chunkserver.files.segment_format import PAGE, REPLICA, RecordHead, RecordLocation, SegmentHead
 from dfs.chunkserver.files.segment_scan import SegmentContent
 from dfs.chunkserver.files.segment_writer import Work
 from dfs.chunkserver.store.test.test_crash import DyingThreads
@@ -27,7 +27,9 @@ from dfs.simulation.world.disk import SimulatedDisk
 
 SEGMENT = SegmentHead(3, bytes(16), b"12345678")
 HELD = HeldReplica(FileId(5), 2, Generation(9), 1000, bytes(range(32)), 77)
-SAMPLE = SegmentContent(3, 3 * PAGE, [RecordHead(REPLICA, 2, Place(3, 8192), b"12345678", PAGE, 1112, HELD)], gone=PAGE)
+SAMPLE = SegmentContent(
+    3, 3 * PAGE, [RecordHead(REPLICA, 2, RecordLocation(3, 8192), b"12345678", PAGE, 1112, HELD)], gone=PAGE
+)
 GOLDEN = (
     "01444658 00000003 3132333435363738 0000000000003000 0000000000001000 00000001 00000002"
     "00002000 00000458 0000000000000005 00000002 0000000000000009 000000000000004d 000003e8"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import asdict
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.chunkserver.jobs.rebuild import SILENCE
+from dfs.chunkserver.jobs.rebuild import MIN_SILENCE_SECONDS
 from dfs.chunkserver.store.founding import read_founding, write_founding
 from dfs.chunkserver.test.fakes import blocks_of, content_of, sha256_of
 from dfs.chunkserver.test.world import DATA, NOW_MS, Cluster, chunk
@@ -23,7 +23,7 @@ FORMER, NEW = b"f" * 16, b"n" * 16
 START, END = bytes(12), b"\xff" * 12
 
 
-def place(file_id: int) -> bytes:
+def location(file_id: int) -> bytes:
     return file_id.to_bytes(8) + bytes(4)
 
 
@@ -85,8 +85,8 @@ class RebuildingTests(SynchronousTestCase):
         """No footer behind the end is read, and a page without an end tells how many replicas follow."""
         for file_id in range(1, 6):
             self.put(file_id, Label(f"file-{file_id}", None, 1 << 20, 3))
-        page = self.ask(m.ListReplicas(place(1), 10, place(3)))
-        self.assertEqual(([each.held.file_id for each in page.replicas], page.upto), ([2, 3], place(3)))
+        page = self.ask(m.ListReplicas(location(1), 10, location(3)))
+        self.assertEqual(([each.held.file_id for each in page.replicas], page.upto), ([2, 3], location(3)))
         self.assertEqual(self.page(limit=2).remaining, 3)
 
     def test_index(self) -> None:
@@ -97,8 +97,8 @@ class RebuildingTests(SynchronousTestCase):
         rows = [INDEX_ROW.pack(each.file_id, each.index, each.generation, each.length, each.number) for each in held]
         for request, upto, listed in (
             (m.ListIndex(START, END, 10), END, rows),
-            (m.ListIndex(place(1), END, 2), place(3), rows[1:3]),
-            (m.ListIndex(place(2), place(4), 10), place(4), rows[2:4]),
+            (m.ListIndex(location(1), END, 2), location(3), rows[1:3]),
+            (m.ListIndex(location(2), location(4), 10), location(4), rows[2:4]),
         ):
             self.assertEqual(self.ask(request), m.IndexPage(upto, b"".join(listed)))
         self.assertRaises(BadRequest, self.ask, m.ListIndex(START, END, 0))
@@ -143,7 +143,7 @@ class RebuildingTests(SynchronousTestCase):
         with self.assertRaises(Forbidden):
             self.ask(m.AdoptCluster(FORMER, NEW))
         self.assertEqual(read_founding(self.host.disk, DATA), FORMER)
-        self.cluster.world.run(SILENCE)
+        self.cluster.world.run(MIN_SILENCE_SECONDS)
         self.assertEqual(self.ask(m.AdoptCluster(FORMER, NEW)), m.Done())
 
     def test_a_server_of_no_cluster(self) -> None:

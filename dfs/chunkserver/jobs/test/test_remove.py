@@ -246,7 +246,7 @@ class ForkTests(OrderCase):
         self.cluster.start(1)
         self.cluster.world.run(3.0)
         shown = [each.position for each in self.cluster.meta.heard if isinstance(each, m.Register)]
-        self.assertEqual((shown, self.store.witness.positions), ([ONE], (ONE, OTHER)))
+        self.assertEqual((shown, self.store.fork_evidence.positions), ([ONE], (ONE, OTHER)))
 
     def test_fork_ends(self) -> None:
         """S85: once the owner has chosen, orders are obeyed again, although the other branch had higher terms."""
@@ -256,7 +256,7 @@ class ForkTests(OrderCase):
         self.hear(OTHER, is_forked=True)
         self.hear(OTHER)
         self.assertEqual(self.order(m.JobKind.TRIM, self.removal()).code, 0)
-        self.assertEqual(self.store.witness.positions, (OTHER,))
+        self.assertEqual(self.store.fork_evidence.positions, (OTHER,))
 
     def test_order_waits(self) -> None:
         """S85: an order that was accepted before the owner chose against its branch is not obeyed afterwards."""

@@ -101,7 +101,7 @@ class PositionTests(SynchronousTestCase):
         shown = [each.position for each in cluster.meta.heard if isinstance(each, m.Register) and each.position]
         store = cluster.servers[1].store
         assert store is not None
-        self.assertEqual((shown, store.witness.positions), ([told[1]], (told[3],)))
+        self.assertEqual((shown, store.fork_evidence.positions), ([told[1]], (told[3],)))
 
 
 class HealthTests(SynchronousTestCase):

@@ -9,7 +9,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.chunkserver.reports.inventory import FIRST, PART, InventoryReport
+from dfs.chunkserver.reports.inventory import FIRST, REPLICAS_PER_PART, InventoryReport
 from dfs.chunkserver.store import index as indexes
 from dfs.chunkserver.store.index import LAST, ReplicaIndex
 from dfs.metaserver.leader.inventories import Turn
@@ -23,7 +23,7 @@ def held(file_id: int, index: int = 0, generation: int = 1, number: int = 1) -> 
     return m.HeldReplica(FileId(file_id), index, Generation(generation), 10, b"s" * 32, number)
 
 
-def place(replica: m.HeldReplica) -> bytes:
+def location(replica: m.HeldReplica) -> bytes:
     return replica.file_id.to_bytes(8, "big") + replica.index.to_bytes(4, "big")
 
 
@@ -35,7 +35,7 @@ class RangeTests(SynchronousTestCase):
             ranges = index.ranges(b"" if after == FIRST else after, limit, size)
             self.assertLessEqual(len(ranges), limit)
             for one in ranges:
-                inside = [each for each in replicas if after < place(each) <= one.upto]
+                inside = [each for each in replicas if after < location(each) <= one.upto]
                 total = sum(replica_hash(each.file_id, each.index, each.number) for each in inside)
                 self.assertEqual((one.count, one.digest), (len(inside), digest_of(total)))
                 after, seen = one.upto, seen + one.count
@@ -69,7 +69,7 @@ class FakeConnection:
     """A metadata server whose record differs at some files."""
 
     def __init__(self, differing: set[int]) -> None:
-        self.differing = [place(held(file_id)) for file_id in differing]
+        self.differing = [location(held(file_id)) for file_id in differing]
         self.pages: list[m.Inventory] = []
         self.ranges = 0
         self.answer: Any = None
@@ -124,11 +124,11 @@ class ListingTests(SynchronousTestCase):
         connection = FakeConnection(differing)
         self.successResultOf(self.listing(connection))
         for page in connection.pages:
-            inside = [number for number in range(1, 20_001) if page.after < place(held(number)) <= page.upto]
+            inside = [number for number in range(1, 20_001) if page.after < location(held(number)) <= page.upto]
             self.assertEqual([each.file_id for each in page.replicas], inside)
         for each in connection.differing:
             self.assertEqual(sum(page.after < each <= page.upto for page in connection.pages), 1)
-        self.assertLessEqual(sum(len(page.replicas) for page in connection.pages), len(differing) * PART)
+        self.assertLessEqual(sum(len(page.replicas) for page in connection.pages), len(differing) * REPLICAS_PER_PART)
         self.assertEqual(connection.turn.covered, LAST)
         self.assertEqual({page.number for page in connection.pages}, {FakeNumbers.as_of})
 

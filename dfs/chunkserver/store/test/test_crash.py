@@ -172,7 +172,7 @@ class CrashTests(SynchronousTestCase):
             disk.flip_bits(Layout(ROOT, CLUSTER).path(OTHER), self.header + 5)
 
         for count in range(1, MAX_OPERATIONS):
-            store, _, died = self.cut(count, lambda store: store.damage.look_again(OTHER, "a test"), spoil)
+            store, _, died = self.cut(count, lambda store: store.damage.recheck(OTHER, "a test"), spoil)
             self.assertEqual((store.index.get(OTHER) is not None) + len(store.quarantine), 1, count)
             if not died:
                 break

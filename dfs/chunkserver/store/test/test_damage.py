@@ -8,7 +8,7 @@ from collections.abc import Callable
 from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.errors import Unreadable
-from dfs.chunkserver.store.damage import MAX_UNREADABLE, TROUBLED, Damage
+from dfs.chunkserver.store.damage import MAX_UNREADABLE, UNREADABLE_WARNING_COUNT, Damage
 from dfs.chunkserver.test.fakes import REF
 from dfs.chunkserver.test.storecase import CONTENT, StoreCase
 from dfs.disk.errors import DiskError
@@ -89,7 +89,7 @@ class DamageTests(StoreCase):
         self.bad_sector(9)
         for number, ref in enumerate(refs, 1):
             self.failureResultOf(self.reading(ref), Unreadable)
-            self.assertEqual(self.store.damage.trouble != "", number >= TROUBLED)
+            self.assertEqual(self.store.damage.trouble != "", number >= UNREADABLE_WARNING_COUNT)
         self.assertEqual((len(self.told), len(self.store.index)), (count, 0))
         self.assertEqual(len(self.store.quarantine), MAX_UNREADABLE)
         self.assertEqual([len(self.left(ref)) for ref in refs[-2:]], [1, 1])
@@ -108,10 +108,10 @@ class DamageTests(StoreCase):
 
     def test_offset_of_rot(self) -> None:
         """S11: of rotten bytes the offset of the bad piece is told, also in the last, short one."""
-        for place in (0, PIECE - 1, PIECE, 3 * PIECE + 4):
+        for location in (0, PIECE - 1, PIECE, 3 * PIECE + 4):
             self.put()
-            self.spoil(place)
+            self.spoil(location)
             self.failureResultOf(Deferred.fromCoroutine(self.store.verify(REF)), ReplicaCorrupt)
-            self.assertEqual(self.told.pop().offset, place // PIECE * PIECE)
+            self.assertEqual(self.told.pop().offset, location // PIECE * PIECE)
         self.assertEqual(self.store.damage.corrupt, 4)
         self.flushLoggedErrors()

@@ -25,15 +25,15 @@ GOLDEN_TWO = (
 class ForkEvidenceTests(StoreCase):
     def setUp(self) -> None:
         super().setUp()
-        self.witness = self.store.witness
-        self.successResultOf(Deferred.fromCoroutine(self.witness.open()))
+        self.fork_evidence = self.store.fork_evidence
+        self.successResultOf(Deferred.fromCoroutine(self.fork_evidence.open()))
 
     def tell(self, changes: int, after: float = 1.0, stores: bool = False, runs: tuple[Run, ...] = RUNS[:2]) -> int:
         """Returns the changes that the file knows of."""
         if stores:
             self.store.numbers.settle(self.successResultOf(Deferred.fromCoroutine(self.store.numbers.take())))
         self.clock.advance(after)
-        self.witness.told(Lineage(runs, 0, changes))
+        self.fork_evidence.observe_leader(Lineage(runs, 0, changes))
         return self.saved()
 
     def saved(self) -> int:
@@ -64,16 +64,16 @@ class ForkEvidenceTests(StoreCase):
         self.tell(2, stores=True)
         one, other = (Lineage((*RUNS[:2], Run(number, 9, 2)), 0, 3) for number in (8, 9))
         for leader in (one, other):
-            self.witness.told(leader, is_forked=True)
-        restarted = self.reopened().witness
+            self.fork_evidence.observe_leader(leader, is_forked=True)
+        restarted = self.reopened().fork_evidence
         self.successResultOf(Deferred.fromCoroutine(restarted.open()))
         self.assertEqual(restarted.positions, (one, other))
 
         self.disk.unlink(self.layout.position)
         for leader in (one, other, one):
             self.clock.advance(COMMIT_SECONDS)
-            self.witness.told(leader, is_forked=True)
-        self.assertEqual((self.witness.positions, self.saved()), ((one, other), 0))
+            self.fork_evidence.observe_leader(leader, is_forked=True)
+        self.assertEqual((self.fork_evidence.positions, self.saved()), ((one, other), 0))
 
     def test_golden(self) -> None:
         """S39: the files of one position and of several stay readable."""

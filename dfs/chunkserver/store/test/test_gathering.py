@@ -10,8 +10,8 @@ from zope.interface import implementer
 
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.chunkserver.store import damage, saved
-from dfs.chunkserver.store.gathering import LONGEST, MAX_GROUP_SIZE, QUIET
-from dfs.chunkserver.store.store import READ_BACKS
+from dfs.chunkserver.store.gathering import IDLE_TIMEOUT, MAX_DELAY, MAX_GROUP_SIZE
+from dfs.chunkserver.store.store import MAX_READ_BACKS
 from dfs.chunkserver.store.test.test_crash import DyingThreads
 from dfs.chunkserver.test.fakes import InlineThreads, sha256_of
 from dfs.chunkserver.test.packed import PackedCase, bytes_of, ref
@@ -57,7 +57,7 @@ class GatheringTests(PackedCase):
         first: Deferred[None] = Deferred()
         both = [Deferred.fromCoroutine(self.store.healed.with_others(lambda: first)) for _ in range(2)]
         first.callback(None)
-        self.clock.advance(QUIET)
+        self.clock.advance(IDLE_TIMEOUT)
         for each in both:
             self.successResultOf(each)
 
@@ -75,7 +75,7 @@ class GatheringTests(PackedCase):
         syncs = self.store.packed.groups.syncs
         healing = [self.heal(file_id, FILE if file_id % 2 else 1000) for file_id in range(1, 21)]
         self.assertEqual(self.held(), [99])
-        self.clock.advance(QUIET)
+        self.clock.advance(IDLE_TIMEOUT)
         self.assertEqual([self.successResultOf(each).file_id for each in healing], list(range(1, 21)))
         self.assertEqual((disk.shared, self.store.packed.groups.syncs - syncs), ((10, 10), 1))
 
@@ -85,7 +85,7 @@ class GatheringTests(PackedCase):
         healing = []
         for file_id in range(1, 7):
             healing.append(self.heal(file_id))
-            self.clock.advance(LONGEST / 5)
+            self.clock.advance(MAX_DELAY / 5)
         self.successResultOf(healing[0])
 
     def test_one_fails(self) -> None:
@@ -94,14 +94,14 @@ class GatheringTests(PackedCase):
         self.overlap()
         healing = [self.heal(file_id) for file_id in (1, 2, 3)]
         self.disk.inject("rename", self.layout.folder(ref(2)), DiskError)
-        self.clock.advance(QUIET)
+        self.clock.advance(IDLE_TIMEOUT)
         self.failureResultOf(healing[1], DiskFailed)
         self.assertEqual((self.held(), self.disk.list_folder(self.layout.folder(ref(2)))), ([1, 3], []))
 
     def test_power_cut(self) -> None:
         """After a power cut at any step each acknowledged file is there, and each that is there is whole."""
         self.patch(saved, "MIN_REPLICAS", 1)
-        self.patch(saved, "LISTED", 0)
+        self.patch(saved, "MIN_FILES_TO_SKIP_LISTING", 0)
         for count in range(1, 200):
             self.disk = SharingDisk() if count % 2 else SimulatedDisk()
             self.store = self.start(threads := DyingThreads())
@@ -110,7 +110,7 @@ class GatheringTests(PackedCase):
             self.overlap()
             healing = [self.heal(file_id) for file_id in (1, 2, 3)]
             self.disk.crash_at(count)
-            self.clock.advance(QUIET)
+            self.clock.advance(IDLE_TIMEOUT)
             self.disk.crash(Random(count))
             self.store = self.start()
             for file_id, each in enumerate(healing, 1):
@@ -123,10 +123,10 @@ class GatheringTests(PackedCase):
     def test_sample(self) -> None:
         """The first shards are read back, then a sample, and all again once the disk has shown damage."""
         check = self.store.damage
-        self.assertTrue(all(check.is_sampled() for _ in range(damage.PROBATION)))
-        self.assertEqual(sum(check.is_sampled() for _ in range(3 * damage.SAMPLE)), 3)
+        self.assertTrue(all(check.is_sampled() for _ in range(damage.FIRST_READ_BACKS)))
+        self.assertEqual(sum(check.is_sampled() for _ in range(3 * damage.READ_BACK_ONE_IN)), 3)
         check.corrupt = 1
-        self.assertTrue(all(check.is_sampled() for _ in range(damage.SAMPLE)))
+        self.assertTrue(all(check.is_sampled() for _ in range(damage.READ_BACK_ONE_IN)))
 
     def test_read_backs_take_turns(self) -> None:
         """A slow disk that reads back a whole group is not blamed for it, and most threads stay free."""
@@ -135,7 +135,7 @@ class GatheringTests(PackedCase):
         threads.held = True
         reads = [self.store.read_back(ref(file_id)) for file_id in range(1, MAX_GROUP_SIZE + 1)]
         for _ in reads:
-            self.assertIn(len(threads.waiting), range(1, READ_BACKS + 1))
+            self.assertIn(len(threads.waiting), range(1, MAX_READ_BACKS + 1))
             self.clock.advance(1.0)
             self.assertEqual(self.store.damage.trouble, "")
             threads.waiting.pop(0)()

@@ -14,7 +14,7 @@ from dfs.protocol.messages import HeldReplica
 class TogetherTests(PackedCase):
     def test_many_wait(self) -> None:
         """Work that waits for the disk is bounded: beyond it the sender hears Busy, of all of a batch."""
-        self.patch(group_sync, "WAITING", 3000)
+        self.patch(group_sync, "MAX_WAITING_BYTES", 3000)
         threads = InlineThreads()
         self.disk.end_process()
         self.store = self.start(threads)

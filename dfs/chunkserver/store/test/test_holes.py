@@ -17,7 +17,7 @@ from dfs.chunkserver.store import saved
 from dfs.chunkserver.store.test.test_crash import DyingThreads
 from dfs.chunkserver.test.fakes import ENDED, encrypted_disk, fake_runtime
 from dfs.chunkserver.test.packed import PACK, ROOT, PackedCase, bytes_of, ref, small
-from dfs.chunkserver.upkeep.compaction import INTERVAL, Compactor
+from dfs.chunkserver.upkeep.compaction import ROUND_INTERVAL, Compactor
 from dfs.disk.errors import DiskFull
 from dfs.disk.watermarks import Watermarks
 from dfs.protocol.errors import ReplicaNotFound
@@ -66,7 +66,7 @@ class HolesCase(PackedCase):
         clock = Clock()
         compactor = Compactor(fake_runtime(clock), self.store)
         compactor.start()
-        clock.advance(INTERVAL)
+        clock.advance(ROUND_INTERVAL)
         self.run_now(compactor.stop())
         return compactor
 
@@ -189,11 +189,11 @@ class EncryptedHoleTests(HoleTests):
 class NoHolesTests(HolesCase):
     """A quarter of the segment is removed, on a file system without holes."""
 
-    marks = Watermarks(
+    watermarks = Watermarks(
         warning=50 * RECORD, quarantine=40 * RECORD, trash=20 * RECORD, uploads=10 * RECORD, healing=0, member=0, log=0,
         step=RECORD,
     )  # fmt: skip
-    rules = evolve(HolesCase.rules, marks=lambda total, tables: NoHolesTests.marks)
+    rules = evolve(HolesCase.rules, watermarks=lambda total, tables: NoHolesTests.watermarks)
 
     def setUp(self) -> None:
         super().setUp()

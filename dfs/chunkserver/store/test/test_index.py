@@ -7,7 +7,7 @@ import tracemalloc
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.chunkserver.files.segment_format import Place
+from dfs.chunkserver.files.segment_format import RecordLocation
 from dfs.chunkserver.store import index as index_module
 from dfs.chunkserver.store.index import ListedReplica, ReplicaIndex
 from dfs.protocol.redundancy import Scheme
@@ -71,9 +71,9 @@ class ReplicaIndexTests(SynchronousTestCase):
         for number in range(count):
             file_id, generation = FileId(7 << 48 | 3 * number + 10**7), Generation(4 * number + 10**8)
             shard = Scheme(4, 2).indexes(chance.randrange(8))[chance.randrange(6)]
-            place = Place(250 + number // 500, 4096 * chance.randrange(16384)) if number % 2 else None
-            length = chance.randrange(1 << 16 if place else 1 << 24)
-            index.add(ListedReplica(file_id, 0 if place else shard, generation, length, 10**7 + number), place)
+            location = RecordLocation(250 + number // 500, 4096 * chance.randrange(16384)) if number % 2 else None
+            length = chance.randrange(1 << 16 if location else 1 << 24)
+            index.add(ListedReplica(file_id, 0 if location else shard, generation, length, 10**7 + number), location)
         spent = tracemalloc.get_traced_memory()[0]
         del index
         self.assertLess((spent - tracemalloc.get_traced_memory()[0]) / count, 25)
@@ -86,20 +86,20 @@ class ReplicaIndexTests(SynchronousTestCase):
         def draw(bits: int) -> int:
             return chance.choice((0, 1, 255, 256, 2**bits - 1, chance.getrandbits(bits)))
 
-        model: dict[ChunkRef, tuple[ListedReplica, Place | None]] = {}
+        model: dict[ChunkRef, tuple[ListedReplica, RecordLocation | None]] = {}
         for step in range(1500):
             one = ListedReplica(FileId(draw(64)), draw(32), Generation(draw(64)), draw(32), draw(64))
-            self.assertEqual((index.get(one.ref), index.place(one.ref)), model.get(one.ref, (None, None)))
+            self.assertEqual((index.get(one.ref), index.location(one.ref)), model.get(one.ref, (None, None)))
             if model and chance.random() < (0.2 if step < 800 else 0.8):
                 self.assertTrue(index.remove(ref := chance.choice(sorted(model))))
                 del model[ref]
             else:
-                model[one.ref] = one, chance.choice((None, Place(draw(32) or 1, draw(32))))
+                model[one.ref] = one, chance.choice((None, RecordLocation(draw(32) or 1, draw(32))))
                 index.add(*model[one.ref])
             if step == 800:
                 snapshot, then = index.snapshot(), index.page(b"", 9999)
         self.assertEqual(index.page(b"", 9999)[0], [model[ref][0] for ref in sorted(model)])
-        self.assertEqual(index.files, sum(place is None for _, place in model.values()))
+        self.assertEqual(index.files, sum(location is None for _, location in model.values()))
         (restored := ReplicaIndex()).restore(snapshot)
         self.assertEqual(restored.page(b"", 9999), then)
 

@@ -55,7 +55,7 @@ class MarkerTests(PackedCase):
     def setUp(self) -> None:
         self.patch(index, "BLOCK_RECORDS", 4)
         self.patch(saved, "MIN_REPLICAS", 1)
-        self.patch(saved, "LISTED", 0)
+        self.patch(saved, "MIN_FILES_TO_SKIP_LISTING", 0)
         super().setUp()
         self.put(1, 2, 3, 4, 5, 6, 7)
         self.put(11, 12, 13, length=FILE)
@@ -76,7 +76,7 @@ class MarkerTests(PackedCase):
 
     def listed(self) -> object:
         store = self.store
-        replicas = [(each, store.index.place(each.ref)) for each in store.index.page(b"", 999)[0]]
+        replicas = [(each, store.index.location(each.ref)) for each in store.index.page(b"", 999)[0]]
         usage = {number: (each.length, each.gone) for number, each in store.packed.usage.items() if each.whole}
         return replicas, store.index.ranges(b"", 9, 999), store.index.bytes, store.index.files, usage
 

@@ -11,7 +11,7 @@ from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files import segment_format, segment_scan, segment_summary
 from dfs.chunkserver.files.identity import read
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.files.segment_format import PAGE, SMALL, Place
+from dfs.chunkserver.files.segment_format import PAGE, SMALL, RecordLocation
 from dfs.chunkserver.files.segment_writer import SmallPut
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.handles import SmallWriteHandle, WriteHandle
@@ -47,8 +47,10 @@ class StoreTests(PackedCase):
             reading.close()
             self.assertEqual(b"".join(bytes(view) for block in blocks for view in block.pieces), content)
             self.assertEqual([block.crcs for block in blocks], [block.crcs for block in blocks_of(content)])
-        places = [self.store.index.place(ref(file_id)) for file_id in (1, 2, 3, 4)]
-        self.assertEqual(places, [Place(1, PAGE), Place(1, 2 * PAGE), Place(1, 3 * PAGE), None])
+        locations = [self.store.index.location(ref(file_id)) for file_id in (1, 2, 3, 4)]
+        self.assertEqual(
+            locations, [RecordLocation(1, PAGE), RecordLocation(1, 2 * PAGE), RecordLocation(1, 3 * PAGE), None]
+        )
 
     def test_stream_in_parts(self) -> None:
         """A chunk whose length nobody knew goes over to a file with its first bytes when it becomes too long; a short
@@ -59,7 +61,7 @@ class StoreTests(PackedCase):
             self.run_now(appended(writing, block))
         self.run_now(writing.finish((), len(content), sha256_of(content)))
         self.assertEqual(self.run_now(self.store.verify(ref(1))).length, len(content))
-        self.assertIsNone(self.store.index.place(ref(1)))
+        self.assertIsNone(self.store.index.location(ref(1)))
         self.assertEqual(self.disk.list_folder(self.layout.segments), [])
 
     def test_refused(self) -> None:
@@ -136,7 +138,7 @@ class StoreTests(PackedCase):
         self.assertEqual(self.store.index.page(b"", 10)[0], before)
         self.assertEqual((self.report.replicas, self.report.damaged), (3, 0))
         self.put(4)
-        self.assertEqual(self.store.index.place(ref(4)), Place(2, PAGE))
+        self.assertEqual(self.store.index.location(ref(4)), RecordLocation(2, PAGE))
         self.assertGreater(self.store.numbers.as_of, before[-1].number)
         self.restart()
         self.assertTrue(all(self.holds(file_id) for file_id in (1, 2, 3, 4)))
@@ -145,11 +147,11 @@ class StoreTests(PackedCase):
         """Where nothing is packed any more, what was packed is served and removed; new ones get files."""
         self.put(1, 2)
         self.disk.end_process()
-        self.store = self.start(rules=WriteRules(marks=keeping(0)))
+        self.store = self.start(rules=WriteRules(watermarks=keeping(0)))
         self.put(3)
         self.assertIsInstance(self.successResultOf(self.store.put_small([small(4)]))[0], HeldReplica)
         self.assertEqual([self.holds(file_id) for file_id in (1, 2, 3, 4)], [True] * 4)
-        self.assertIsNone(self.store.index.place(ref(3)))
+        self.assertIsNone(self.store.index.location(ref(3)))
         self.run_now(self.store.delete(ref(1), ENDED))
         self.restart()
         self.assertEqual(self.held(), [2, 3, 4])
@@ -158,7 +160,7 @@ class StoreTests(PackedCase):
         """A folder that may have segments says so in its identity before it has one, so that a program that knows none
         refuses it; one without stays as it was (S39)."""
         disk = SimulatedDisk()
-        self.run_now(open_packed(disk, rules=WriteRules(marks=keeping(0))))
+        self.run_now(open_packed(disk, rules=WriteRules(watermarks=keeping(0))))
         self.assertEqual((read(disk, ROOT).version, disk.exists(self.layout.segments)), (1, False))
         disk.end_process()
         self.run_now(open_packed(disk))
@@ -204,7 +206,7 @@ class StoreTests(PackedCase):
         """Each trim takes room for a copy: with less than half of the reserve free it is refused, and the replica
         stays.  What is damaged is set aside all the same (S21)."""
         self.disk.end_process()
-        self.store = self.start(rules=evolve(PACK, marks=keeping(1 << 20)))
+        self.store = self.start(rules=evolve(PACK, watermarks=keeping(1 << 20)))
         self.successResultOf(self.store.put_small([small(file_id) for file_id in (1, 2, 3)]))
         held = self.store.index.page(b"", 2)[0]
         self.disk.capacity = self.disk.used + (1 << 19)
@@ -237,7 +239,7 @@ class StoreTests(PackedCase):
         a measurement has found no room, and the append that uses it up measures by itself (S21)."""
         for is_measured, stored in (True, 0), (False, 2):
             self.disk = SimulatedDisk()
-            self.store = self.start(rules=evolve(PACK, marks=keeping(1 << 20)))
+            self.store = self.start(rules=evolve(PACK, watermarks=keeping(1 << 20)))
             self.put(1, 2)  # three pages, and as many of filler
             self.disk.capacity = self.disk.used + (1 << 19)
             if is_measured:
@@ -260,7 +262,7 @@ class StoreTests(PackedCase):
         self.put(1)
         before = self.content()
         self.disk.capacity = self.disk.used + 6000
-        self.patch(self.store.disk.room, "left", lambda is_upload: 1 << 30)
+        self.patch(self.store.disk.free_space, "left", lambda is_upload: 1 << 30)
         outcomes = self.successResultOf(self.store.put_small([small(2), small(3)]))
         self.assertEqual([type(outcome) for outcome in outcomes], [NoSpace, NoSpace])
         self.assertEqual(self.content(), before)
@@ -324,7 +326,7 @@ class StoreTests(PackedCase):
         self.failureResultOf(Deferred.fromCoroutine(open_packed(self.disk)), RefusedStart)
         self.disk.unlink(f"{self.layout.segments}/notes.txt")
         self.disk.end_process()
-        self.assertEqual(self.restart().index.place(ref(1)), Place(1, PAGE))
+        self.assertEqual(self.restart().index.location(ref(1)), RecordLocation(1, PAGE))
         theirs = Layout(ROOT, b"another-cluster!")
         self.assertRaises(RefusedStart, segment_scan.scan, self.disk, theirs, 1, True)
         self.assertIsNone(segment_summary.load(self.disk, theirs, 1))
@@ -332,7 +334,7 @@ class StoreTests(PackedCase):
     def test_newer(self) -> None:
         """A record, or a footer in one, that a newer program wrote refuses the start, and nothing is moved (S39)."""
         self.put(1)
-        head = segment_format.decode_head(self.content()[PAGE:], Place(1, PAGE), None)
+        head = segment_format.decode_head(self.content()[PAGE:], RecordLocation(1, PAGE), None)
         assert head is not None
         for changed in (evolve(head, footer_version=99), evolve(head, kind=99)):
             self.disk.end_process()
@@ -344,7 +346,7 @@ class StoreTests(PackedCase):
     def test_stored_through_put(self) -> None:
         """The ordinary way in packs as well."""
         self.run_now(put(self.store, ref(1), bytes_of(1)))
-        self.assertEqual(self.store.index.place(ref(1)), Place(1, PAGE))
+        self.assertEqual(self.store.index.location(ref(1)), RecordLocation(1, PAGE))
         self.assertEqual(PACK.segments, True)
 
 

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.files import reader, segment_scan
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.files.segment_format import BODY, PAGE, Place
+from dfs.chunkserver.files.segment_format import BODY, PAGE, RecordLocation
 from dfs.chunkserver.files.segment_scan import SegmentContent
 from dfs.chunkserver.store import packed
 from dfs.chunkserver.store.store import ChunkStore
@@ -259,7 +259,7 @@ class FailedWriteTests(PackedCase):
         patch.restore()
         content = self.content()
         self.put(3)
-        self.assertEqual((self.content(), self.store.index.place(ref(3))), (content, Place(2, PAGE)))
+        self.assertEqual((self.content(), self.store.index.location(ref(3))), (content, RecordLocation(2, PAGE)))
 
 
 class ScanTests(SynchronousTestCase):
@@ -270,7 +270,7 @@ class ScanTests(SynchronousTestCase):
         store, _ = self.successResultOf(Deferred.fromCoroutine(open_packed(self.disk)))
         for group in ((1,), (2, 3), (4, 5)):
             self.successResultOf(store.put_small([small(file_id, 300) for file_id in group]))
-        self.places = {file_id: store.index.place(ref(file_id)) for file_id in range(1, 6)}
+        self.locations = {file_id: store.index.location(ref(file_id)) for file_id in range(1, 6)}
         path = self.layout.segment("00000001.seg")
         file = self.disk.open(path)
         self.content = file.pread(file.size(), 0)
@@ -284,7 +284,7 @@ class ScanTests(SynchronousTestCase):
         found = []
         for head in self.scan().replicas:
             try:
-                footer = reader.verify(self.disk, self.layout, head.ref, head.place)
+                footer = reader.verify(self.disk, self.layout, head.ref, head.location)
             except ReplicaCorrupt:
                 continue
             self.assertEqual(footer.sha256, sha256_of(bytes_of(head.held.file_id, 300)))

@@ -108,7 +108,7 @@ class DamageTests(PackedCase):
         self.assertEqual((self.held(), self.store.packed.unreadable), ([2], {}))
         self.flushLoggedErrors()
 
-    def test_neighbours_are_deleted(self) -> None:
+    def test_adjacent_records_are_deleted(self) -> None:
         """A record whose head the disk does not read cannot be deleted now; those that are to go with it are (S15)."""
         self.put(1, 2, 3)
         at = self.offset(1)

@@ -33,11 +33,11 @@ class SmallReadTests(PackedCase):
         self.told: list[Damage] = []
         self.store.damage.on_damage = self.told.append
 
-    def get(self, *file_ids: int, most: int = MAX_READ_BYTES) -> Deferred[list[memoryview | DFSError]]:
-        return Deferred.fromCoroutine(self.store.get_small([ref(file_id) for file_id in file_ids], most))
+    def get(self, *file_ids: int, limit: int = MAX_READ_BYTES) -> Deferred[list[memoryview | DFSError]]:
+        return Deferred.fromCoroutine(self.store.get_small([ref(file_id) for file_id in file_ids], limit))
 
-    def got(self, *file_ids: int, most: int = MAX_READ_BYTES) -> list[bytes | type[DFSError]]:
-        return [told_apart(each) for each in self.successResultOf(self.get(*file_ids, most=most))]
+    def got(self, *file_ids: int, limit: int = MAX_READ_BYTES) -> list[bytes | type[DFSError]]:
+        return [told_apart(each) for each in self.successResultOf(self.get(*file_ids, limit=limit))]
 
     def test_bad_ones_are_told(self) -> None:
         """A replica that is found bad in a batch is set aside and told, as one that is read alone; the reader has the
@@ -65,8 +65,8 @@ class SmallReadTests(PackedCase):
         self.disk.inject("open", self.layout.quarantine, DiskFull, errno.ENOSPC)
         self.assertEqual(self.got(2), [CorruptPiece])
         self.assertEqual((self.held(), len(self.store.quarantine)), ([1, 3, 4], 0))
-        for place in list(self.store.packed.unreadable):
-            self.assertIsNotNone(self.run_now(self.store.packed.retry(place)))
+        for location in list(self.store.packed.unreadable):
+            self.assertIsNotNone(self.run_now(self.store.packed.retry(location)))
         self.assertEqual(len(self.store.quarantine), 1)
         self.flushLoggedErrors()
 

@@ -53,11 +53,11 @@ class SavedIndexTests(StoreCase):
 
     def test_no_file_is_opened(self) -> None:
         """Packed replicas are left to their segments, and the index goes on working."""
-        packing = opened(self.runtime, self.disk, self.root, rules=WriteRules(marks=keeping(0), segments=True))
+        packing = opened(self.runtime, self.disk, self.root, rules=WriteRules(watermarks=keeping(0), segments=True))
         self.store, self.examined = self.successResultOf(Deferred.fromCoroutine(packing)), 0
         packed = ChunkRef(FileId(2), 1, Generation(1))
         self.put(packed, b"small")
-        self.assertIsNotNone(self.store.index.place(packed))
+        self.assertIsNotNone(self.store.index.location(packed))
         self.save()
         self.restart()
         self.restart()

@@ -169,13 +169,13 @@ class CorruptTests(StoreCase):
         new descriptor: the reader gets the right bytes and the replica stays (S11)."""
         self.put()
         for what in (self.read, self.verified):
-            for place, count in ((-20, 1), (0, 3)):  # the footer; bytes, which a reader looks at twice by itself
-                left = self.flip_reads(place, count)
+            for location, count in ((-20, 1), (0, 3)):  # the footer; bytes, which a reader looks at twice by itself
+                left = self.flip_reads(location, count)
                 self.assertEqual(what(), CONTENT)
                 self.assertEqual(left, [0])
                 self.assertEqual((len(self.store.quarantine), self.left()), (0, [self.layout.name(REF)]))
 
-    def flip_reads(self, place: int, count: int) -> list[int]:
+    def flip_reads(self, location: int, count: int) -> list[int]:
         """Flip a bit of what the next ``count`` reads of replicas return; how many are left to come."""
         left = [count]
         real: Callable[[RealFile, int, int], bytes] = RealFile.pread
@@ -184,7 +184,7 @@ class CorruptTests(StoreCase):
             content = bytearray(real(file, length, offset))
             if file.path.endswith(".chunk") and left[0]:
                 left[0] -= 1
-                content[place] ^= 1
+                content[location] ^= 1
             return bytes(content)
 
         self.patch(RealFile, "pread", pread)

@@ -124,7 +124,9 @@ class WriteTests(StoreCase):
 
     def test_reserve(self) -> None:
         """Writes leave the reserve free (S21)."""
-        self.store = ChunkStore(self.runtime, self.disk, self.layout, "chunk-1", WriteRules(marks=keeping(1 << 60)))
+        self.store = ChunkStore(
+            self.runtime, self.disk, self.layout, "chunk-1", WriteRules(watermarks=keeping(1 << 60))
+        )
         self.put_fails(NoSpace)
 
     def test_healing_goes_further_than_uploads(self) -> None:
@@ -137,14 +139,14 @@ class WriteTests(StoreCase):
         healing = self.store.begin(REF, len(CONTENT), None, is_upload=False)
         self.successResultOf(healing.append(blocks))
         self.successResultOf(Deferred.fromCoroutine(healing.abort()))
-        self.store.disk.room.tables = 12 << 20
+        self.store.disk.free_space.tables = 12 << 20
         self.failureResultOf(self.store.begin(REF, len(CONTENT), None, is_upload=False).append(blocks), NoSpace)
 
     def test_reserve_beside_other_writes(self) -> None:
         """What other writes have still to bring counts as taken, until they end (S21)."""
         free = 1 << 30
         self.patch(RealDisk, "space", lambda disk, path: Space(free, free))
-        rules = WriteRules(marks=keeping(free - len(CONTENT) - PIECE))
+        rules = WriteRules(watermarks=keeping(free - len(CONTENT) - PIECE))
         self.store = ChunkStore(self.runtime, self.disk, self.layout, "chunk-1", rules)
         first = self.store.begin(REF, len(CONTENT), len(CONTENT))
         self.successResultOf(first.append(blocks_of(CONTENT, size=PIECE)[:1]))

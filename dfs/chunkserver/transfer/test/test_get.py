@@ -7,13 +7,13 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.chunkserver.store.damage import SLOW, SPIN_UP
+from dfs.chunkserver.store.damage import SLOW_DISK_SECONDS, SPIN_UP_SECONDS
 from dfs.chunkserver.test.fakes import ENDED, REF, content_of
 from dfs.chunkserver.test.storecase import StoreCase
 from dfs.chunkserver.test.world import Cluster, chunk
 from dfs.chunkserver.transfer import get
 from dfs.chunkserver.transfer.get import SERVERS, Gets
-from dfs.chunkserver.transfer.send import SLOWEST, Sender
+from dfs.chunkserver.transfer.send import DRAIN_TIMEOUT, Sender
 from dfs.protocol import messages as m
 from dfs.protocol.errors import Busy, DeadlinePassed, DFSError, InternalError
 from dfs.protocol.interfaces import Block
@@ -78,12 +78,12 @@ class ReaderTests(StoreCase):
         the whole takes."""
         slow, steady = self.open(), self.open()
         for _ in range(3):
-            self.clock.advance(SLOWEST / 2)
+            self.clock.advance(DRAIN_TIMEOUT / 2)
             steady.drain()
         self.assertIsInstance(slow.error, DeadlinePassed)
         self.assertEqual((steady.error, len(self.gets)), (None, 1))
         while not steady.ended:
-            self.clock.advance(SLOWEST / 2)
+            self.clock.advance(DRAIN_TIMEOUT / 2)
             steady.drain()
         self.assertEqual((steady.blocks, len(self.gets)), (8, 0))
         self.assertEqual(self.clock.getDelayedCalls(), [])
@@ -160,9 +160,9 @@ class SlowDiskTests(SynchronousTestCase):
         store.disk.watch.interval = 12 * 3600.0
         cluster.world.hosts["chunk-1"].disk.freeze()
         Deferred.fromCoroutine(store.delete(chunk(1), ENDED))
-        cluster.world.run(SLOW + 1.0)
+        cluster.world.run(SLOW_DISK_SECONDS + 1.0)
         self.assertEqual(store.damage.trouble, "")
-        cluster.world.run(SPIN_UP - SLOW)
+        cluster.world.run(SPIN_UP_SECONDS - SLOW_DISK_SECONDS)
         self.assertIn("has not answered", store.damage.trouble)
 
     def test_says_so(self) -> None:
@@ -174,7 +174,7 @@ class SlowDiskTests(SynchronousTestCase):
         store = cluster.servers[1].store
         assert store is not None
         deleting = Deferred.fromCoroutine(store.delete(chunk(1), ENDED))
-        cluster.world.run(SLOW + 5.0)
+        cluster.world.run(SLOW_DISK_SECONDS + 5.0)
         told = [one.trouble for one in cluster.meta.heard if isinstance(one, m.ReportHealth)]
         self.assertIn("has not answered", told[-1])
         disk.slowness = 1.0

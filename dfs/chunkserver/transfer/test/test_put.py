@@ -23,8 +23,8 @@ from dfs.chunkserver.test.fakes import (
     sha256_of,
 )
 from dfs.chunkserver.test.streams import FakeConnection, FakeIncoming, FakePool, FakePut
-from dfs.chunkserver.transfer.forward import PENDING_HIGH
-from dfs.chunkserver.transfer.put import GRACE, HIGH, STALL_TIMEOUT, ChunkPayload, Put, PutServices
+from dfs.chunkserver.transfer.forward import MAX_PENDING_BYTES
+from dfs.chunkserver.transfer.put import GRACE_SECONDS, HIGH_WATERMARK, STALL_TIMEOUT, ChunkPayload, Put, PutServices
 from dfs.chunkserver.transfer.put_shard import ShardPayload
 from dfs.chunkserver.transfer.test.test_targets import targets
 from dfs.disk.errors import DiskFull
@@ -143,9 +143,9 @@ class HashTests(PutCase):
         file = Label("a", None, 16 << 20, 3)
         label = ShardLabel(2, 2 * len(CONTENT), bytes(32), Description(file, True, 0))
         grant = evolve(GRANT, kind=GrantKind.SHARDS, evidence=label_evidence(file))
-        place = REF.file_id, Scheme(2, 2).indexes(0)[0], REF.generation
+        location = REF.file_id, Scheme(2, 2).indexes(0)[0], REF.generation
         lengths = len(CONTENT), len(CONTENT)
-        request = PutShard(*place, *lengths, targets(0, 0, 0, 0), 0, 2, False, grant, label.encode())
+        request = PutShard(*location, *lengths, targets(0, 0, 0, 0), 0, 2, False, grant, label.encode())
 
         def put(is_local, all_hash=False):
             services = self.services(all_hash)
@@ -227,7 +227,7 @@ class ForwardTests(PutCase):
         """Blocks wait for a child's connection up to a bound, then the sender does."""
         self.pool.slow["h:2"] = opening = Deferred[Any]()
         put = self.put(0, 0)
-        blocks = blocks_of(content_of(PENDING_HIGH))
+        blocks = blocks_of(content_of(MAX_PENDING_BYTES))
         for block in blocks:
             self.assertFalse(self.stream.paused)
             put.block_received(block)
@@ -237,7 +237,7 @@ class ForwardTests(PutCase):
         opening.callback(connection)
         self.assertFalse(self.stream.paused)
         self.assertEqual(self.child(2).blocks, blocks)
-        put.end_received(PENDING_HIGH, sha256_of(content_of(PENDING_HIGH)))
+        put.end_received(MAX_PENDING_BYTES, sha256_of(content_of(MAX_PENDING_BYTES)))
         self.child(2).finish()
         self.assertEqual(len(self.written(put).replicas), 2)
 
@@ -260,7 +260,7 @@ class FlowTests(PutCase):
                 stalled.stall()
         self.assertEqual(sent, 8)
         self.assertLessEqual(sum(block.length for block in stalled.blocks), 8 * BLOCK)
-        self.assertLessEqual(peak, HIGH)
+        self.assertLessEqual(peak, HIGH_WATERMARK)
         stalled.drain()
         self.assertFalse(self.stream.paused)
 
@@ -279,8 +279,8 @@ class FlowTests(PutCase):
         put.end_received(len(content), sha256_of(content))
         while self.threads.waiting:
             self.threads.release()
-        self.assertGreater(peak, HIGH)
-        self.assertLessEqual(peak, HIGH + BLOCK)
+        self.assertGreater(peak, HIGH_WATERMARK)
+        self.assertLessEqual(peak, HIGH_WATERMARK + BLOCK)
         self.assertEqual(self.written(put).length, len(content))
 
     def test_end_is_read_after_a_pause(self) -> None:
@@ -300,7 +300,7 @@ class FlowTests(PutCase):
         put.block_received(blocks[0])
         self.child(3).stall()
         self.assertTrue(self.stream.paused)
-        self.clock.pump([1.0] * int(GRACE))
+        self.clock.pump([1.0] * int(GRACE_SECONDS))
         self.assertTrue(self.stream.paused)
         self.clock.pump([1.0, 1.0])
         self.assertFalse(self.stream.paused)
@@ -331,7 +331,7 @@ class FlowTests(PutCase):
         self.send(put)
         self.child(2).finish()
         self.assertNoResult(put.answer)
-        self.clock.pump([1.0] * int(GRACE + 2))
+        self.clock.pump([1.0] * int(GRACE_SECONDS + 2))
         self.assertEqual(self.written(put).dropped, ("n3",))
         self.assertIsNone(self.child(3).aborted)
         self.child(3).finish(9)

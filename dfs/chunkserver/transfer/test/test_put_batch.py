@@ -23,7 +23,7 @@ from dfs.chunkserver.test.fakes import (
 )
 from dfs.chunkserver.test.packed import PACK
 from dfs.chunkserver.test.streams import FakeIncoming, FakePool, FakePut
-from dfs.chunkserver.transfer.put import GRACE, STALL_TIMEOUT, Put, PutServices
+from dfs.chunkserver.transfer.put import GRACE_SECONDS, STALL_TIMEOUT, Put, PutServices
 from dfs.chunkserver.transfer.put_batch import BatchPayload
 from dfs.chunkserver.transfer.test.test_targets import targets
 from dfs.disk.errors import DiskFull, SyncFailed
@@ -154,7 +154,7 @@ class MediumTests(BatchCase):
         self.send(put)
         self.assertEqual(self.codes(put), [0] * 4)
         refs = [ChunkRef(FileId(number), 0, Generation(9)) for number in (1, 2, 3, 4)]
-        self.assertTrue(all(map(self.store.index.place, refs)))
+        self.assertTrue(all(map(self.store.index.location, refs)))
         for ref, content in zip(refs, self.contents, strict=True):
             footer = self.successResultOf(Deferred.fromCoroutine(self.store.verify(ref)))
             self.assertEqual(footer.sha256, sha256_of(content))
@@ -307,11 +307,12 @@ class TroubleTests(BatchCase):
         self.assertEqual(self.held(), [])
 
     def test_slow_child_is_left_behind(self) -> None:
-        """A child that the quorum does not need is waited for GRACE seconds; what it has later is added (S05)."""
+        """A child that the quorum does not need is waited for GRACE_SECONDS seconds; what it has later is added
+        (S05)."""
         put = self.put(0, 0, 0, quorum=2)
         self.send(put)
         self.finish(2)
-        self.clock.pump([1.0] * int(GRACE - 1))
+        self.clock.pump([1.0] * int(GRACE_SECONDS - 1))
         self.assertNoResult(put.answer)
         self.clock.pump([1.0] * 3)
         self.assertEqual(self.codes(put), [0] * len(LENGTHS))
@@ -321,7 +322,7 @@ class TroubleTests(BatchCase):
         self.assertEqual([add.replicas[0].node for add in self.added], [3] * len(LENGTHS))
         self.successResultOf(put.finished)
 
-    def test_patience_ends(self) -> None:
+    def test_stall_timeout_ends_the_wait(self) -> None:
         """A child that the quorum needs and that never answers is lost after STALL_TIMEOUT, and the parts with it."""
         put = self.put(0, 0, quorum=2)
         self.send(put)

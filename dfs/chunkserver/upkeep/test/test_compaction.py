@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
 from dfs.chunkserver.files import segment_scan
-from dfs.chunkserver.files.segment_format import PAGE, Place
+from dfs.chunkserver.files.segment_format import PAGE, RecordLocation
 from dfs.chunkserver.files.segment_writer import Record
 from dfs.chunkserver.store.damage import Damage
 from dfs.chunkserver.store.store import ChunkStore
@@ -17,7 +17,7 @@ from dfs.chunkserver.store.test.test_crash import DyingThreads
 from dfs.chunkserver.test.fakes import ENDED, fake_runtime, held_by, keeping
 from dfs.chunkserver.test.packed import PACK, PackedCase, ref, small
 from dfs.chunkserver.upkeep import compaction
-from dfs.chunkserver.upkeep.compaction import INTERVAL, Compactor, read_body
+from dfs.chunkserver.upkeep.compaction import ROUND_INTERVAL, Compactor, read_body
 from dfs.protocol.errors import DiskFailed, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import DamageKind
 from dfs.runtime.interfaces import IThreads
@@ -58,7 +58,7 @@ class MediumTests(PackedCase):
         compactor = Compactor(fake_runtime(), self.store)
         self.assertEqual([self.run_now(compactor.round()) for _ in range(2)], [1, 2])
         self.restart()
-        self.assertEqual((self.store.index.place(ref(2)), self.content(4)[0]), (Place(4, PAGE), 2))
+        self.assertEqual((self.store.index.location(ref(2)), self.content(4)[0]), (RecordLocation(4, PAGE), 2))
         self.assertTrue(self.holds(1) and self.holds(2, 70_000))
 
     def test_memory(self) -> None:
@@ -118,7 +118,7 @@ class CompactingTests(CompactingCase):
         self.restart()
         self.assertEqual(self.held(), [2, 4])
 
-    def test_bad_place(self) -> None:
+    def test_bad_location(self) -> None:
         """A segment with a damaged place is never removed."""
         self.disk.flip_bits(self.segment(), 2 * PAGE)
         self.compact()
@@ -126,14 +126,14 @@ class CompactingTests(CompactingCase):
 
     def test_bad_copy(self) -> None:
         """A copy that does not read back as it was written takes nobody's place, and does not come back (S17)."""
-        spoiled: list[Place] = []
+        spoiled: list[RecordLocation] = []
         grown = self.store.packed.grown
 
-        def spoil(place: Place, body: int) -> None:
+        def spoil(location: RecordLocation, body: int) -> None:
             if not spoiled:
-                spoiled.append(place)
-                self.disk.flip_bits(self.segment(place.segment), place.offset + 300)
-            grown(place, body)
+                spoiled.append(location)
+                self.disk.flip_bits(self.segment(location.segment), location.offset + 300)
+            grown(location, body)
 
         self.patch(self.store.packed, "grown", spoil)
         self.failureResultOf(Deferred.fromCoroutine(Compactor(fake_runtime(), self.store).round()))
@@ -176,7 +176,7 @@ class CompactingTests(CompactingCase):
         patch = self.patch(self.store.packed, "erase", refuse)
         self.failureResultOf(Deferred.fromCoroutine(Compactor(fake_runtime(), self.store).round()), DiskFailed)
         patch.restore()
-        self.assertEqual(self.store.index.place(ref(2)), Place(2, PAGE))
+        self.assertEqual(self.store.index.location(ref(2)), RecordLocation(2, PAGE))
 
     def test_empty_ones_first(self) -> None:
         """A segment with nothing left goes before one that gives back more but needs room for what it holds (S21)."""
@@ -222,7 +222,7 @@ class CompactingTests(CompactingCase):
         clock = Clock()
         compactor = Compactor(fake_runtime(clock), self.store)
         compactor.start()
-        clock.advance(INTERVAL)
+        clock.advance(ROUND_INTERVAL)
         self.assertEqual((compactor.removed, compactor.moved), (1, 2))
         self.run_now(compactor.stop())
         self.assertEqual(clock.getDelayedCalls(), [])
@@ -235,7 +235,7 @@ class CompactingTests(CompactingCase):
         clock = Clock()
         compactor = Compactor(fake_runtime(clock), self.store)
         compactor.start()
-        clock.advance(INTERVAL)
+        clock.advance(ROUND_INTERVAL)
         self.assertEqual(compactor.removed, 21)
         self.run_now(compactor.stop())
 
@@ -249,7 +249,7 @@ class CompactingTests(CompactingCase):
         self.assertEqual(self.compact(), 0)
         full = self.disk.used
         self.disk.capacity = full + 8 * PAGE
-        self.patch(self.store.disk.room, "_watermarks_of", keeping(32 * PAGE))
+        self.patch(self.store.disk.free_space, "_watermarks_of", keeping(32 * PAGE))
         while self.compact():
             pass
         self.assertLess(self.disk.used, full - 15 * PAGE)
@@ -276,7 +276,7 @@ class TwiceTests(PackedCase):
         first = self.content()
         held = held_by(self.store, ref(1))
         assert held is not None
-        body = read_body(self.disk, self.layout, ref(1), Place(1, PAGE))
+        body = read_body(self.disk, self.layout, ref(1), RecordLocation(1, PAGE))
         self.restart()
         self.put(3)
         self.successResultOf(self.store.packed.groups.add(Record(held, body)))
@@ -289,7 +289,7 @@ class TwiceTests(PackedCase):
         self.twice(1)
         number = self.store.numbers.as_of
         self.restart()
-        self.assertEqual(self.store.index.place(ref(1)), Place(2, 2 * PAGE))
+        self.assertEqual(self.store.index.location(ref(1)), RecordLocation(2, 2 * PAGE))
         self.assertGreaterEqual(self.store.numbers.as_of, number)
         self.assertTrue(self.holds(1))
         self.run_now(self.store.delete(ref(1), ENDED))
@@ -302,7 +302,7 @@ class TwiceTests(PackedCase):
         self.twice(2)
         number = self.store.numbers.as_of
         self.restart()
-        self.assertEqual(self.store.index.place(ref(1)), Place(1, PAGE))
+        self.assertEqual(self.store.index.location(ref(1)), RecordLocation(1, PAGE))
         self.assertTrue(self.holds(1))
         self.assertEqual(len(self.store.quarantine), 1)
         self.assertGreater(self.store.numbers.as_of, number)

@@ -11,7 +11,7 @@ from dfs.chunkserver.files.quarantine import Entry, parse
 from dfs.chunkserver.test.fakes import CLUSTER, ENDED, REF, blocks_of, held_by, sha256_of
 from dfs.chunkserver.test.storecase import CONTENT, StoreCase
 from dfs.chunkserver.upkeep import quarantine
-from dfs.chunkserver.upkeep.quarantine import BATCH, QuarantineReview
+from dfs.chunkserver.upkeep.quarantine import BATCH_ENTRIES, QuarantineReview
 from dfs.disk.errors import DiskFull
 from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealDisk
@@ -78,10 +78,10 @@ class ForkTests(KeepingCase):
         """S85: a verdict to delete is checked against the state as it is when the file would go."""
         self.aside()
         self.verdict = DELETE
-        self.store.witness.told(Lineage(), is_forked=True)
+        self.store.fork_evidence.observe_leader(Lineage(), is_forked=True)
         self.age(2 * PERIOD)
         self.assertEqual(len(self.files()), 1)
-        self.store.witness.told(Lineage(), is_forked=False)
+        self.store.fork_evidence.observe_leader(Lineage(), is_forked=False)
         self.age(2 * PERIOD)
         self.assertEqual(self.files(), [])
 
@@ -135,14 +135,14 @@ class NameTests(KeepingCase):
 
     def test_many_of_unknown_time(self) -> None:
         """S16: those that do not begin to age in the first round are no older than the others."""
-        for index in range(BATCH + 1):
+        for index in range(BATCH_ENTRIES + 1):
             name = self.layout.name(ChunkRef(FileId(8), index, Generation(5)))
             self.disk.open(f"{self.layout.quarantine}/{name}.surplus.0.8-{index}.{index:016x}", create=True).close()
         self.restart()
         self.verdict = DELETE
         self.now_ms = 1_000_000
         self.age(10)
-        self.assertEqual(len(self.files()), BATCH + 1)
+        self.assertEqual(len(self.files()), BATCH_ENTRIES + 1)
 
 
 class VerdictTests(KeepingCase):
@@ -234,7 +234,7 @@ class VerdictTests(KeepingCase):
     def test_many_at_once(self) -> None:
         """Whatever the number of surplus replicas, they go in one round once their time is over, for their room is
         wanted; and one that cannot be deleted keeps none of the others."""
-        refs = [ChunkRef(FileId(8), index, Generation(5)) for index in range(BATCH + 6)]
+        refs = [ChunkRef(FileId(8), index, Generation(5)) for index in range(BATCH_ENTRIES + 6)]
         for ref in refs:
             self.aside(ref)
         self.verdict = DELETE
@@ -247,7 +247,7 @@ class VerdictTests(KeepingCase):
     def test_one_walk_a_round(self) -> None:
         """However many batches are due in a round, it goes through all entries once: it does so on the reactor
         thread."""
-        for index in range(3 * BATCH):
+        for index in range(3 * BATCH_ENTRIES):
             name = self.layout.name(ChunkRef(FileId(8), index, Generation(5)))
             self.store.quarantine.add(parse(f"{name}.surplus.5000.8-{index}.{index:016x}", 1))
         walks: list[int] = []
@@ -260,7 +260,7 @@ class VerdictTests(KeepingCase):
         self.patch(self.store.quarantine, "all", counted)
         self.age(PERIOD)
         self.assertEqual(len(walks), PERIOD / 10)
-        self.assertEqual(sum(offer.expired for offer in self.asked), 3 * BATCH)
+        self.assertEqual(sum(offer.expired for offer in self.asked), 3 * BATCH_ENTRIES)
 
     def refusing(self, remove: Callable[..., None]) -> Callable[..., None]:
         """As ``remove``, but not for the first entry."""

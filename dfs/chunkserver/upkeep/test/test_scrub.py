@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.files import footer as footers
 from dfs.chunkserver.files.reader import WantedRange, read_footer
-from dfs.chunkserver.files.segment_format import Place
+from dfs.chunkserver.files.segment_format import RecordLocation
 from dfs.chunkserver.store.damage import Damage
 from dfs.chunkserver.store.index import FIRST, LAST, POSITION
 from dfs.chunkserver.test.fakes import ENDED, content_of
@@ -129,7 +129,7 @@ class ScrubTests(StoreCase):
 
     def test_key_order(self) -> None:
         """S11: a pass reads every replica once, in the order of the index, and the next one comes a period later."""
-        self.patch(scrub, "BATCH", 3)
+        self.patch(scrub, "BATCH_REPLICAS", 3)
         order = [3, 0, 6, 1, 5, 2, 4]
         for index in order:
             self.put(ref(index))
@@ -146,7 +146,7 @@ class ScrubTests(StoreCase):
     def test_no_pass_ends_early(self) -> None:
         """S11: a pass that is stopped while it chooses what is next, or whose choice is deleted meanwhile, is not done:
         what it has not read would wait for the next one."""
-        self.patch(scrub, "BATCH", 2)
+        self.patch(scrub, "BATCH_REPLICAS", 2)
         for index in range(7)[::-1]:
             self.put(ref(index))
         scrubber = self.scrubber()
@@ -183,7 +183,7 @@ class ScrubTests(StoreCase):
 
     def test_linear(self) -> None:
         """A pass takes each replica from the index once."""
-        self.patch(scrub, "BATCH", 2)
+        self.patch(scrub, "BATCH_REPLICAS", 2)
         for index in range(12):
             self.put(ref(index), b"x")
         scrubber, taken = self.scrubber(), list[int]()
@@ -228,10 +228,13 @@ class ScrubTests(StoreCase):
             self.put(ref(index), b"x")
         scrubber = self.scrubber()
         self.pump(1, 1 / 256)
-        self.assertLessEqual(len(self.seen), 1 + IDLE_RATE // (2 * scrub.SEEK))
+        self.assertLessEqual(len(self.seen), 1 + IDLE_RATE // (2 * scrub.SEEK_COST))
         self.stop(scrubber)
-        costs = [scrub.seek_cost(Place(1, 8192), former) for former in (Place(1, 4096), Place(2, 4096), None)]
-        self.assertEqual(costs, [scrub.NEAR, scrub.SEEK, scrub.SEEK])
+        costs = [
+            scrub.seek_cost(RecordLocation(1, 8192), former)
+            for former in (RecordLocation(1, 4096), RecordLocation(2, 4096), None)
+        ]
+        self.assertEqual(costs, [scrub.NEAR_COST, scrub.SEEK_COST, scrub.SEEK_COST])
 
     def test_finds_rot(self) -> None:
         """S11: rot and a vanished file are found without any reader, told with the offset of the bad piece, and the

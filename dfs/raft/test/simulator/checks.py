@@ -267,13 +267,13 @@ class Checker:
             count += (entry is not None and entry.term == term) or index <= disk.boundary.index
         return count
 
-    def ticked(self, member: Watched, core: RaftCore, now: int, patience: int) -> None:
-        """R10: who leads at ``now`` has heard a quorum within ``patience`` milliseconds."""
+    def ticked(self, member: Watched, core: RaftCore, now: int, timeout: int) -> None:
+        """R10: who leads at ``now`` has heard a quorum within ``timeout`` milliseconds."""
         heard = member.seen.heard
         voters = core.configuration.voters
-        late = [name for name in voters if heard.setdefault(name, now) < now - patience and name != member.name]
+        late = [name for name in voters if heard.setdefault(name, now) < now - timeout and name != member.name]
         if len(voters) - len(late) < core.configuration.quorum:
-            raise Violated(f"R10: {member.name} leads term {core.term}, unheard are {late} for {patience} ms")
+            raise Violated(f"R10: {member.name} leads term {core.term}, unheard are {late} for {timeout} ms")
 
     # State machines and reads
 

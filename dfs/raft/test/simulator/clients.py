@@ -130,7 +130,7 @@ class Client:
         if target is None or target.core is None:
             target = members[int(served.chance.random() * len(members))]
         self._target = target
-        served.clock.after(200 if self._closing else self._load.patience, self._late, self._ticket)
+        served.clock.after(200 if self._closing else self._load.timeout, self._late, self._ticket)
         if target.core is not None:
             target.when_awake(self._reach, (target, self._ticket, self._command))
 

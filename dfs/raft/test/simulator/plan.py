@@ -62,14 +62,14 @@ class ClientSettings:
     """The clients.  Times are milliseconds.
 
     :ivar think: the mean pause between two operations of one client.
-    :ivar patience: how long a client waits for one member.
+    :ivar timeout: how long a client waits for one member.
     :ivar reads: share of reads.
     :ivar burst: commands that an impatient program proposes at once every now and then, 0 for none.
     """
 
     clients: int = 2
     think: int = 400
-    patience: int = 1000
+    timeout: int = 1000
     reads: float = 0.3
     burst: int = 0
     padding: int = 0
@@ -109,7 +109,7 @@ def plan_of(seed: int) -> Plan:
         "?",
         election_ticks=election,
         heartbeat_ticks=1 if election == 3 else 2,
-        patience_ticks=election,
+        max_lag_ticks=election,
         message_bytes=dice.pick([1, 100, 256 << 10]),
         window_messages=dice.pick([1, 2, 8]),
         window_bytes=dice.pick([1, 4 << 20]),
@@ -173,7 +173,7 @@ def _load(dice: Dice) -> ClientSettings:
     return ClientSettings(
         clients=1 + dice.below(4),
         think=dice.pick([50, 200, 1000]),
-        patience=dice.pick([200, 1000, 3000]),
+        timeout=dice.pick([200, 1000, 3000]),
         reads=dice.pick([0.0, 0.3, 0.7]),
         burst=dice.pick([0, 0, 5, 30]),
         padding=dice.pick([0, 0, 300]),

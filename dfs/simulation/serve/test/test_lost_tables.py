@@ -169,7 +169,7 @@ class LostTablesTests(ServeCase):
 
     def test_log_is_outrun(self):
         """The log has a bound.  Beyond it nothing is changed, and the owner is told once what to type (S82)."""
-        self.patch(disk_space, "LONGEST_BACKLOG", SEGMENT)
+        self.patch(disk_space, "MAX_BACKLOG", SEGMENT)
         self.patch(backup_log.BackupLog, "due_length", lambda _: 1 << 30)
         nas = self.backed_up(1)
         self.damage()
