@@ -40,7 +40,7 @@ from dfs.protocol.values import When
 P = ParamSpec("P")
 T = TypeVar("T")
 
-TOGETHER = 1000  # items of a list that come over from the other thread at once
+ITEMS_PER_BATCH = 1000  # items of a list that come over from the other thread at once
 CALLBACKS = ("progress", "found", "told", "watch")  # parameters that take a function whose result is not used
 
 
@@ -125,7 +125,7 @@ def _listing(
             found: list[T] = []
             async for item in items:
                 found.append(item)
-                if len(found) == (together or TOGETHER):
+                if len(found) == (together or ITEMS_PER_BATCH):
                     break
             return found
 

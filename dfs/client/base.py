@@ -90,11 +90,11 @@ from dfs.runtime.interfaces import IThreads, Runtime
 from dfs.runtime.local_cluster import DEFAULT_FOLDER, meta_addresses, read_cluster_file
 from dfs.runtime.options import META
 
-PAGE = 1000
+PAGE_SIZE = 1000
 MAX_ACTED_FOR = 1024  # users whose clients a gateway keeps
 MAX_TEMPORARY = 256  # the same for temporary keys and guests, who come by thousands
 UNSIGNED = access_key_id(ANONYMOUS)
-CLOSING = 0.5  # seconds that the ends of connections are waited for
+CLOSE_TIMEOUT = 0.5  # seconds that the ends of connections are waited for
 
 
 @frozen
@@ -178,7 +178,7 @@ class BaseClient:
             if short_way is not None:
                 short_way.close()
         ends: tuple[Deferred[None], ...] = (context.pool.stop(), context.caller.stop())
-        await at_most(context.runtime.reactor, CLOSING, DeferredList(ends, consumeErrors=True))
+        await at_most(context.runtime.reactor, CLOSE_TIMEOUT, DeferredList(ends, consumeErrors=True))
         if self._threads is not None:
             self._threads.stop()  # type: ignore[unused-awaitable]  # one may wait for a pipe, or for a name server
 
@@ -387,7 +387,7 @@ class BaseClient:
         """
         token = b""
         while True:
-            page = await self._context.ask(ListTrash(token, PAGE, order, prefix), TrashPage)
+            page = await self._context.ask(ListTrash(token, PAGE_SIZE, order, prefix), TrashPage)
             for found in page.files:
                 yield found
             token = page.token
@@ -514,7 +514,7 @@ class BaseClient:
         """List the files whose names begin with ``prefix``, in byte order."""
         token = b""
         while limit is None or limit > 0:
-            wanted = PAGE if limit is None else min(PAGE, limit)
+            wanted = PAGE_SIZE if limit is None else min(PAGE_SIZE, limit)
             page = await self._context.read(ListFiles(prefix, token, wanted, properties=True), FilePage)
             for info in page.files:
                 yield info

@@ -49,7 +49,7 @@ _NEVER_SENT = re.compile(
 )
 """Accepted beside other events, because `mc event add` and `mc watch` ask for reads by default."""
 
-WORDS = {"put": "s3:ObjectCreated:*", "delete": "s3:ObjectRemoved:*", "tag": "s3:ObjectTagging:*"}
+SHORT_NAMES = {"put": "s3:ObjectCreated:*", "delete": "s3:ObjectRemoved:*", "tag": "s3:ObjectTagging:*"}
 """What the command and the console take in place of S3's names."""
 
 TARGET_NAME = r"[A-Za-z0-9_-]{1,64}"
@@ -82,7 +82,7 @@ def check(rule: EventRule) -> EventRule:
     """Return the rule unchanged.  Raises BadRequest."""
     for name in rule.events:
         if name not in _MEANINGS and not (len(name) <= 64 and _NEVER_SENT.fullmatch(name)):
-            raise BadRequest(f"{name[:64]!r} is not an event", f"use {', '.join(WORDS.values())}")
+            raise BadRequest(f"{name[:64]!r} is not an event", f"use {', '.join(SHORT_NAMES.values())}")
     if not sent_for(rule.events):
         raise BadRequest("dfs sends none of these events", "it tells of new objects, deletes and tags, not of reads")
     if len(rule.events) > MAX_RULE_EVENTS:
@@ -101,12 +101,12 @@ def check_all(rules: Sequence[EventRule]) -> tuple[EventRule, ...]:
 
 
 def events_from_words(words: Iterable[str]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(WORDS.get(word, word) for word in words))
+    return tuple(dict.fromkeys(SHORT_NAMES.get(word, word) for word in words))
 
 
 def words_of(rule: EventRule) -> list[str]:
     """The rule's events, as :func:`events_from_words` takes them."""
-    words = {name: word for word, name in WORDS.items()}
+    words = {name: word for word, name in SHORT_NAMES.items()}
     return [words.get(name, name) for name in rule.events]
 
 

@@ -27,9 +27,9 @@ from dfs.protocol.messages.policies import MAX_SCHEMES
 from dfs.protocol.redundancy import Scheme, best_scheme, policy_for
 from dfs.protocol.values import PIECE, Properties
 
-PAGE = 1000
-TRIES = 5  # of a change that others get in the way of
-POLL = 0.1  # seconds between two questions how far a rename is
+PAGE_SIZE = 1000
+MAX_ATTEMPTS = 5  # of a change that others get in the way of
+POLL_INTERVAL = 0.1  # seconds between two questions how far a rename is
 
 Read = Callable[[ListFiles], Awaitable[FilePage]]
 
@@ -63,7 +63,7 @@ async def one_level(read: Read, prefix: str) -> AsyncIterator[FileInfo | Folder]
     order of their names, each folder once, and without the marker of the folder itself."""
     token = b""
     while True:
-        page = await read(ListFiles(prefix, token, PAGE, "/", properties=True))
+        page = await read(ListFiles(prefix, token, PAGE_SIZE, "/", properties=True))
         level: list[FileInfo | Folder] = [info for info in page.files if not is_marker(info)]
         level += map(Folder, page.folders)
         for found in sorted(level, key=lambda each: each.name.encode()):
@@ -110,7 +110,7 @@ class Folders:
         self._context = context
         self._upload = upload
 
-    async def page(self, prefix: str, *, delimiter: str = "/", after: str = "", limit: int = PAGE) -> FilePage:
+    async def page(self, prefix: str, *, delimiter: str = "/", after: str = "", limit: int = PAGE_SIZE) -> FilePage:
         """At most ``limit`` files and folders whose names are greater than ``after``; markers are among the files.
 
         Only the last page is shorter.  A server with slow tables ends its pages early, and those are joined."""
@@ -166,7 +166,7 @@ class Folders:
         return info.settings.properties or Properties()
 
     async def _change_properties(self, folder: str, change: Callable[[Properties], Properties]) -> None:
-        for _ in range(TRIES):
+        for _ in range(MAX_ATTEMPTS):
             former = await self._properties(folder)
             with suppress(PreconditionFailed):
                 return await self.set_properties(folder, change(former), former)
@@ -215,7 +215,7 @@ class Folders:
         while state.number:
             if progress is not None:
                 progress(state)
-            await deferLater(context.runtime.reactor, POLL)
+            await deferLater(context.runtime.reactor, POLL_INTERVAL)
             state = await context.ask(m.GetFolderRename(old, state.number), FolderRename)
         return state
 

@@ -38,7 +38,7 @@ __all__ = [
 
 Answer = TypeVar("Answer")
 
-AT_ONCE = 32  # requests that erase or purge
+PARALLEL_REQUESTS = 32  # requests that erase or purge
 
 Past = str | datetime | Moment
 """A time as people type it, the label of a snapshot, a datetime, or a moment that was found before."""
@@ -364,10 +364,11 @@ class History:
         return Emptied(files, size, forbidden)
 
     async def _for_each(self, items: AsyncIterator[Answer], do: Callable[[Answer], Coroutine[Any, Any, None]]) -> None:
-        """AT_ONCE at a time.  An item is worked on only after the next one was read, since that read may name it."""
+        """PARALLEL_REQUESTS at a time.  An item is worked on only after the next one was read, since that read may name
+        it."""
         batch: list[Answer] = []
         async for item in items:
-            if len(batch) == AT_ONCE:
+            if len(batch) == PARALLEL_REQUESTS:
                 await gather(self._context.runtime.reactor, map(do, batch))
                 batch = []
             batch.append(item)

@@ -1,9 +1,9 @@
 """A file of the cluster that is written from its beginning to its end, as a local one is.
 
 Nothing has the name before ``close``.  What was written goes out in pieces meanwhile, so a file of any size takes some
-40 MiB of memory: up to 8 chunks of 4 MiB on their way, one that is gathered, and AHEAD pieces.  With the large chunks
-of a coded folder it is 130 MiB.  One that ends before the first piece is full shares its requests with others under
-way.
+40 MiB of memory: up to 8 chunks of 4 MiB on their way, one that is gathered, and MAX_QUEUED_PIECES pieces.  With the
+large chunks of a coded folder it is 130 MiB.  One that ends before the first piece is full shares its requests with
+others under way.
 
 Programs seldom use ``with`` on this file itself.  They use it on a wrapper (text, gzip, the files of fsspec and
 pandas), and a wrapper calls ``close`` after an exception too.  So that half a file is not stored,
@@ -31,10 +31,10 @@ from dfs.client.reactor_thread import ThreadClient, wait
 from dfs.client.results import UploadResult
 from dfs.runtime.concurrency import FlowSwitch
 
-LENGTH = 1 << 20
+PIECE_LENGTH = 1 << 20
 """Bytes of a piece."""
 
-AHEAD = 4
+MAX_QUEUED_PIECES = 4
 """Pieces that wait for the upload, at most."""
 
 _LEAVE = dis.opmap.get("WITH_EXCEPT_START", -1)
@@ -79,7 +79,7 @@ class _Stream:
         if self._upload.called:
             await self._upload
         self._pieces.put(piece)
-        if len(self._pieces.pending) >= AHEAD:
+        if len(self._pieces.pending) >= MAX_QUEUED_PIECES:
             self._room.shut()
 
     async def end(self) -> UploadResult:
@@ -139,9 +139,9 @@ class OutputFile(io.BufferedIOBase):
             raise ValueError(f"{self.name!r} was closed")
         self._check()
         view = memoryview(data).cast("B")
-        for start in range(0, len(view), LENGTH):
-            self._piece += view[start : start + LENGTH]
-            if len(self._piece) >= LENGTH:
+        for start in range(0, len(view), PIECE_LENGTH):
+            self._piece += view[start : start + PIECE_LENGTH]
+            if len(self._piece) >= PIECE_LENGTH:
                 self._send()
         self._position += len(view)
         return len(view)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from attrs import frozen
 
-WINDOW = 5.0  # seconds of history that the rate is taken from
+RATE_WINDOW = 5.0  # seconds of history that the rate is taken from
 
 
 @frozen
@@ -53,7 +53,7 @@ class Meter:
         self._moved += count
         if now - self._marks[-1][0] >= 0.1:
             self._marks.append((now, self._moved))
-            while now - self._marks[0][0] > WINDOW and len(self._marks) > 2:
+            while now - self._marks[0][0] > RATE_WINDOW and len(self._marks) > 2:
                 self._marks.popleft()
         self._tell()
 

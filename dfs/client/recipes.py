@@ -25,9 +25,9 @@ from dfs.runtime.concurrency import FlowSwitch, at_most, gather
 
 _log = Logger()
 
-REST = 1.0  # seconds between two rounds, unless somebody waits
-AT_ONCE = 16
-CROWDED = 64  # waiting names from which callers are slowed down
+ROUND_INTERVAL = 1.0  # seconds between two rounds, unless somebody waits
+PARALLEL_FILES = 16
+HIGH_WATER = 64  # waiting names from which callers are slowed down
 MAX_WAITING = 1024
 RECIPE_TIMEOUT = (
     5.0  # seconds for which a caller waits for the recipes before its own, and a client that closes for all
@@ -68,7 +68,7 @@ class RecipeQueue:
 
     async def add(self, name: str) -> None:
         """Queue a file to have its recipes stored.  This waits only if the queue is crowded."""
-        if len(self._names) >= CROWDED:
+        if len(self._names) >= HIGH_WATER:
             self._rested.open()
             await self._wait(self._room, RECIPE_TIMEOUT)
         if len(self._names) >= MAX_WAITING:
@@ -96,12 +96,12 @@ class RecipeQueue:
             timer.cancel()
 
     async def _run(self) -> None:
-        while names := list(self._names)[:AT_ONCE]:
+        while names := list(self._names)[:PARALLEL_FILES]:
             await gather(self._reactor, map(self._store, names))
-            if len(self._names) < CROWDED:
+            if len(self._names) < HIGH_WATER:
                 self._room.open()
-            if len(self._names) < AT_ONCE and not self._is_closing:
-                await self._wait(self._rested, REST)
+            if len(self._names) < PARALLEL_FILES and not self._is_closing:
+                await self._wait(self._rested, ROUND_INTERVAL)
         self._is_idle = True
 
     async def _store(self, name: str) -> None:

@@ -29,10 +29,10 @@ from dfs.runtime.concurrency import gather, locked
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
 
-AT_ONCE = 16
+PARALLEL_FILES = 16
 """Small files in flight."""
 
-KNOWN = 10_000
+MAX_KNOWN_FOLDERS = 10_000
 """Folders of this machine that are remembered as made and looked at."""
 
 
@@ -74,7 +74,7 @@ class Trees:
         :param replace: replace files that are there, each in one step.
         :raises Unavailable: no progress for the patience given; files that were not told of may be there or not.
         """
-        at_once = AT_ONCE if parallel is None else parallel
+        at_once = PARALLEL_FILES if parallel is None else parallel
         check_parallel(at_once)
 
         async def options_for(name: str) -> UploadOptions:
@@ -250,7 +250,7 @@ class LocalFolder:
                 await self._threads.run(self._make, folder)
             except DiskError as error:
                 raise LocalFileError(f"cannot make the folder of {info.name!r}: {error}", "check --out") from error
-            if len(self._known) >= KNOWN:
+            if len(self._known) >= MAX_KNOWN_FOLDERS:
                 self._known.clear()
             self._known[folder] = None
         return path

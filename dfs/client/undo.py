@@ -34,9 +34,9 @@ from dfs.protocol.messages.folders import FolderRemoval
 from dfs.protocol.values import NOTHING, Properties, with_checksums
 from dfs.runtime.concurrency import gather
 
-AT_ONCE = 32  # steps of an undo
-BATCH = 1000  # differences that are written together
-IN_MEMORY = 16 << 20  # bytes of them; more go to a temporary file
+PARALLEL_STEPS = 32  # steps of an undo
+BATCH_SIZE = 1000  # differences that are written together
+MAX_MEMORY = 16 << 20  # bytes of them; more go to a temporary file
 
 
 class Names(Protocol):
@@ -77,14 +77,14 @@ class Differences:
     """A list that only grows, in bounded memory: an undo of millions of names knows all its steps before the first."""
 
     def __init__(self) -> None:
-        self._file = SpooledTemporaryFile(IN_MEMORY)  # noqa: SIM115 - see close
+        self._file = SpooledTemporaryFile(MAX_MEMORY)  # noqa: SIM115 - see close
         self._starts: list[int] = []
         self._last: list[Difference] = []
 
     def append(self, difference: Difference) -> None:
         """Raises LocalFileError."""
         self._last.append(difference)
-        if len(self._last) == BATCH:
+        if len(self._last) == BATCH_SIZE:
             try:
                 self._starts.append(self._file.seek(0, os.SEEK_END))
                 pickle.dump(self._last, self._file)
@@ -95,7 +95,7 @@ class Differences:
             self._last = []
 
     def __len__(self) -> int:
-        return BATCH * len(self._starts) + len(self._last)
+        return BATCH_SIZE * len(self._starts) + len(self._last)
 
     def __iter__(self) -> Iterator[Difference]:
         for start in self._starts:
@@ -205,7 +205,7 @@ class Undo:
                     if told:
                         told(each, None)
 
-        await gather(self._context.runtime.reactor, (work() for _ in range(AT_ONCE)))
+        await gather(self._context.runtime.reactor, (work() for _ in range(PARALLEL_STEPS)))
         return failed
 
     async def _undo_one(self, found: Difference) -> None:

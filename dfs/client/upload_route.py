@@ -22,7 +22,7 @@ from typing import BinaryIO
 from attrs import evolve
 
 from dfs.client.context import Context
-from dfs.client.context.context import LARGE
+from dfs.client.context.context import LARGE_TRANSFER
 from dfs.client.progress import Observer
 from dfs.client.results import UploadResult
 from dfs.client.small.requests import SharedRequests
@@ -43,7 +43,7 @@ def upload_any(
     context = requests.context
     is_file = options.part is None
     # From far away a large chunk is worth the search for the nearest server, which only a stream makes.
-    most = min(LARGE - 1 if context.caller.is_far else MAX_MEDIUM, options.chunk_size_for(None))
+    most = min(LARGE_TRANSFER - 1 if context.caller.is_far else MAX_MEDIUM, options.chunk_size_for(None))
     if isinstance(source, io.BytesIO) and source.getbuffer().nbytes - source.tell() <= most:
         source = source.read()
     if isinstance(source, bytes):

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from attrs import evolve
 
 from dfs.client.context import Context
-from dfs.client.folders import PAGE, under
+from dfs.client.folders import PAGE_SIZE, under
 from dfs.client.names import check_name
 from dfs.protocol import messages as m
 from dfs.protocol.messages.files import FileInfo
@@ -39,7 +39,7 @@ class Versions:
         await self._change(m.SetVersioning, m.Done, under(folder), Versioning.SUSPENDED)
 
     async def page(
-        self, prefix: str, *, delimiter: str = "", after: str = "", after_id: int | None = None, limit: int = PAGE
+        self, prefix: str, *, delimiter: str = "", after: str = "", after_id: int | None = None, limit: int = PAGE_SIZE
     ) -> VersionPage:
         """At most ``limit`` versions and folders, behind the version ``after_id`` of the name ``after``.  Only the
         last page is shorter."""

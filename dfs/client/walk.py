@@ -19,7 +19,7 @@ from dfs.runtime.local_cluster import CLUSTER_FILE, KEY_FILE
 
 UNREADABLE = "check its permissions, then run the same command again with --skip-same"
 
-PAGE = 256
+PAGE_SIZE = 256
 """Names found by one call on a thread."""
 
 
@@ -104,7 +104,7 @@ class Walk:
 
     def page(self) -> list[str]:
         """The next paths; none at the end."""
-        return list(islice(self._files, PAGE))
+        return list(islice(self._files, PAGE_SIZE))
 
     def _walk(self) -> Iterator[str]:
         while self._folders:

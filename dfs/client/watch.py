@@ -15,7 +15,7 @@ from dfs.protocol.messages.history import Cause, ChangeKind, ChangePage
 from dfs.protocol.values import Properties
 from dfs.runtime.concurrency import pause
 
-POLL = 0.5
+POLL_INTERVAL = 0.5
 """Seconds between two questions while nothing changes."""
 
 QUIET_STAMPS = 10_000_000
@@ -92,4 +92,4 @@ async def batches(
         if not page.more:
             if not follow:
                 return
-            await pause(reactor, POLL)
+            await pause(reactor, POLL_INTERVAL)

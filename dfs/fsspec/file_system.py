@@ -33,7 +33,7 @@ from dfs.client import api, blocking
 from dfs.client.errors import BadTime, DFSError, FileExists, FileNotFound, PermissionDenied
 from dfs.client.folders import Folder, is_pattern, under
 from dfs.client.history import Past
-from dfs.client.output_file import LENGTH, OutputFile
+from dfs.client.output_file import PIECE_LENGTH, OutputFile
 from dfs.client.remote_file import RemoteFile
 from dfs.client.times import FORMS, parse_time
 from dfs.client.upload.sources import properties_of
@@ -44,10 +44,10 @@ from dfs.protocol.values import Properties
 
 PREFIX = "dfs://"
 
-AT_ONCE = 64
+PARALLEL_FILES = 64
 """Names that are deleted, and files that are published, at once: as many as share a request."""
 
-PAGE = 1000
+PAGE_SIZE = 1000
 
 _ADDRESSES = re.compile(r"[^/]*:\d+(,[^/]*:\d+)*")
 
@@ -126,7 +126,7 @@ class _Transaction(Transaction):  # type: ignore[misc]
         """End it.  When one cannot be published the others that were not yet are given up."""
         try:
             if commit:
-                with ThreadPoolExecutor(AT_ONCE) as threads:
+                with ThreadPoolExecutor(PARALLEL_FILES) as threads:
                     list(threads.map(OutputFile.commit, [file for file in self.files if not file.is_over]))
         finally:
             super().complete(commit=False)
@@ -459,7 +459,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
             return
         source: str | bytes = lpath
         properties: Properties | None = None
-        if os.path.isfile(lpath) and os.path.getsize(lpath) <= LENGTH:
+        if os.path.isfile(lpath) and os.path.getsize(lpath) <= PIECE_LENGTH:
             properties = properties_of(RealDisk().stat(lpath))
             source = Path(lpath).read_bytes()  # nothing worth resuming: it shares its requests with others
         self._client.upload(
@@ -507,7 +507,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
                 if not missing_ok:
                     raise
 
-        self._client.each(delete, names, AT_ONCE)
+        self._client.each(delete, names, PARALLEL_FILES)
 
     def rm_file(self, path: str) -> None:
         """Raises FileNotFoundError."""
@@ -540,9 +540,9 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
                 self._delete([name])
             more = True
             while more:
-                infos = self._client.list(under(name), PAGE)
+                infos = self._client.list(under(name), PAGE_SIZE)
                 self._delete(info.name for info in infos)
-                more = len(infos) == PAGE
+                more = len(infos) == PAGE_SIZE
             if "/" not in name:
                 self._client.folders.remove_emptied(name)
 

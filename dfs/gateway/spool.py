@@ -25,7 +25,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from dfs.client.errors import LocalFileError
-from dfs.client.upload.sources import READ
+from dfs.client.upload.sources import READ_LENGTH
 from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.errors import Busy
 from dfs.runtime.errors import DeadlineExceeded
@@ -164,7 +164,7 @@ class SpoolFile:
         self._file = file
         self._key = key
         self._encryptor = self._cipher_at(0)
-        self._crcs: list[int] = []  # of each block of READ plain bytes
+        self._crcs: list[int] = []  # of each block of READ_LENGTH plain bytes
         self._length = 0
 
     def _cipher_at(self, offset: int) -> CipherContext:
@@ -173,7 +173,7 @@ class SpoolFile:
         return Cipher(algorithms.AES(self._key), modes.CTR(counter)).encryptor()
 
     async def append(self, pieces: Sequence[bytes]) -> None:
-        """Write the pieces, none of which may cross a multiple of READ.  Raises Busy."""
+        """Write the pieces, none of which may cross a multiple of READ_LENGTH.  Raises Busy."""
         try:
             await self._spool.run(self._folder, self._write_or_close, pieces)
         except OSError as error:
@@ -191,8 +191,8 @@ class SpoolFile:
     def _write(self, pieces: Sequence[bytes]) -> None:
         _require_room(self._file.fileno(), LEFT_FREE + sum(map(len, pieces)))
         for piece in pieces:
-            within = self._length % READ
-            assert 0 < len(piece) <= READ - within
+            within = self._length % READ_LENGTH
+            assert 0 < len(piece) <= READ_LENGTH - within
             self._crcs.append(crc32c(piece, self._crcs.pop() if within else 0))
             self._length += len(piece)
 
@@ -209,14 +209,14 @@ class SpoolFile:
 
     def read(self, offset: int, length: int) -> memoryview:
         """Read and verify a range.  Blocks: runs on a thread.  Raises LocalFileError."""
-        first, within = divmod(offset, READ)
-        blocks = [self._block(number) for number in range(first, (offset + length - 1) // READ + 1)]
+        first, within = divmod(offset, READ_LENGTH)
+        blocks = [self._block(number) for number in range(first, (offset + length - 1) // READ_LENGTH + 1)]
         return memoryview(b"".join(blocks))[within : within + length]
 
     def _block(self, number: int) -> bytes:
-        start = number * READ
+        start = number * READ_LENGTH
         try:
-            stored = os.pread(self._file.fileno(), min(READ, self._length - start), start)
+            stored = os.pread(self._file.fileno(), min(READ_LENGTH, self._length - start), start)
         except (OSError, ValueError) as error:  # the second if its request has ended meanwhile
             raise LocalFileError(f"the gateway cannot read the body from its disk: {error}", "send it again") from error
         block = self._cipher_at(start).update(stored)

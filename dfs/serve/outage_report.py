@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from dfs.client.admin.status import ask
 from dfs.client.errors import DFSError
-from dfs.client.health.outages import PASSING, SYMPTOMS, problem_of, rank
+from dfs.client.health.outages import SYMPTOMS, TRANSIENT_CAUSES, problem_of, rank
 from dfs.protocol.messages import Done, OutageCause, ReportOutage, ServeOutage
 from dfs.runtime.concurrency import gather
 from dfs.runtime.interfaces import Runtime
@@ -70,7 +70,9 @@ class OutageReporter:
 
     def note_error(self, message: str) -> None:
         """The members answer, but a request of the round has failed."""
-        is_explained = self._has_logged_error or (self._logged is not None and self._logged.cause not in PASSING)
+        is_explained = self._has_logged_error or (
+            self._logged is not None and self._logged.cause not in TRANSIENT_CAUSES
+        )
         if self._duration() > STUCK_AFTER and not is_explained:
             self._has_logged_error = True
             self._log(message)
@@ -78,7 +80,7 @@ class OutageReporter:
     async def note_outage(self, outage: ServeOutage, members: Iterable[str]) -> None:
         """:param members: the addresses of those that answer."""
         duration = self._duration()
-        is_still_passing = self._logged is not None and {self._logged.cause, outage.cause} <= PASSING
+        is_still_passing = self._logged is not None and {self._logged.cause, outage.cause} <= TRANSIENT_CAUSES
         if is_still_passing:  # what follows it may be a mere election, and gets its time too
             self.restart_clock()
         elif duration > STUCK_AFTER and _is_news(outage, self._logged):
@@ -107,8 +109,8 @@ class OutageReporter:
 
 def _is_news(outage: ServeOutage, logged: ServeOutage | None) -> bool:
     """Whether it is worth another message, because the advice that was given before no longer holds."""
-    if logged is None or logged.cause in PASSING:
+    if logged is None or logged.cause in TRANSIENT_CAUSES:
         return True
     if OutageCause.FORKED in (outage.cause, logged.cause):
         return logged.cause != OutageCause.FORKED
-    return outage.cause not in PASSING and rank(outage) < rank(logged)
+    return outage.cause not in TRANSIENT_CAUSES and rank(outage) < rank(logged)

@@ -157,7 +157,7 @@ class ReadTests(Case):
             self.holder(position).kill()
             self.assertEqual(self.read(512 * KIB + PIECE, PIECE), 4 * PIECE)
             self.assertEqual(self.read(PIECE, PIECE), PIECE)
-        self.patch(shards, "WINDOW", 3 * PIECE)
+        self.patch(shards, "DECODE_WINDOW", 3 * PIECE)
         for offset, length in ((512 * KIB - 5, 10), (MIB - 1, 2), (512 * KIB, 512 * KIB), (1, 2 * MIB - 4)):
             self.read(offset, length)
         self.holder(3).kill()

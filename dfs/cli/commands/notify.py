@@ -12,8 +12,8 @@ from dfs.cli.output import print_json, printable, table
 from dfs.client.admin.notify import NO_SENDER
 from dfs.client.api import Client
 from dfs.client.errors import BadRequest
-from dfs.client.event_rules import WORDS, arn_of, events_from_words, words_of
-from dfs.client.events.sender import LONGEST_PAUSE
+from dfs.client.event_rules import SHORT_NAMES, arn_of, events_from_words, words_of
+from dfs.client.events.sender import MAX_BACKOFF
 from dfs.protocol.messages import Delivery, EventRule, Notifications, NotifyTarget
 from dfs.runtime.settings import pasted
 
@@ -50,7 +50,7 @@ async def skip(client: Client, options: argparse.Namespace) -> int:
         print_json({"target": delivery.target.name, "skipped": delivery.stuck.name})
     else:
         name = printable(delivery.stuck.name)
-        print(f"{delivery.target.name} will not get the event of {name}; later ones follow within {LONGEST_PAUSE:g} s")
+        print(f"{delivery.target.name} will not get the event of {name}; later ones follow within {MAX_BACKOFF:g} s")
     return 0
 
 
@@ -178,7 +178,9 @@ def _events_flags(parser: Parser) -> None:
   dfs notify events photos --to app --suffix .jpg     add one"""
     parser.add_argument("bucket", type=flags.prefix, help="the name of a bucket")
     parser.add_argument("--to", metavar="NAME", help="add a rule for the target of this name")
-    parser.add_argument("--on", metavar="EVENTS", help=f"of {','.join(WORDS)}, or S3's names (default: put,delete)")
+    parser.add_argument(
+        "--on", metavar="EVENTS", help=f"of {','.join(SHORT_NAMES)}, or S3's names (default: put,delete)"
+    )
     parser.add_argument("--prefix", help="only keys that begin so, without the bucket's name")
     parser.add_argument("--suffix", help="only keys that end so")
     parser.add_argument("--off", action="store_true", help="remove all rules, or with --to those of that target")

@@ -20,7 +20,7 @@ from dfs.cli.output import print_error, print_json, printable, show_time
 from dfs.client.api import Client
 from dfs.client.errors import Unavailable
 from dfs.client.events.documents import s3_record
-from dfs.client.events.sender import FIRST_PAUSE, LONGEST_PAUSE
+from dfs.client.events.sender import FIRST_BACKOFF, MAX_BACKOFF
 from dfs.client.folders import under
 from dfs.client.watch import FileEvent, batches
 from dfs.disk.errors import DiskError
@@ -91,7 +91,7 @@ async def watch(client: Client, options: argparse.Namespace, runtime: Runtime) -
             if options.once:
                 raise
             print_error(0, error.message, "trying again; no change is missed", options.json)
-            await pause(runtime.reactor, FIRST_PAUSE)
+            await pause(runtime.reactor, FIRST_BACKOFF)
 
 
 async def _show(event: FileEvent, options: argparse.Namespace, runtime: Runtime) -> None:
@@ -114,7 +114,7 @@ async def _deliver(event: FileEvent, webhook: Webhook, options: argparse.Namespa
         return
     name = "ObjectCreated:Put" if event.kind is ChangeKind.PUT else "ObjectRemoved:Delete"
     document = {"Records": [s3_record(event, name, "dfs-watch")]}
-    delay = FIRST_PAUSE
+    delay = FIRST_BACKOFF
     told = ""
     while reason := (await runtime.threads.run(webhook.post, [document]))[1]:
         message = f"the webhook did not take the event of {event.name!r}: {reason}"
@@ -123,7 +123,7 @@ async def _deliver(event: FileEvent, webhook: Webhook, options: argparse.Namespa
         if reason != told:
             print_error(0, message, "trying again until it does", options.json)
         await pause(runtime.reactor, delay)
-        delay = min(2 * delay, LONGEST_PAUSE)
+        delay = min(2 * delay, MAX_BACKOFF)
         told = reason
     if told:
         print_error(0, "the webhook takes events again", "", options.json)

@@ -10,7 +10,7 @@ from dfs.cli.command import Command
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
 from dfs.client.admin.invitations import (
-    LIFETIME,
+    INVITATION_LIFETIME,
     LOGIN_PREFIX,
     PREFIX,
     invitation_line,
@@ -34,7 +34,7 @@ async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) 
     login = await make_invitation(client.users, runtime)
     line = invitation_line(login)
     if options.json:
-        print_json({"invitation": line, "user": login.user, "seconds": LIFETIME})
+        print_json({"invitation": line, "user": login.user, "seconds": INVITATION_LIFETIME})
         return 0
     print(line, flush=True)
     print(

@@ -207,7 +207,7 @@ class SpaceTests(test_history.HistoryCase):
 
     def test_thin_image(self):
         """Samples that fall into its holes do not make a file look smaller than it is."""
-        self.patch(begin, "WORTH_ASKING", MIB)
+        self.patch(begin, "MIN_CHECKED_LENGTH", MIB)
         self.leave(6 * MIB)
         path = self.cluster.clients[0].put_local(b"x" * 12 * MIB + bytes(116 * MIB))
         disk = self.cluster.clients[0].host.disk
@@ -217,7 +217,7 @@ class SpaceTests(test_history.HistoryCase):
 
     def test_written_zeros(self):
         """They are not held against a file.  Only samples are read of one that is too large without them."""
-        self.patch(begin, "WORTH_ASKING", MIB)
+        self.patch(begin, "MIN_CHECKED_LENGTH", MIB)
         self.patch(begin, "SAMPLES", 16)
         self.leave(fits := 6 * MIB)
         client = self.cluster.clients[0]

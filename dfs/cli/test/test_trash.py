@@ -40,8 +40,8 @@ class RoomTests(TrashCase):
 
     def test_undo_of_many(self):
         """Steps that do not fit into memory are all done."""
-        self.patch(undo, "BATCH", 2)
-        self.patch(undo, "IN_MEMORY", 1)
+        self.patch(undo, "BATCH_SIZE", 2)
+        self.patch(undo, "MAX_MEMORY", 1)
         before = self.contents()
         line = self.dfs("rm -r p").partition("to undo this: dfs ")[2]
         self.put("p/0", b"new")

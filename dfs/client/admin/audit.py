@@ -19,10 +19,10 @@ from dfs.protocol import messages as m
 from dfs.protocol.audit_lines import Line, lines_of, time_text
 from dfs.protocol.errors import UnknownRequest
 
-TIMEOUT = 20.0
+PAGE_TIMEOUT = 20.0
 MAX_LINE = 8 << 20  # bytes; a longer one was damaged
-TIME = slice(10, 39)  # where each line has its time
-END = (1 << 64) - 1  # above every position
+TIME_FIELD = slice(10, 39)  # where each line has its time
+END_POSITION = (1 << 64) - 1  # above every position
 
 
 class GapKind(enum.Enum):
@@ -116,7 +116,7 @@ class AuditReader:
         spans = []
         for member in members:
             try:
-                spans.append((member, await self._page(member, END)))
+                spans.append((member, await self._page(member, END_POSITION)))
             except UnknownRequest:  # an older release
                 spans.append((member, m.AuditedChangePage((), 0, 0, 0, m.GapCause.NOT_RECORDED)))
             except DFSError as error:
@@ -124,7 +124,7 @@ class AuditReader:
         return spans
 
     async def _page(self, member: m.MetaMember, position: int) -> m.AuditedChangePage:
-        page = await self._context.caller.call_member(member.address, m.ListAuditedChanges(position), TIMEOUT)
+        page = await self._context.caller.call_member(member.address, m.ListAuditedChanges(position), PAGE_TIMEOUT)
         assert isinstance(page, m.AuditedChangePage)
         return page
 
@@ -165,7 +165,7 @@ class AuditReader:
         first = self._first.encode()
         try:
             async for text in self._texts(member, of_refusals):
-                if text[TIME] >= first and (line := _parsed(text)) and line.get("position", -1) not in in_tables:
+                if text[TIME_FIELD] >= first and (line := _parsed(text)) and line.get("position", -1) not in in_tables:
                     yield line | {"member": member.name}
         except DFSError as error:
             self._miss(member, error)
@@ -175,7 +175,7 @@ class AuditReader:
         rest = b""
         while True:
             request = m.ReadAudit(of_refusals, page.head, page.offset)
-            answer = await self._context.caller.call_member(member.address, request, TIMEOUT)
+            answer = await self._context.caller.call_member(member.address, request, PAGE_TIMEOUT)
             assert isinstance(answer, m.AuditPage)
             if answer.unwritten:
                 self._report(Gap(GapKind.LEFT_OUT, member=member.name, count=answer.unwritten))
@@ -218,7 +218,7 @@ def _parsed(text: bytes) -> Line | None:
 def _time_of(head: bytes) -> datetime | None:
     """The time of a file's first line, or None if that is damaged."""
     try:
-        return datetime.fromisoformat(head[TIME].decode())
+        return datetime.fromisoformat(head[TIME_FIELD].decode())
     except ValueError:
         return None
 

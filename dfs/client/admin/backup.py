@@ -24,7 +24,7 @@ from dfs.protocol.errors import ClusterFull, InternalError, Unavailable
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 from dfs.runtime.concurrency import pause
 
-PARALLEL = 2  # chunks in flight
+PARALLEL_CHUNKS = 2  # chunks in flight
 REPORTS_TIMEOUT = 30.0  # seconds to wait until a new leader knows the space of all disks
 
 
@@ -50,7 +50,14 @@ class MetadataBackups:
         opened = await context.ask(m.OpenTables(reader), m.TablesOpened)
         stored: list[m.FileInfo] = []
         options = UploadOptions(
-            m.BACKUP_NAME, CHUNK_SIZE, copies, PARALLEL, False, part=m.BACKUP_PART, spec=spec, committed=stored.append
+            m.BACKUP_NAME,
+            CHUNK_SIZE,
+            copies,
+            PARALLEL_CHUNKS,
+            False,
+            part=m.BACKUP_PART,
+            spec=spec,
+            committed=stored.append,
         )
         await upload_stream(context, from_iterator(self._sealed(reader, opened), CHUNK_SIZE), options, None)
         length = await self._read_back(stored[0], opened)
@@ -114,7 +121,7 @@ class MetadataBackups:
             await runtime.threads.run(check.receive, piece)
 
         try:
-            await download_to_stream(context, info, take, PARALLEL, Meter(runtime.reactor.seconds, None, None))
+            await download_to_stream(context, info, take, PARALLEL_CHUNKS, Meter(runtime.reactor.seconds, None, None))
             check.finish()
         except ValueError as error:
             hint = "try again; if it fails again, look at `dfs status` and the leader's disk"

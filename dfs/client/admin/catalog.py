@@ -34,8 +34,8 @@ Key = TypeVar("Key")
 Value = TypeVar("Value")
 
 CACHE_KIB = 32 << 10
-PAGE = 256
-NONCE = 12
+PAGE_SIZE = 256
+NONCE_LENGTH = 12
 
 Naming = tuple[str, str]
 """The name under which a file is to be recovered, and the reason if that is not its own."""
@@ -107,7 +107,7 @@ class _SealedStore:
         self._nonces = count()
 
     def put(self, key: bytes, value: object) -> None:
-        nonce = next(self._nonces).to_bytes(NONCE)
+        nonce = next(self._nonces).to_bytes(NONCE_LENGTH)
         self._store.apply(Batch({key: nonce + self._cipher.encrypt(nonce, pickle.dumps(value), key)}))
 
     def get(self, key: bytes) -> object:
@@ -117,12 +117,12 @@ class _SealedStore:
     def values(self, prefix: bytes) -> Iterator[object]:
         """In the order of their keys."""
         start = prefix
-        while pairs := self._store.scan(start, prefix_end(prefix), PAGE):
+        while pairs := self._store.scan(start, prefix_end(prefix), PAGE_SIZE):
             yield from (self._opened(*pair) for pair in pairs)
             start = pairs[-1][0] + b"\0"
 
     def _opened(self, key: bytes, sealed: bytes) -> object:
-        return pickle.loads(self._cipher.decrypt(sealed[:NONCE], sealed[NONCE:], key))  # noqa: S301 - we sealed it
+        return pickle.loads(self._cipher.decrypt(sealed[:NONCE_LENGTH], sealed[NONCE_LENGTH:], key))  # noqa: S301 - we sealed it
 
     def close(self) -> None:
         self._store.close()

@@ -12,7 +12,7 @@ from dfs.protocol.messages import FileInfo, Survey, SurveyPage
 from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.values import LOST
 
-ROWS = 500
+PAGE_SIZE = 500
 
 Ask = Callable[[object], Awaitable[object]]
 
@@ -79,7 +79,7 @@ async def _recorded_files(ask: Ask, ids: range) -> AsyncIterator[RecordedFile]:
     after = (position(ids.start, 0) - 1).to_bytes(12) if ids.start else b""
     current = None
     while True:
-        page = await ask(Survey(after, ROWS))
+        page = await ask(Survey(after, PAGE_SIZE))
         if not isinstance(page, SurveyPage):
             raise BadRequest("the metadata does not list its files")
         files = [file for file in page.files if file.info.file_id < ids.stop]

@@ -26,7 +26,7 @@ CORRUPT = frozenset((Damage.UNSOUND, Damage.LOST, Damage.BROKEN, Damage.CORRUPT,
 UNCOUNTED = frozenset((NodeState.DEAD, NodeState.DRAINED))
 """Holders that stay on record after their replica has been replaced."""
 
-BATCH = 8
+CHUNKS_PER_READER = 8
 """Chunks for each reader of a deep check, after which the findings are told."""
 
 
@@ -76,7 +76,7 @@ async def check_files(
     report = Report()
     last_affected = None
     has_failed: dict[str, bool] = {}  # the disks of suspect servers
-    async for part, of_replicas in _read(parts(context, prefix), replicas, BATCH * parallel if deep else 0):
+    async for part, of_replicas in _read(parts(context, prefix), replicas, CHUNKS_PER_READER * parallel if deep else 0):
         findings = record.take(part)
         for finding in [] if deep else on_suspect_servers(part):
             if finding.node not in has_failed:

@@ -17,7 +17,7 @@ from dfs.protocol.messages.machines import INVITED, is_invitation
 from dfs.runtime.address import parse_address
 from dfs.runtime.interfaces import Runtime
 
-LIFETIME = 3600.0
+INVITATION_LIFETIME = 3600.0
 PREFIX = "invite1:"
 LOGIN_PREFIX = f"login1:{INVITED}"
 
@@ -28,7 +28,7 @@ async def make_invitation(users: Users, runtime: Runtime) -> Login:
         if is_invitation(account.user) and not account.keys:
             with suppress(FileNotFound):
                 await users.remove(account.user.name)
-    return await users.add(f"{INVITED}{runtime.entropy(4).hex()}", lifetime=LIFETIME)
+    return await users.add(f"{INVITED}{runtime.entropy(4).hex()}", lifetime=INVITATION_LIFETIME)
 
 
 def invitation_line(login: Login) -> str:

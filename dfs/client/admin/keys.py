@@ -25,7 +25,7 @@ from dfs.protocol.security.ring import Ring
 from dfs.protocol.values import Role
 from dfs.runtime.interfaces import Runtime
 
-POLL = 0.25
+POLL_INTERVAL = 0.25
 ROTATION_SUFFIX = ".tmp"  # not ".new", with which `dfs serve` may update the same key file meanwhile
 
 
@@ -104,7 +104,7 @@ class Rotation:
                     f"{', '.join(late) or 'the leader'} did not take the new key within {self._patience:g} s",
                     hint="its log says why; then run the same command again",
                 )
-            await deferLater(reactor, POLL)
+            await deferLater(reactor, POLL_INTERVAL)
 
     async def _ask(self, request: object) -> Any:
         return await self._caller.call(request, timeout=10.0, patience=self._patience)

@@ -23,10 +23,10 @@ from dfs.protocol.messages import (
 )
 from dfs.runtime.concurrency import cancellable, pause
 
-POLL = 0.2
+POLL_INTERVAL = 0.2
 """Seconds between questions how far a learner is."""
 
-LEADER_WAIT = 2.0
+LEADER_TIMEOUT = 2.0
 """Seconds that the leader has to answer; after that the answer of any member is taken."""
 
 
@@ -54,7 +54,7 @@ class Membership:
     async def members(self) -> Members:
         """The members as the leader knows them, or during an election as any member knows them.  Raises Unavailable."""
         try:
-            return await self._of_leader(LEADER_WAIT)
+            return await self._of_leader(LEADER_TIMEOUT)
         except Unavailable:
             return await self._context.ask(GetMembers(False), Members)
 
@@ -90,7 +90,7 @@ class Membership:
                 since = reactor.seconds()
             elif reactor.seconds() - since > patience:
                 raise _stuck(member, found.last_index, patience)
-            await pause(reactor, POLL)
+            await pause(reactor, POLL_INTERVAL)
 
     async def promote(self, name: str) -> Members:
         """Let a learner vote.  Raises NoSuchMember, Unavailable while it has not caught up."""

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from attrs import Factory, define
 from twisted.internet.defer import Deferred
 
-from dfs.client.admin.status import TIMEOUT, Look, Via, alarms_of, ask, best_view, look, outages_of
+from dfs.client.admin.status import STATUS_TIMEOUT, Look, Via, alarms_of, ask, best_view, look, outages_of
 from dfs.client.context import Context
 from dfs.client.errors import DFSError
 from dfs.client.folders import Folders
@@ -266,7 +266,7 @@ class Monitor:
 
     async def _if_answered(self, question: Coroutine[Any, Any, None]) -> None:
         try:
-            await deadline(Deferred.fromCoroutine(question), TIMEOUT, self._context.runtime.reactor)
+            await deadline(Deferred.fromCoroutine(question), STATUS_TIMEOUT, self._context.runtime.reactor)
         except (DFSError, DeadlineExceeded):
             return  # it is away: its series are missing, which is how Prometheus says so
 
@@ -285,7 +285,7 @@ class Monitor:
         pool = self._context.pool
         connection = await cancellable(pool.acquire(node["address"], node["name"]), pool.release)
         try:
-            answer = await cancellable(connection.call(GetChunkMetrics(), TIMEOUT))
+            answer = await cancellable(connection.call(GetChunkMetrics(), STATUS_TIMEOUT))
         finally:
             pool.release(connection)
         assert isinstance(answer, Metrics)

@@ -26,7 +26,7 @@ from dfs.protocol.messages import (
     RequireEncryption,
 )
 
-PAGE = 1000
+PAGE_SIZE = 1000
 
 
 class Operator:
@@ -40,7 +40,7 @@ class Operator:
         found: list[NodeInfo] = []
         after: int | None = 0
         while after is not None:
-            page = await self._context.ask(ListNodes(after, PAGE), NodePage)
+            page = await self._context.ask(ListNodes(after, PAGE_SIZE), NodePage)
             found += page.nodes
             after = page.after
         return found
@@ -66,12 +66,12 @@ class Operator:
         """How many chunks lack copies, and how fast they are being repaired."""
         return await self._context.ask(GetRedundancy(), Redundancy)
 
-    async def events(self, after: int = 0, limit: int = PAGE) -> AsyncIterator[Event]:
+    async def events(self, after: int = 0, limit: int = PAGE_SIZE) -> AsyncIterator[Event]:
         """List at most ``limit`` events with a sequence number above ``after``, oldest first.  With ``after`` 0 these
         are the newest events; the very first event of a cluster may then be left out."""
         while limit > 0:
-            page = await self._context.ask(ListEvents(after, min(limit, PAGE)), EventPage)
-            if after == 0 and len(page.events) == PAGE < limit:  # so many begin further back
+            page = await self._context.ask(ListEvents(after, min(limit, PAGE_SIZE)), EventPage)
+            if after == 0 and len(page.events) == PAGE_SIZE < limit:  # so many begin further back
                 after = max(page.events[-1].sequence - limit, page.oldest - 1, 1)
                 continue
             for event in await self._with_wall_times(page.events):

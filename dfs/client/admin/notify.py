@@ -14,7 +14,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.messages.notify import MAX_TARGET_LENGTH
 from dfs.runtime.concurrency import pause
 
-TEST_WAIT = 45.0  # seconds: enough for a new sender to take over, and for a target to time out
+TEST_TIMEOUT = 45.0  # seconds: enough for a new sender to take over, and for a target to time out
 NO_SENDER = "no gateway runs, and notifications are sent by a gateway"
 
 
@@ -86,7 +86,7 @@ class Notify:
     async def test(self) -> m.Notifications:
         """Have the gateway send a test to every target, and return what became of it."""
         reactor = self._context.runtime.reactor
-        end = reactor.seconds() + TEST_WAIT
+        end = reactor.seconds() + TEST_TIMEOUT
         found = await self._context.ask(m.GetNotifications(test=True), m.Notifications)
         while found.deliveries and (found.tested != found.test or not found.test):
             if reactor.seconds() > end:

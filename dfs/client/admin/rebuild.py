@@ -70,10 +70,10 @@ from dfs.runtime.interfaces import Runtime
 
 Item = TypeVar("Item")
 
-PAGE = 256
+PAGE_SIZE = 256
 """Files that are taken from the catalog at once."""
 
-TOGETHER = 16
+PARALLEL_FILES = 16
 """Files recorded, or recipes read, at the same time."""
 
 NO_FORKS = EndForks(())
@@ -384,8 +384,8 @@ class Rebuild:
 
         recipes = []
         contents = list(holders)
-        for first in range(0, len(contents), TOGETHER):
-            some = contents[first : first + TOGETHER]
+        for first in range(0, len(contents), PARALLEL_FILES):
+            some = contents[first : first + PARALLEL_FILES]
             found = await gather(self._runtime.reactor, (self._read_recipe(holders[content]) for content in some))
             recipes += [(content, recipe) for content, recipe in zip(some, found, strict=True) if recipe is not None]
 
@@ -404,7 +404,7 @@ class Rebuild:
                 return recipe
         return None
 
-    async def _pages(self, items: Iterator[Item], size: int = PAGE) -> AsyncIterator[list[Item]]:
+    async def _pages(self, items: Iterator[Item], size: int = PAGE_SIZE) -> AsyncIterator[list[Item]]:
         """Take items from an iterator of the catalog, on its executor."""
         while page := await self._executor.run(list, islice(items, size)):
             yield page
@@ -419,12 +419,12 @@ class Rebuild:
                 if file.candidate.part == BACKUP_PART:
                     await self._recover_backup(metadata, file.candidate)
             files = [file for file in files if file.candidate.part != BACKUP_PART]
-            for first in range(0, len(files), TOGETHER):
-                await self._recover_some(metadata, files[first : first + TOGETHER])
+            for first in range(0, len(files), PARALLEL_FILES):
+                await self._recover_some(metadata, files[first : first + PARALLEL_FILES])
             done += len(page)
             self._progress.report("files recorded", done, max(done, self._found))
 
-        async for lists in self._pages(catalog.composed_files(), TOGETHER):
+        async for lists in self._pages(catalog.composed_files(), PARALLEL_FILES):
             await gather(self._runtime.reactor, (self._recover_list(metadata, each) for each in lists))
 
     async def _still_held(self, files: Sequence[PlainFile]) -> Sequence[PlainFile]:

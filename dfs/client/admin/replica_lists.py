@@ -47,7 +47,7 @@ Row = TypeVar("Row")
 
 FOOTER_PAGE = 200
 INDEX_PAGE = MAX_INDEX_PAGE // 4
-SLICE = 256  # replicas that are put together in one turn of the reactor
+REPLICAS_PER_TURN = 256  # replicas that are put together in one turn of the reactor
 CALL_TIMEOUT = 30.0
 PROGRESS_INTERVAL = 30.0
 ALL_IDS = range(1 << 64)
@@ -351,7 +351,7 @@ class ReplicaLists:
                     histories = Histories(held.file_id)
                 histories.add(held.index, [replica for _, replica in chunk])
                 replicas += chunk
-                if len(replicas) >= SLICE:
+                if len(replicas) >= REPLICAS_PER_TURN:
                     yield Footers(replicas, files)
                     replicas = []
                     files = []

@@ -57,22 +57,24 @@ Answer = TypeVar("Answer")
 Via = Login | LeaderCaller | None
 """A login for connections of their own, or a caller whose connections are kept, for who asks again and again."""
 
-TIMEOUT = 2.0
-GRACE = 0.5  # seconds that the others have once one has answered
+STATUS_TIMEOUT = 2.0
+STRAGGLER_TIMEOUT = 0.5  # seconds that the others have once one has answered
 
 
 async def ask(runtime: Runtime, address: str, request: object, kind: type[Answer], via: Via = None) -> Answer:
     """Send a request to one node.  The default login is the one saved for its cluster.  Raises DFSError."""
     if via is not None and not isinstance(via, Login):
-        return cast(Answer, await cancellable(Deferred.fromCoroutine(via.call_member(address, request, TIMEOUT))))
+        return cast(
+            Answer, await cancellable(Deferred.fromCoroutine(via.call_member(address, request, STATUS_TIMEOUT)))
+        )
     identity = with_login(Identity(Role.CLIENT, "status", b"", runtime.entropy(16), b""), via)
     connection = await cancellable(
-        connect(runtime, address, identity, Purpose.CONTROL, timeout=TIMEOUT), lambda late: late.close()
+        connect(runtime, address, identity, Purpose.CONTROL, timeout=STATUS_TIMEOUT), lambda late: late.close()
     )
     try:
         if via is None and (found := await runtime.threads.run(logins.find, connection.cluster, [address])):
             return await ask(runtime, address, request, kind, found)
-        answer = await cancellable(connection.call(request, TIMEOUT))
+        answer = await cancellable(connection.call(request, STATUS_TIMEOUT))
     finally:
         connection.close()
     if not isinstance(answer, kind):
@@ -125,9 +127,9 @@ async def _ask_each(runtime: Runtime, addresses: list[str], problems: dict[str, 
         asking += [Deferred.fromCoroutine(one(address)) for address in addresses]
         everyone = DeferredList(asking, consumeErrors=True)
         await cancellable(DeferredList([after(everyone), enough], fireOnOneCallback=True, consumeErrors=True))
-        await at_most(runtime.reactor, GRACE, after(everyone))
+        await at_most(runtime.reactor, STRAGGLER_TIMEOUT, after(everyone))
         if (leader := _address(views, followed_by(views))) and leader in addresses:  # a slow leader is no election
-            await at_most(runtime.reactor, 2 * TIMEOUT, after(asking[addresses.index(leader)]))
+            await at_most(runtime.reactor, 2 * STATUS_TIMEOUT, after(asking[addresses.index(leader)]))
         for address, each in zip(addresses, asking, strict=True):
             if not each.called:
                 looking = runtime.names.is_looking(parse_address(address).host)

@@ -14,7 +14,7 @@ from dfs.protocol.messages import FileInfo, Survey, SurveyedChunk, SurveyedNode,
 from dfs.protocol.redundancy import Scheme, piece_length
 from dfs.protocol.values import NodeState
 
-ROWS = 500
+PAGE_SIZE = 500
 MAX_SEEN = 200_000  # ids that are remembered, so that shared content is shown once
 
 
@@ -93,6 +93,6 @@ async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
 
 
 async def _pages(context: Context, prefix: str) -> AsyncIterator[SurveyPage]:
-    yield (page := await context.ask(Survey(b"", ROWS, prefix), SurveyPage))
+    yield (page := await context.ask(Survey(b"", PAGE_SIZE, prefix), SurveyPage))
     while page.next:
-        yield (page := await context.ask(Survey(page.next, ROWS, prefix), SurveyPage))
+        yield (page := await context.ask(Survey(page.next, PAGE_SIZE, prefix), SurveyPage))

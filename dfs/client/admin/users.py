@@ -36,7 +36,7 @@ from dfs.protocol.security.logins import access_key_id as id_of
 
 SIGNING_KEY_LIFE = 5.0  # seconds for which a signing key is not asked for again
 MAX_SIGNING_KEYS = 1024
-TRIES = 20  # of a change that other admins get in the way of
+MAX_ATTEMPTS = 20  # of a change that other admins get in the way of
 
 Allow = Iterable[str | Rule]
 
@@ -299,7 +299,7 @@ class Users:
         """Attach and detach policies by name, or disable and enable all of a user's keys.  Returns the former terms."""
         added = _attached(attach)
         removed = _attached(detach)
-        for _ in range(TRIES):
+        for _ in range(MAX_ATTEMPTS):
             former = (await self.get(name)).terms
             policies = _attached({*former.policies, *added}.difference(removed))
             terms = m.UserTerms(policies, former.disabled if disabled is None else disabled)

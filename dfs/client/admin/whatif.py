@@ -14,7 +14,7 @@ from attrs import define, field, frozen
 from dfs.client.admin.survey import Part
 from dfs.protocol.messages import BACKUP_NAME, SurveyedNode
 
-NAMED = 100
+MAX_NAMED_FILES = 100
 """Files that are named in a report; the others are counted."""
 
 
@@ -90,7 +90,7 @@ class WhatIf:
         losses.files_single += self._file_single
         if self._file_lost and part.is_past:
             losses.past_files_lost += 1
-        elif self._file_lost and len(losses.names) < NAMED:
+        elif self._file_lost and len(losses.names) < MAX_NAMED_FILES:
             losses.names.append(part.info.name)
         if part.info.name == BACKUP_NAME:
             self.backups += 1

@@ -26,7 +26,7 @@ from dfs.protocol.messages import (
 from dfs.runtime.concurrency import cancellable
 
 #: The request for the leader: the same for any member, and its answer.
-AT: dict[type[Any], tuple[type[Any], type[Any]]] = {
+FOLLOWER_READS: dict[type[Any], tuple[type[Any], type[Any]]] = {
     GetFile: (GetFileAt, FileAt),
     ListChunks: (ListChunksAt, ChunkPageAt),
     ListFiles: (ListFilesAt, FilePageAt),
@@ -46,7 +46,7 @@ class AnyMember:
 
     async def ask(self, request: object, patience: float) -> object:
         """The answer of a member that is as far as any that answered before.  Raises DFSError."""
-        wrapper, expected = AT[type(request)]
+        wrapper, expected = FOLLOWER_READS[type(request)]
         at_least = self.seen
         found: Any = await cancellable(self.caller.call(wrapper(at_least, request), patience=patience, anyone=True))
         if not isinstance(found, expected) or found.applied < at_least:

@@ -18,7 +18,7 @@ from dfs.client.context.login import LoginSearch
 from dfs.client.context.policies import Policies
 from dfs.client.context.read_rates import ReadRates
 from dfs.client.context.session import Session, is_dated
-from dfs.client.context.shared_memory import SPARE, SharedMemory
+from dfs.client.context.shared_memory import SMALL_FILE_RESERVE, SharedMemory
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.probes import large_messages_lost
@@ -62,11 +62,11 @@ LONG_STREAMS = 4
 DECODING_MEMORY = 32 << 20
 """Bytes of shards that are held at once to decode ranges."""
 
-LARGE = 1 << 20
+LARGE_TRANSFER = 1 << 20
 """Bytes of a transfer from which on it pays to look for the nearest server, and its time tells a rate."""
 
 FEW_SERVERS = 8
-HELLO = 0.02  # seconds that a server may need for Hello, besides the round trips
+HELLO_SECONDS = 0.02  # seconds that a server may need for Hello, besides the round trips
 
 
 @define
@@ -78,7 +78,7 @@ class Obstacle:
     noted: float = 0.0
 
 
-RECENT = 3.0
+OBSTACLE_TTL = 3.0
 """Seconds after which a reason that was not noted again is past: pauses between tries are shorter."""
 
 
@@ -121,7 +121,7 @@ class Context:
     hedge_after: float = 1.0
     any_member: AnyMember | None = None
     upload_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(UPLOAD_MEMORY))
-    short_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(SPARE))
+    short_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(SMALL_FILE_RESERVE))
     search: LoginSearch = field(factory=LoginSearch)
     read_rates: ReadRates = field(factory=ReadRates)
     when: When | None = None  # names are read as they were then, and nothing can be changed
@@ -167,7 +167,7 @@ class Context:
     def obstacle(self, after: float) -> str:
         """Why something has not been done for more than ``after`` seconds, "" where nothing waits."""
         latest = self._latest
-        if latest.lasted > after and self.runtime.reactor.seconds() - latest.noted < RECENT:
+        if latest.lasted > after and self.runtime.reactor.seconds() - latest.noted < OBSTACLE_TTL:
             return latest.reason
         return (self.search.probe or self.caller).obstacle(after)
 
@@ -213,7 +213,7 @@ class Context:
             return
         if min(map(pool.paths.round_trip, servers)) == math.inf:
             await at_most(reactor, self.hedge_after, DeferredList(map(after, tries), True, consumeErrors=True))
-        wait = min(self.hedge_after, 2 * min(map(pool.paths.round_trip, servers)) + HELLO)
+        wait = min(self.hedge_after, 2 * min(map(pool.paths.round_trip, servers)) + HELLO_SECONDS)
         await at_most(reactor, wait, DeferredList(map(after, tries), consumeErrors=True))
 
     def mtu_error(self, addresses: Iterable[str]) -> Unavailable | None:

@@ -15,8 +15,8 @@ from dfs.runtime.concurrency import at_most, cancellable
 _log = Logger()
 
 REPORT_TIMEOUT = 5.0
-LIMIT = 64  # on their way at once; more are dropped, for the next reader reports them again
-AT_END = 1.0  # seconds that a client that is closed waits for those on their way
+MAX_IN_FLIGHT = 64  # on their way at once; more are dropped, for the next reader reports them again
+CLOSE_TIMEOUT = 1.0  # seconds that a client that is closed waits for those on their way
 
 
 class Reports:
@@ -29,7 +29,7 @@ class Reports:
 
     def send(self, report: ReportCorrupt) -> None:
         """Send a report, unless the same one is on its way."""
-        if report in self._running or len(self._running) >= LIMIT:
+        if report in self._running or len(self._running) >= MAX_IN_FLIGHT:
             return
         telling = cancellable(self._caller.call(report, patience=REPORT_TIMEOUT))
         self._running[report] = telling.addCallbacks(lambda _: None, self._not_told).addCallback(
@@ -47,4 +47,4 @@ class Reports:
     async def finish(self) -> None:
         """Wait a moment for the reports on their way, then cancel them."""
         if self._running:
-            await at_most(self._reactor, AT_END, DeferredList(list(self._running.values())))
+            await at_most(self._reactor, CLOSE_TIMEOUT, DeferredList(list(self._running.values())))

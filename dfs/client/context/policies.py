@@ -11,9 +11,9 @@ from dfs.protocol.values import CopiesChosenBy, FileSpec
 from dfs.runtime.concurrency import locked
 from dfs.runtime.locks import Lock
 
-FRESH = 10.0  # seconds for which a policy is trusted; the cluster converts what was written under a former one
+POLICY_TTL = 10.0  # seconds for which a policy is trusted; the cluster converts what was written under a former one
 MAX_CACHED_FOLDERS = 1024  # folders that are remembered
-NONE = FolderPolicy("", None)
+NO_POLICY = FolderPolicy("", None)
 
 
 class Policies:
@@ -49,18 +49,18 @@ class Policies:
     async def answer_for(self, name: str) -> FolderPolicy:
         """The leader's cached answer about the policy of a file's top folder."""
         folder = top_folder(name)
-        until, answer = self._known.get(folder, (-1.0, NONE))
+        until, answer = self._known.get(folder, (-1.0, NO_POLICY))
         return await locked(self._asking, lambda: self._look_up(folder)) if until < self._seconds() else answer
 
     def forget(self) -> None:
         self._known.clear()
 
     async def _look_up(self, folder: str) -> FolderPolicy:
-        until, answer = self._known.get(folder, (-1.0, NONE))
+        until, answer = self._known.get(folder, (-1.0, NO_POLICY))
         if until < self._seconds():
             answer = await self._ask(GetPolicy(folder), FolderPolicy)
             self.fast_shards = answer.fast_shards
             if len(self._known) >= MAX_CACHED_FOLDERS:
                 self.forget()
-            self._known[folder] = self._seconds() + FRESH, answer
+            self._known[folder] = self._seconds() + POLICY_TTL, answer
         return answer

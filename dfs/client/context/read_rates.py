@@ -8,8 +8,8 @@ from contextlib import contextmanager
 
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 
-MEMORY = 60.0  # seconds after which a slow server is tried again
-RATIO = 8
+RATE_TTL = 60.0  # seconds after which a slow server is tried again
+SLOW_RATIO = 8
 
 
 class ReadRates:
@@ -41,10 +41,10 @@ class ReadRates:
     def get(self, node: str, now: float) -> float | None:
         """A server's read rate, or None if there is no recent measurement."""
         found = self._rates.get(node)
-        return found[0] if found is not None and now - found[1] < MEMORY else None
+        return found[0] if found is not None and now - found[1] < RATE_TTL else None
 
     def slow(self, nodes: Iterable[str], now: float) -> set[str]:
         """The servers among ``nodes`` that are far slower than the fastest of them."""
-        known = {node: last[0] for node in nodes if (last := self._rates.get(node)) and now - last[1] < MEMORY}
+        known = {node: last[0] for node in nodes if (last := self._rates.get(node)) and now - last[1] < RATE_TTL}
         best = max(known.values(), default=0.0)
-        return {node for node, rate in known.items() if best > RATIO * rate}
+        return {node for node, rate in known.items() if best > SLOW_RATIO * rate}

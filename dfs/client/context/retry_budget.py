@@ -10,7 +10,7 @@ from dfs.client.context import Context
 from dfs.runtime.backoff import full_jitter
 from dfs.runtime.concurrency import pause
 
-LONGEST_PAUSE = 2.0
+MAX_BACKOFF = 2.0
 
 
 class RetryBudget:
@@ -62,4 +62,4 @@ class RetryBudget:
     def pause(self) -> Deferred[None]:
         """Fires when it is time for the next try."""
         runtime = self._context.runtime
-        return pause(runtime.reactor, full_jitter(runtime.random, self._first_pause, LONGEST_PAUSE)(next(self._pauses)))
+        return pause(runtime.reactor, full_jitter(runtime.random, self._first_pause, MAX_BACKOFF)(next(self._pauses)))

@@ -6,7 +6,7 @@ keeps it over all its retries; the floor tells the metadata which answers no one
 will ask for again.
 
 Metadata remembers 64 answers above the floor.  One slow operation keeps the floor low, and would be refused
-once 64 later ones have answers: so beyond WINDOW numbers above the floor another session is used.
+once 64 later ones have answers: so beyond SEQUENCE_WINDOW numbers above the floor another session is used.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from attrs import Factory, define
 from dfs.protocol.limits import FUTURE_MS
 from dfs.protocol.messages import Operation
 
-WINDOW = 64
+SEQUENCE_WINDOW = 64
 """Numbers of one session from its oldest open operation on."""
 
 IDLE_MS = 3_600_000
@@ -49,7 +49,7 @@ class _Numbers:
     @property
     def has_room(self) -> bool:
         """The next operation would be within the window."""
-        return not self.open or self.last + 1 - self.floor < WINDOW
+        return not self.open or self.last + 1 - self.floor < SEQUENCE_WINDOW
 
 
 class Session:

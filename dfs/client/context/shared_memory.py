@@ -19,16 +19,16 @@ from dfs.disk.interfaces import IMachine, ISharedMemory
 
 _log = Logger()
 
-PAGE = 4096
-SPARE = 8 << 20  # bytes for the slots of small files, for which a gateway counts twice their length anyway
-LARGEST = 1 << 30  # offsets have 32 bits
-IDLE = 5.0  # seconds after which unused memory goes back to the system
-HELD_OFF = 60.0  # seconds for which sockets are used after the servers did not store from shared memory
+PAGE_LENGTH = 4096
+SMALL_FILE_RESERVE = 8 << 20  # bytes for the slots of small files, for which a gateway counts twice their length anyway
+MAX_SIZE = 1 << 30  # offsets have 32 bits
+IDLE_TIMEOUT = 5.0  # seconds after which unused memory goes back to the system
+HOLD_OFF_SECONDS = 60.0  # seconds for which sockets are used after the servers did not store from shared memory
 
 
 def pages(length: int) -> int:
     """``length`` rounded up to whole pages."""
-    return -(-length // PAGE) * PAGE
+    return -(-length // PAGE_LENGTH) * PAGE_LENGTH
 
 
 @define(eq=False)
@@ -46,7 +46,7 @@ class SharedMemory:
     """
 
     def __init__(self, reactor: Any, machine: IMachine, size: int) -> None:
-        self.size = min(size, LARGEST)
+        self.size = min(size, MAX_SIZE)
         self.is_offered = False
         self._reactor = reactor
         self._machine = machine
@@ -70,8 +70,10 @@ class SharedMemory:
         fitting = [at for at, (start, end) in enumerate(self._gaps) if end - start >= length]
         if not fitting:
             return None
-        start, end = self._gaps[at := fitting[0 if length > SPARE else -1]]
-        offset, rest = (start, (start + length, end)) if length > SPARE else (end - length, (start, end - length))
+        start, end = self._gaps[at := fitting[0 if length > SMALL_FILE_RESERVE else -1]]
+        offset, rest = (
+            (start, (start + length, end)) if length > SMALL_FILE_RESERVE else (end - length, (start, end - length))
+        )
         self._gaps[at : at + 1] = [rest] if rest[0] < rest[1] else []
         self._in_use += 1
         return Slot(memory.address, offset, memory.view[offset : offset + length])
@@ -93,19 +95,19 @@ class SharedMemory:
 
     def hold_off(self, reason: str) -> None:
         _log.debug("shared memory is not used for a minute: {reason}", reason=reason)
-        self._held_off = self._reactor.seconds() + HELD_OFF
+        self._held_off = self._reactor.seconds() + HOLD_OFF_SECONDS
 
     def _open(self) -> ISharedMemory | None:
         try:
-            self._memory = self._machine.share_memory(size := pages(self.size) + SPARE)
+            self._memory = self._machine.share_memory(size := pages(self.size) + SMALL_FILE_RESERVE)
         except DiskError as error:
             self.hold_off(error.reason)
             return None
-        self._gaps, self._idle = [(0, size)], self._reactor.callLater(IDLE, self._release_if_idle)
+        self._gaps, self._idle = [(0, size)], self._reactor.callLater(IDLE_TIMEOUT, self._release_if_idle)
         return self._memory
 
     def _release_if_idle(self) -> None:
-        left = IDLE if self._in_use else self._used + IDLE - self._reactor.seconds()
+        left = IDLE_TIMEOUT if self._in_use else self._used + IDLE_TIMEOUT - self._reactor.seconds()
         if left > 0.001:
             self._idle = self._reactor.callLater(left, self._release_if_idle)
         else:

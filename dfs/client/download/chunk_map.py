@@ -33,9 +33,9 @@ from dfs.protocol.values import NO_DIGEST, FileId, extended_digest
 from dfs.runtime.concurrency import locked
 from dfs.runtime.locks import Lock
 
-PAGE = 64  # chunks that are listed at once; as many such pages are kept
-EXTENTS = 256  # extents that are listed at once
-SUCCESSORS = 10  # how often a file may be replaced while it is read
+CHUNKS_PER_PAGE = 64  # chunks that are listed at once; as many such pages are kept
+EXTENTS_PER_PAGE = 256  # extents that are listed at once
+MAX_REPLACEMENTS = 10  # how often a file may be replaced while it is read
 
 T = TypeVar("T")
 
@@ -60,7 +60,7 @@ async def retry_if_replaced(
 ) -> T:
     """Read a whole file.  If it is replaced meanwhile, start again with the file that has its name now.
     Raises FileGone if no file has the name, and what ``read`` raises."""
-    for _ in range(SUCCESSORS):
+    for _ in range(MAX_REPLACEMENTS):
         try:
             return await read(info)
         except (FileGone, FileNotFound) as error:
@@ -118,7 +118,7 @@ class ChunkMap:
         index, within = divmod(extent.offset + offset - extent.start, content.chunk_size)
         listed_at, chunks = self._pages.get(content.file_id, (0.0, {}))
         if index not in chunks or self._context.runtime.reactor.seconds() - listed_at > self._fresh:
-            chunks = await self._list_chunks(content.file_id, index - index % PAGE, shown_by)
+            chunks = await self._list_chunks(content.file_id, index - index % CHUNKS_PER_PAGE, shown_by)
             if index not in chunks:  # metadata may answer with fewer than it was asked for
                 chunks = await self._list_chunks(content.file_id, index, shown_by)
         length = min(min(end, extent.start + extent.length) - offset, chunks[index].length - within)
@@ -126,20 +126,20 @@ class ChunkMap:
 
     async def _list_extents(self, offset: int) -> Sequence[Extent]:
         with suppress(FileNotFound):
-            page = await self._context.ask(ListExtents(self.info.file_id, offset, EXTENTS), ExtentPage)
+            page = await self._context.ask(ListExtents(self.info.file_id, offset, EXTENTS_PER_PAGE), ExtentPage)
             if _covers(page.extents, offset):
                 return page.extents
         raise file_gone(self.info.name)
 
     async def _list_chunks(self, content: FileId, first: int, shown_by: ShownBy | None) -> dict[int, ChunkInfo]:
         with suppress(FileNotFound):
-            chunks = (await self._context.read(ListChunks(content, first, PAGE, shown_by), ChunkPage)).chunks
+            chunks = (await self._context.read(ListChunks(content, first, CHUNKS_PER_PAGE, shown_by), ChunkPage)).chunks
             if chunks and all(chunk.index == index for index, chunk in enumerate(chunks, first)):
                 return self._keep(content, chunks)
         raise file_gone(self.info.name)
 
     def _keep(self, content: FileId, chunks: Sequence[ChunkInfo]) -> dict[int, ChunkInfo]:
-        if content not in self._pages and len(self._pages) >= PAGE:
+        if content not in self._pages and len(self._pages) >= CHUNKS_PER_PAGE:
             del self._pages[next(iter(self._pages))]
         self._pages[content] = self._context.runtime.reactor.seconds(), {chunk.index: chunk for chunk in chunks}
         return self._pages[content][1]

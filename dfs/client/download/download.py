@@ -46,17 +46,17 @@ Borrow = Callable[[int, int], bool]
 """Gets the bytes that a stream holds, and those that it wants to read ahead beside them.  Returns whether it may."""
 
 DOWNLOAD_PARALLEL = 4  # chunks in flight where nobody said how many
-PORTION = 8 << 20  # bytes of a coded chunk that a stream reads as one, unless a single shard has more
+PORTION_LENGTH = 8 << 20  # bytes of a coded chunk that a stream reads as one, unless a single shard has more
 CODED_MEMORY = 128 << 20  # bytes of coded chunks that a download into a file holds at once
-READ = 1 << 20
-LONGEST_BASE = 200  # bytes of the target's name in the temporary one's: file systems allow 255
+READ_LENGTH = 1 << 20
+MAX_BASE_LENGTH = 200  # bytes of the target's name in the temporary one's: file systems allow 255
 
 
 def chunk_is_there(file: IDiskFile, start: int, chunk: ChunkInfo) -> bool:
     """Whether the file holds a chunk's bytes already.  Blocks: runs on a thread."""
     digest = hashlib.sha256()
-    for offset in range(0, chunk.length, READ):
-        data = file.pread(min(READ, chunk.length - offset), start + offset)
+    for offset in range(0, chunk.length, READ_LENGTH):
+        data = file.pread(min(READ_LENGTH, chunk.length - offset), start + offset)
         if offset == 0 and not any(data[:4096]):
             return False  # a hole, most likely: fetching is surer than hashing it
         digest.update(data)
@@ -66,7 +66,7 @@ def chunk_is_there(file: IDiskFile, start: int, chunk: ChunkInfo) -> bool:
 def partial_path(path: str, file_id: int) -> str:
     """Where a download lies until it is whole."""
     folder, base = posixpath.split(path)
-    short = base.encode(errors="surrogateescape")[:LONGEST_BASE].decode(errors="ignore")
+    short = base.encode(errors="surrogateescape")[:MAX_BASE_LENGTH].decode(errors="ignore")
     return posixpath.join(folder, f".{short}.{file_id:016x}.dfs-part")
 
 
@@ -287,7 +287,7 @@ def _portions(wanted: ChunkRange, memory: int | None) -> Iterator[ChunkRange]:
     SHA-256 of its own.  Only what does not fit into ``memory`` is cut further, and then checked by its CRCs alone."""
     chunk = wanted.chunk
     end = wanted.offset + wanted.length
-    most = min(PORTION, memory or PORTION)
+    most = min(PORTION_LENGTH, memory or PORTION_LENGTH)
     step = chunk.length
     if chunk.stripe is not None and wanted.length > most:
         shard = -(-chunk.length // chunk.stripe.scheme.data)

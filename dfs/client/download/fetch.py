@@ -19,7 +19,7 @@ from attrs import define, field
 from twisted.internet.defer import Deferred
 
 from dfs.client.context import Context
-from dfs.client.context.context import LARGE
+from dfs.client.context.context import LARGE_TRANSFER
 from dfs.client.destination import Destination
 from dfs.client.download.replicas import ChunkRange, Opened, open_first, ranks
 from dfs.client.errors import LocalFileError
@@ -34,9 +34,9 @@ from dfs.protocol.messages import LocateChunk, Replica, ReplicaPlace, ReportCorr
 from dfs.protocol.values import NodeState
 from dfs.runtime.concurrency import cancellable, every, unless_late
 
-BESIDE = 0.002  # seconds of a round trip, up to which a server is asked whether it is on this machine
-LOOK = 1.0  # seconds between looks at the pace of a read
-SOONER = 4  # another replica must promise the whole so many times sooner than this one the rest
+MAX_LOCAL_ROUND_TRIP = 0.002  # seconds of a round trip, up to which a server is asked whether it is on this machine
+RATE_CHECK_INTERVAL = 1.0  # seconds between looks at the pace of a read
+MIN_SPEEDUP = 4  # another replica must promise the whole so many times sooner than this one the rest
 
 
 @define
@@ -70,7 +70,7 @@ class Fetch:
     async def run(self, destination: Destination) -> bool:
         """Whether the range is written now.  Raises LocalFileError."""
         replicas = self._wanted.chunk.replicas
-        if self._wanted.length >= LARGE and len(replicas) > 1:
+        if self._wanted.length >= LARGE_TRANSFER and len(replicas) > 1:
             alive = {each.address: each.node for each in replicas if each.state is NodeState.ALIVE}
             await self._context.find_nearest(alive)
         remaining = self._ordered(replicas)
@@ -97,7 +97,7 @@ class Fetch:
         reactor = context.runtime.reactor
         candidates = [each for each in replicas if files.may_read(each.node) and not paths.is_silent(each.address)]
         replica = min(candidates, key=lambda each: paths.round_trip(each.address), default=None)
-        if replica is None or BESIDE < paths.round_trip(replica.address) < math.inf:
+        if replica is None or MAX_LOCAL_ROUND_TRIP < paths.round_trip(replica.address) < math.inf:
             return False
         with context.read_rates.reading(replica.node):
             try:
@@ -139,7 +139,7 @@ class Fetch:
         reactor = self._context.runtime.reactor
         began = reactor.seconds()
         try:
-            with every(reactor, LOOK, partial(self._leave_if_slow, opened, began, remaining)):
+            with every(reactor, RATE_CHECK_INTERVAL, partial(self._leave_if_slow, opened, began, remaining)):
                 await opened.sink.finished()
         except Exception as error:
             if isinstance(error, DeadlinePassed):
@@ -150,7 +150,7 @@ class Fetch:
             self._note(opened.node, error)
             return False
         self._context.pool.release(opened.connection)
-        if opened.sink.received >= LARGE:
+        if opened.sink.received >= LARGE_TRANSFER:
             self._note_rate(opened, began)
         return True
 
@@ -165,17 +165,17 @@ class Fetch:
         context = self._context
         length = self._wanted.length
         rest = length - opened.sink.received
-        if opened.sink.is_writing or length < LARGE:  # the destination or the round trips set the pace
+        if opened.sink.is_writing or length < LARGE_TRANSFER:  # the destination or the round trips set the pace
             return
         rate = self._note_rate(opened, began)
-        if self._tries.has_left or rest <= rate * LOOK:
+        if self._tries.has_left or rest <= rate * RATE_CHECK_INTERVAL:
             return
         for other in others:
             known = context.read_rates.get(other.node, context.runtime.reactor.seconds())
             if known is None:
                 is_better = rest > length / 2 and not context.pool.paths.is_far(other.address, [opened.address])
             else:
-                is_better = known * rest > SOONER * rate * length
+                is_better = known * rest > MIN_SPEEDUP * rate * length
             if is_better and other.state is NodeState.ALIVE:
                 self._tries.has_left = True
                 opened.connection.abort(Cancelled("it is slow"))  # what is on its way would hold up the next read

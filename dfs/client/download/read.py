@@ -23,7 +23,7 @@ from dfs.protocol.errors import DFSError, FileNotFound, Forbidden, ReplicaCorrup
 from dfs.protocol.messages import ChunkInfo, ChunkPage, ListChunks
 
 MAX_RENEWED = 1024  # files whose renewed grants are kept
-FIRST_PAUSE = 0.1  # at most, before the second round
+FIRST_BACKOFF = 0.1  # at most, before the second round
 ROUNDS_OF_CORRUPTION = 2  # how often all replicas must be found bad before we say so
 BRING_BACK = "`dfs stat` shows where its replicas are; bring one of those nodes back, then run the same command again"
 FROM_ELSEWHERE = (
@@ -39,7 +39,7 @@ async def read_into(context: Context, wanted: ChunkRange, destination: Destinati
     renewed = context.renewed.get(wanted.file_id)
     if listed and renewed and renewed.expires_ms >= listed.expires_ms:
         wanted = evolve(wanted, chunk=evolve(wanted.chunk, grant=renewed))
-    budget = RetryBudget(context, FIRST_PAUSE)
+    budget = RetryBudget(context, FIRST_BACKOFF)
     tries = Tries(budget.moved)
     rounds = 0
     while True:

@@ -25,8 +25,8 @@ from dfs.protocol.errors import Cancelled, DFSError, ReplicaCorrupt
 from dfs.protocol.interfaces import Block, IBlockSink, IIncomingStream
 from dfs.runtime.interfaces import IThreads
 
-INLINE = 128 << 10  # so few bytes go into memory faster than a thread wakes up
-BATCH = 1 << 20
+MAX_INLINE_LENGTH = 128 << 10  # so few bytes go into memory faster than a thread wakes up
+BATCH_LENGTH = 1 << 20
 HIGH_WATER = 4 << 20
 
 
@@ -119,7 +119,7 @@ class ChunkSink:
         self.moved()
         if self._held > HIGH_WATER and self._stream is not None:
             self._stream.pause()
-        if self._held >= BATCH:
+        if self._held >= BATCH_LENGTH:
             self._write_next()
 
     def end_received(self, length: int, sha256: bytes) -> None:
@@ -154,7 +154,9 @@ class ChunkSink:
             blocks = self._waiting
             self._waiting = []
             self._busy = True
-            is_quick = self.received <= INLINE and isinstance(self._destination, MemoryDestination | PieceDestination)
+            is_quick = self.received <= MAX_INLINE_LENGTH and isinstance(
+                self._destination, MemoryDestination | PieceDestination
+            )
             writing = execute(self._write, blocks) if is_quick else self._threads.run(self._write, blocks)
             writing.addCallbacks(self._written, self._write_failed)  # type: ignore[unused-awaitable]
         elif self._complete:

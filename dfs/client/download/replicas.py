@@ -27,7 +27,7 @@ from dfs.runtime.concurrency import cancellable
 RANK = {NodeState.ALIVE: 0, NodeState.DRAINING: 1, NodeState.MAINTENANCE: 2, NodeState.SUSPECT: 3}
 """By the state of the node; those that are not named come last."""
 
-LAST = 4
+LAST_RANK = 4
 
 
 def ranks(context: Context, replicas: Sequence[Replica]) -> dict[str, tuple[int, ...]]:
@@ -38,7 +38,7 @@ def ranks(context: Context, replicas: Sequence[Replica]) -> dict[str, tuple[int,
     return {
         each.node: (
             paths.is_silent(each.address),
-            RANK.get(each.state, LAST),
+            RANK.get(each.state, LAST_RANK),
             each.node in slow,
             paths.is_far(each.address, addresses.values()),
         )

@@ -4,8 +4,8 @@ The data shards are plain slices of the chunk.  So while their servers answer, t
 is decoded.  If one fails or is silent, other shards stand in for it:
 
 - A whole chunk is decoded from k whole shards, and compared with its committed SHA-256.
-- A range is decoded from the same range of k shards, WINDOW bytes at a time.  Each of them has the recorded hash in its
-  footer, and its bytes are compared with their CRCs.  The result must give the parity again
+- A range is decoded from the same range of k shards, DECODE_WINDOW bytes at a time.  Each of them has the recorded hash
+  in its footer, and its bytes are compared with their CRCs.  The result must give the parity again
   (:func:`dfs.codec.erasure.recover`), and a whole slice must also have the hash of its shard.
 """
 
@@ -29,8 +29,8 @@ from dfs.protocol.messages import ChunkInfo, Replica, Stripe
 from dfs.protocol.values import BLOCK, PIECE, NodeState
 from dfs.runtime.concurrency import after, at_most, cancel_all, cancellable, gather
 
-WINDOW = 2 << 20  # bytes of each shard that are held at once to decode a range
-SHUNNED = 5.0  # seconds for which a server is asked last after others had to stand in for its silence
+DECODE_WINDOW = 2 << 20  # bytes of each shard that are held at once to decode a range
+SHUN_SECONDS = 5.0  # seconds for which a server is asked last after others had to stand in for its silence
 DECODED = -1  # in place of a position: the same bytes, made from other shards
 
 Pieces = list[memoryview]
@@ -121,8 +121,8 @@ class ShardFetch:
             found = await self._enough(low, high, [at for at in self._by_health() if at != position], moved)
             return await threads.run(_recovered, found, position, self._wanted) if len(found) == self._k else None
 
-        for low in range(start, end, WINDOW):
-            high = min(end, low + WINDOW)
+        for low in range(start, end, DECODE_WINDOW):
+            high = min(end, low + DECODE_WINDOW)
             held = self._k * (2 * PIECE if high - low <= PIECE else max(BLOCK, high - low))  # as it is received
             made = await memory.holding(held, partial(decode, low, high))
             if made is None:
@@ -188,7 +188,7 @@ class ShardFetch:
             raise
         for position in silent.intersection(running) - {DECODED}:
             for replica in self._stripe.shards[position].replicas:
-                self._context.shunned[replica.node] = reactor.seconds() + SHUNNED
+                self._context.shunned[replica.node] = reactor.seconds() + SHUN_SECONDS
         await cancel_all(reactor, running.values())
         return {position: found.pop(position) for position in sorted(found)[:count]}
 

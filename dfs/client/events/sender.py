@@ -26,7 +26,7 @@ from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, HistoryGone
 from dfs.client.event_rules import asks_for
 from dfs.client.events.documents import Document, for_webhook
-from dfs.client.watch import POLL, FileEvent, events_of
+from dfs.client.watch import POLL_INTERVAL, FileEvent, events_of
 from dfs.protocol import messages as m
 from dfs.protocol.messages.audit import cut
 from dfs.protocol.messages.notify import MAX_EVENT_NAME
@@ -34,8 +34,8 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 
-FIRST_PAUSE, LONGEST_PAUSE = 0.5, 30.0  # seconds between two attempts
-TURN = 1.0  # seconds after which a turn posts nothing more
+FIRST_BACKOFF, MAX_BACKOFF = 0.5, 30.0  # seconds between two attempts
+TURN_SECONDS = 1.0  # seconds after which a turn posts nothing more
 MAX_REFUSALS = 5  # of one event
 MAX_SKIPS_IN_A_ROW = 20  # so far the sender looks ahead
 
@@ -112,7 +112,7 @@ class _Bucket:
             if self.refusals == 1:  # the target is back, so the pauses of an outage are over
                 self.delay = 0.0
         if posted.failure:
-            self.delay = min(max(2 * self.delay, FIRST_PAUSE), LONGEST_PAUSE)
+            self.delay = min(max(2 * self.delay, FIRST_BACKOFF), MAX_BACKOFF)
             self.not_before = now + self.delay
 
 
@@ -161,11 +161,11 @@ class Sender:
                     raise
                 except Exception:  # noqa: BLE001 - one bad round must not end the target's events
                     _log.failure("sending events to {target} failed", target=target.name)
-                    await pause(self._runtime.reactor, LONGEST_PAUSE)
+                    await pause(self._runtime.reactor, MAX_BACKOFF)
                 if loop.attempts != former or loop.delivery != reported:
                     reported = loop.delivery
                     self._report(reported)
-                await pause(self._runtime.reactor, 0.0 if has_more else POLL)
+                await pause(self._runtime.reactor, 0.0 if has_more else POLL_INTERVAL)
 
 
 class _Loop:
@@ -233,7 +233,7 @@ class _Loop:
 
     async def _post(self, due: Sequence[_Due]) -> Posted:
         documents = (for_webhook(each.event, each.rule.name) for each in due)
-        posted: Posted = await self._executor.run(self._receiver.post, documents, TURN)
+        posted: Posted = await self._executor.run(self._receiver.post, documents, TURN_SECONDS)
         self.attempts += 1
         return posted
 

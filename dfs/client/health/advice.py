@@ -35,7 +35,7 @@ from dfs.runtime.units import format_size
 MAX_COMMANDS = 5
 MAX_DISKS = 8  # that one piece of advice names
 LARGE_TABLES = 1 << 30  # bytes; about a million small files.  Smaller ones are likely to stay in memory.
-GROWTH = "#/growth"
+GROWTH_PAGE = "#/growth"
 COUNTS_AGAIN = "dfs uses the data there again as soon as it is back."
 KEEP_OLD_DISK = "Do not erase the old disk: some files may need it."
 FIND_UNREADABLE = Advice(
@@ -47,7 +47,7 @@ DROP_UNREADABLE = Advice(
     "A damaged file still counts after it was deleted or replaced, while the trash or the history keeps it.",
     "If you can do without it, `dfs fsck` says how to erase it for good. This problem ends about a minute later.",
 )
-WAIT = Advice("Wait: it heals by itself.", is_wait=True)
+WAIT_FOR_HEALING = Advice("Wait: it heals by itself.", is_wait=True)
 WAIT_FOR_CONVERSION = Advice("Wait: files are being converted to the redundancy of their buckets.", is_wait=True)
 FIND_SINGLE_COPIES = Advice(
     "See which buckets have one copy.",
@@ -159,7 +159,7 @@ def is_mended_with(problem: Problem, others: Iterable[Problem]) -> bool:
 
 def add_disk(layout: Layout, text: str = "Add a disk.", reason: str = "") -> Advice:
     how = ADD_DISK.get(layout.platform(), ADD_DISK[""])
-    return Advice(text, joined(reason, how if layout.starter is Starter.SERVE else ""), link=GROWTH)
+    return Advice(text, joined(reason, how if layout.starter is Starter.SERVE else ""), link=GROWTH_PAGE)
 
 
 def make_room(facts: Facts) -> tuple[Advice, ...]:
@@ -296,7 +296,7 @@ def after_replacement(layout: Layout, can_read: bool | None, obstacle: RepairObs
         how = "Mount it at another folder, and start `dfs serve` again with that folder as well."
         how = ADD_DISK[CONTAINER] if layout.platform() == CONTAINER else how
         return Advice("Keep the old disk, and bring it back.", joined("Some files cannot be repaired without it.", how))
-    todo = WAIT if obstacle is None else place_pieces(layout, obstacle)
+    todo = WAIT_FOR_HEALING if obstacle is None else place_pieces(layout, obstacle)
     return todo if can_read else evolve(todo, reason=joined(todo.reason, KEEP_OLD_DISK))
 
 
@@ -470,7 +470,7 @@ def regain_quorum(layout: Layout) -> Advice:
     """A lower scheme would let uploads in too, but it would take the stored files' redundancy with it."""
     how = "For a new mount point, start `dfs serve` again with that folder as well."
     reason = ADD_DISK[layout.platform()] if layout.platform() else how if layout.starter is Starter.SERVE else ""
-    return Advice(f"Bring a {layout.noun} back, or add one.", reason, link=GROWTH)
+    return Advice(f"Bring a {layout.noun} back, or add one.", reason, link=GROWTH_PAGE)
 
 
 def go_on_with_one_disk(layout: Layout) -> list[Advice]:
@@ -656,12 +656,12 @@ def precautions(facts: Facts) -> list[Advice]:
     if len(layout.drives) == 1:
         if any(alarm.kind == ProblemKind.UNUSED_FOLDER for alarm in facts.alarms):  # it does not tell the folder's role
             reason = "Fix the folder that is not used. Unless it is that of --metadata, it is that second disk."
-            todo.append(Advice("The files need a second disk to survive the loss of one.", reason, link=GROWTH))
+            todo.append(Advice("The files need a second disk to survive the loss of one.", reason, link=GROWTH_PAGE))
         else:
             todo.append(add_disk(layout, "Add a second disk.", "Then your files can survive the loss of one."))
     elif len(layout.machines) == 1 and facts.lacks_backup:
         reason = "All disks are in one machine, so fire or theft would take them all."
-        todo.append(Advice("Add a machine or a mirror.", reason, link=GROWTH))
+        todo.append(Advice("Add a machine or a mirror.", reason, link=GROWTH_PAGE))
     if facts.notifies_nobody:
         reason = "Nobody is told when a disk dies; `dfs notify add` changes that."
         todo.append(Advice("Set up notifications.", reason, link="#/notifications"))

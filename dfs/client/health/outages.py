@@ -21,13 +21,13 @@ from dfs.protocol.messages import ProblemKind, ServeOutage
 NOT_SERVED = "No file can be read or stored."
 MAY_LOSE = "It deletes no file. The latest renames, deletes and changes of users or settings may be lost."
 
-PASSING = frozenset((Cause.FAILOVER, Cause.OPENING, Cause.REPLACING_TABLES))
+TRANSIENT_CAUSES = frozenset((Cause.FAILOVER, Cause.OPENING, Cause.REPLACING_TABLES))
 """The causes that end by themselves."""
 
 SYMPTOMS = frozenset((Cause.MISSING_MEMBERS, Cause.NO_ELECTION))
 """What is said if no other cause is found.  A restart or an election looks the same for some seconds."""
 
-Words = tuple[str, list[Advice]]
+Description = tuple[str, list[Advice]]
 """The summary and the steps."""
 
 
@@ -38,7 +38,7 @@ def rank(outage: ServeOutage) -> int:
 
 def most_telling(outages: Iterable[ServeOutage]) -> ServeOutage | None:
     """Of those that several machines report, the first with the lowest rank."""
-    return min((outage for outage in outages if outage.cause in WORDS), key=rank, default=None)
+    return min((outage for outage in outages if outage.cause in DESCRIBERS), key=rank, default=None)
 
 
 def problem_of(outage: ServeOutage, disks: Sequence[str] = ()) -> Problem:
@@ -47,8 +47,8 @@ def problem_of(outage: ServeOutage, disks: Sequence[str] = ()) -> Problem:
     :param disks: see Problem.
     """
     cause = Cause(outage.cause)
-    summary, steps = WORDS[cause](outage)
-    subject = "" if cause in PASSING | SYMPTOMS else cause.value
+    summary, steps = DESCRIBERS[cause](outage)
+    subject = "" if cause in TRANSIENT_CAUSES | SYMPTOMS else cause.value
     return Problem(ProblemKind.NO_LEADER, subject, Tone.MISSING, summary, NOT_SERVED, tuple(steps), tuple(disks))
 
 
@@ -83,24 +83,24 @@ def _last_resort(outage: ServeOutage, otherwise: str, reason: str = MAY_LOSE) ->
 # ---- the causes
 
 
-def _full_disks(outage: ServeOutage) -> Words:
+def _full_disks(outage: ServeOutage) -> Description:
     places = listed(outage.places)
     summary = f"{places} {'is' if len(outage.places) == 1 else 'are'} so full that dfs cannot write its metadata."
     reason = f"If there are none, enlarge the file system. dfs then goes on by itself. {HANDS_OFF}"
     return summary, [Advice(f"Remove files that other programs have stored on {places}.", reason)]
 
 
-def _too_old(outage: ServeOutage) -> Words:
+def _too_old(outage: ServeOutage) -> Description:
     machines = listed(outage.places)
     return f"dfs is too old on {machines}, so the other machines refuse to work with it.", [upgrade(machines)]
 
 
-def _interrupted_recovery(outage: ServeOutage) -> Words:
+def _interrupted_recovery(outage: ServeOutage) -> Description:
     summary = f"A recovery on {listed(outage.places)} was interrupted."
     return summary, _last_resort(outage, "To finish the recovery")
 
 
-def _old_state(outage: ServeOutage) -> Words:
+def _old_state(outage: ServeOutage) -> Description:
     summary = (
         f"The disks hold an older state than dfs has last served on {outage.line.machine}. "
         "They were restored from a snapshot, or the disks with the newer state are missing."
@@ -112,7 +112,7 @@ def _old_state(outage: ServeOutage) -> Words:
     return summary, steps
 
 
-def _forked(outage: ServeOutage) -> Words:
+def _forked(outage: ServeOutage) -> Description:
     here = outage.line.machine
     other = listed(outage.places)
     summary = f"{here} and {other} were used separately, and {other} lacks changes that {here} has."
@@ -125,12 +125,12 @@ def _forked(outage: ServeOutage) -> Words:
     return summary, steps
 
 
-def _parted(outage: ServeOutage) -> Words:
+def _parted(outage: ServeOutage) -> Description:
     summary = "Some disks were restored to an older state, so their metadata does not fit that of the other disks."
     return summary, _last_resort(outage, "To go on from the newest metadata")
 
 
-def _damaged_tables(outage: ServeOutage) -> Words:
+def _damaged_tables(outage: ServeOutage) -> Description:
     summary = joined("Every copy of the metadata is damaged, and dfs cannot repair it by itself.", _notes(outage))
     restore = commands.recover(outage.line, "To restore the metadata from its backup", MAY_LOSE)
     if outage.missing:
@@ -139,7 +139,7 @@ def _damaged_tables(outage: ServeOutage) -> Words:
     return summary, [restore]
 
 
-def _metadata_left_out(outage: ServeOutage) -> Words:
+def _metadata_left_out(outage: ServeOutage) -> Description:
     (path, *_) = outage.places
     flag = shlex.join(["--metadata", path])
     summary = f"`dfs serve` on {outage.line.machine} was started without `{flag}`, and needs the metadata there."
@@ -147,38 +147,38 @@ def _metadata_left_out(outage: ServeOutage) -> Words:
     return summary, [Advice(f"Start `dfs serve` again with `{flag}` added."), *_look(outage), recover]
 
 
-def _failover(outage: ServeOutage) -> Words:
+def _failover(outage: ServeOutage) -> Description:
     summary = f"The metadata server on {listed(outage.missing)} does not answer."
     return summary, [wait("dfs will soon go on with the other metadata server", _notes(outage))]
 
 
-def _opening(outage: ServeOutage) -> Words:
+def _opening(outage: ServeOutage) -> Description:
     summary = f"The metadata on {listed(outage.places)} is still being opened."
     hangs = "If the disk is idle meanwhile, it may hang: look at `dmesg`, and check its cable."
     return summary, [wait("after an upgrade this can take minutes", hangs)]
 
 
-def _replacing_tables(outage: ServeOutage) -> Words:
+def _replacing_tables(outage: ServeOutage) -> Description:
     return "The metadata is damaged, and dfs is repairing it.", [wait("this repair loses no change")]
 
 
-def _no_disk(outage: ServeOutage) -> Words:
+def _no_disk(outage: ServeOutage) -> Description:
     summary = f"`dfs serve` on {outage.line.machine} is waiting for a disk of the cluster at {listed(outage.places)}."
     return summary, [Advice("Mount the disks.", joined(_notes(outage), "dfs then starts by itself."))]
 
 
-def _missing_members(outage: ServeOutage) -> Words:
+def _missing_members(outage: ServeOutage) -> Description:
     return too_few_answer(outage.answering, outage.members), _last_resort(outage, "To go on")
 
 
-def _no_election(outage: ServeOutage) -> Words:
+def _no_election(outage: ServeOutage) -> Description:
     summary = "All metadata servers answer, but they cannot work together."
     text = "Check the firewall between the machines, and the disks' free space."
     ports = "The metadata servers use TCP ports from 7001 up. If both are fine, read the log of each `dfs serve`."
     return summary, [Advice(text, joined(_notes(outage), ports))]
 
 
-WORDS: dict[str, Callable[[ServeOutage], Words]] = {
+DESCRIBERS: dict[str, Callable[[ServeOutage], Description]] = {
     Cause.FULL_DISKS: _full_disks,
     Cause.TOO_OLD: _too_old,
     Cause.INTERRUPTED_RECOVERY: _interrupted_recovery,

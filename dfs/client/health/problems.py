@@ -169,7 +169,9 @@ class _Finder:
             if disks and member.disk and member.disk not in disks and not is_metadata_disk(member.disk):
                 self._take(member.name, *OF_A_MEMBER)
                 summary = f"The metadata server of the former disk {member.disk} is being removed."
-                yield Problem(Kind.DISK, member.disk, Tone.DOUBT, summary, "", (advice.WAIT,), (member.disk,))
+                yield Problem(
+                    Kind.DISK, member.disk, Tone.DOUBT, summary, "", (advice.WAIT_FOR_HEALING,), (member.disk,)
+                )
                 continue
             said = self._take(member.name, *OF_A_MEMBER)
             if not said and self._holds_other_state(member):  # `dfs serve` has stopped it, and replaces it

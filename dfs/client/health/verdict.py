@@ -16,7 +16,7 @@ from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.values import NodeState
 from dfs.runtime.units import format_size
 
-NEWS = (
+HEADLINE_KINDS = (
     Kind.NO_LEADER, Kind.TOO_OLD, Kind.UNREADABLE, Kind.TOO_FEW_DISKS, Kind.FULL, Kind.MACHINE, Kind.DISK, Kind.HEALING,
     Kind.READ_ONLY, Kind.FORKED,
 )  # fmt: skip
@@ -28,7 +28,7 @@ STILL_STORED = "Stored files stay on the disks."
 
 def verdict(facts: Facts, health: Health) -> Verdict:
     """:param health: complete but for its verdict."""
-    news = next((each for each in health.problems if each.kind in NEWS or facts.leader is None), None)
+    news = next((each for each in health.problems if each.kind in HEADLINE_KINDS or facts.leader is None), None)
     if news is not None and facts.leader is None:
         headline, why = (news.effect, news.summary) if news.effect else (news.summary, "")
         return Verdict(news.tone, headline, joined(why, STILL_STORED), news, STILL_STORED)
@@ -187,10 +187,14 @@ def further_advice(facts: Facts, health: Health) -> list[Advice]:
     census = facts.census
     if healing is None:
         return []
-    if any(problem.kind in NEWS for problem in health.problems):  # its own advice says whether waiting is enough
+    if any(
+        problem.kind in HEADLINE_KINDS for problem in health.problems
+    ):  # its own advice says whether waiting is enough
         return []
     if healing.chunks:
-        return [advice.WAIT] if health.can_read is not False and not (healing.aside or awaited(facts)) else []
+        return (
+            [advice.WAIT_FOR_HEALING] if health.can_read is not False and not (healing.aside or awaited(facts)) else []
+        )
     if silent := layout.in_state(NodeState.SUSPECT):
         if awaited(facts):
             return [advice.await_disks(silent, layout)]

@@ -13,8 +13,8 @@ from dfs.protocol.security.logins import Login
 from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 
-TIMEOUT = 40.0  # the gateway may call the provider three times
-SLOWER = 5  # seconds that the interval grows by when the provider asks for it
+GATEWAY_TIMEOUT = 40.0  # the gateway may call the provider three times
+SLOW_DOWN_SECONDS = 5  # seconds that the interval grows by when the provider asks for it
 
 
 async def sign_in(runtime: Runtime, gateway: str, provider: str, show: Callable[[str, str], None]) -> Login:
@@ -36,13 +36,13 @@ async def sign_in(runtime: Runtime, gateway: str, provider: str, show: Callable[
         answer = await runtime.threads.run(_call, f"{api}sso-poll", begun, "login")
         if answer["login"]:
             return Login.parse(answer["login"])
-        interval += SLOWER * answer["slow_down"]
+        interval += SLOW_DOWN_SECONDS * answer["slow_down"]
     raise PermissionDenied("the code was not confirmed in time", "run the command again")
 
 
 def _call(url: str, arguments: dict[str, Any], expected: str) -> dict[str, Any]:
     try:
-        answer = fetch(url, json.dumps(arguments).encode(), {"X-Dfs-Token": "command"}, timeout=TIMEOUT)
+        answer = fetch(url, json.dumps(arguments).encode(), {"X-Dfs-Token": "command"}, timeout=GATEWAY_TIMEOUT)
     except Unavailable as error:
         raise Unavailable(error.message, "check the address; SSL_CERT_FILE names an authority to trust") from None
     if answer.status == 200 and expected in answer.fields:

@@ -18,7 +18,7 @@ from attrs import frozen
 from dfs import __version__
 from dfs.client.errors import Unavailable
 
-TIMEOUT = 5.0  # seconds to connect, and as many for the whole answer
+FETCH_TIMEOUT = 5.0  # seconds to connect, and as many for the whole answer
 MAX_ANSWER = 256 << 10
 ACCEPT = "application/json, application/jwk-set+json"  # Kubernetes gives its keys only as the second
 
@@ -48,7 +48,7 @@ def fetch(
 
     :param authority: certificates in PEM, to be trusted in place of the system's.
     """
-    seconds = timeout or TIMEOUT
+    seconds = timeout or FETCH_TIMEOUT
     parts = urlsplit(url)
     sent = {"User-Agent": f"dfs/{__version__}", "Accept": ACCEPT, **(headers or {})}
     try:

@@ -24,10 +24,10 @@ from dfs.protocol.errors import Busy
 Part = TypeVar("Part")
 Outcome = TypeVar("Outcome")
 
-WAITING = 10_000
+MAX_WAITING = 10_000
 """Parts that may wait; above it Busy."""
 
-GATHER = 0.02
+LINGER_SECONDS = 0.02
 """Seconds for which a batch gathers at most: the parts ahead of it may be waiting for a disk that hangs."""
 
 
@@ -77,7 +77,7 @@ class Coalescer(Generic[Part, Outcome]):
         Queue a part for the next batch, and return its outcome.  Raises Busy.  Cancelling forgets it; a request that
         was sent already is not stopped.
         """
-        if len(self._waiting) >= WAITING:
+        if len(self._waiting) >= MAX_WAITING:
             raise Busy("too many small files wait to be sent")
         waiting: _Waiting[Part, Outcome] = _Waiting(part, Deferred(lambda _: self._leave(waiting)), self._last)
         self._waiting.append(waiting)
@@ -112,7 +112,7 @@ class Coalescer(Generic[Part, Outcome]):
         """Whether the next batch waits for more parts."""
         is_short = len(self._waiting) < min(self._ahead() / 2, self._most)
         if is_short and 2 * sum(self._weigh(each.part) for each in self._waiting) < self._heaviest:
-            self._gathering = self._gathering or self._reactor.callLater(GATHER, self.look)
+            self._gathering = self._gathering or self._reactor.callLater(LINGER_SECONDS, self.look)
             if self._gathering.active():
                 return True
         timer = self._gathering

@@ -20,7 +20,7 @@ from dfs.client.context.retry_budget import RetryBudget
 from dfs.client.download.replicas import ranks
 from dfs.client.errors import Unavailable
 from dfs.client.small.batch import BatchPlacement, BegunUpload, as_many, put_batch
-from dfs.client.small.coalesce import WAITING, Coalescer
+from dfs.client.small.coalesce import MAX_WAITING, Coalescer
 from dfs.client.small.shards import CodedPut, put_shards
 from dfs.codec.record import record
 from dfs.protocol import errors
@@ -71,15 +71,15 @@ from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import length_of
 from dfs.runtime.concurrency import cancellable
 
-ASKED_BYTES = 32 << 10
+MAX_REQUEST_BYTES = 32 << 10
 """Bytes of names and properties in one request; servers take requests of 64 KiB from clients."""
 
 PUTS_AT_ONCE = 8
-CODED_AT_ONCE = WAITING
+CODED_AT_ONCE = MAX_WAITING
 """Batches of shards and from shared memory do not queue, because each that names a hanging disk would hold up those
 behind it for seconds.  The memory for uploads bounds them."""
 GETS_AT_ONCE = 8  # for each server
-RANKED_FOR = 0.25  # seconds
+RANKING_TTL = 0.25  # seconds
 
 
 @record
@@ -140,7 +140,7 @@ class SharedRequests:
         cls = type(self)
         weak = proxy(self)
         self._reserves: Coalescer[SmallUpload, BegunUpload | None] = Coalescer(
-            reactor, partial(cls._send_reserves, weak), _kind, _reserved_bytes, MAX_TOGETHER, ASKED_BYTES,
+            reactor, partial(cls._send_reserves, weak), _kind, _reserved_bytes, MAX_TOGETHER, MAX_REQUEST_BYTES,
             ahead=lambda: weak._under_way,
         )  # fmt: skip
         self._under_way = 0  # files
@@ -158,11 +158,11 @@ class SharedRequests:
             MAX_TOGETHER, MAX_MEDIUM, CODED_AT_ONCE,
         )  # fmt: skip
         self._finishes: Coalescer[CodedUpload, FinishOutcome] = Coalescer(
-            reactor, partial(cls._send_finishes, weak), lambda part: None, _coded_bytes, MAX_TOGETHER, ASKED_BYTES
+            reactor, partial(cls._send_finishes, weak), lambda part: None, _coded_bytes, MAX_TOGETHER, MAX_REQUEST_BYTES
         )
         self._stores: Coalescer[SharedFile, tuple[int, FilesStored]] = Coalescer(
             reactor, partial(cls._send_stores, weak), lambda part: (_kind(part.file), part.memory), _shared_bytes,
-            MAX_TOGETHER, ASKED_BYTES, CODED_AT_ONCE, ahead=lambda: 2 * weak._storing,
+            MAX_TOGETHER, MAX_REQUEST_BYTES, CODED_AT_ONCE, ahead=lambda: 2 * weak._storing,
         )  # fmt: skip
         self._storing = 0  # files
         self._gets: dict[str, Coalescer[SmallRead, bytes | DFSError]] = defaultdict(  # by server, because one may hang
@@ -172,10 +172,10 @@ class SharedRequests:
             )
         )  # fmt: skip
         self._deletes: Coalescer[GetFile, FileInfo | Refusal] = Coalescer(
-            reactor, partial(cls._send_deletes, weak), lambda part: None, _name_bytes, MAX_TOGETHER, ASKED_BYTES
+            reactor, partial(cls._send_deletes, weak), lambda part: None, _name_bytes, MAX_TOGETHER, MAX_REQUEST_BYTES
         )
         self._opens: Coalescer[GetFile, OpenedFile] = Coalescer(
-            reactor, partial(cls._send_opens, weak), lambda part: None, _name_bytes, MAX_TOGETHER, ASKED_BYTES
+            reactor, partial(cls._send_opens, weak), lambda part: None, _name_bytes, MAX_TOGETHER, MAX_REQUEST_BYTES
         )
 
     # ---- what one file asks for
@@ -266,7 +266,7 @@ class SharedRequests:
         if replicas != self._ranked[0] or now > self._ranked[1]:
             rank = ranks(self.context, replicas)
             best = [each for each in replicas if rank[each.node] == min(rank.values())]
-            self._ranked = (replicas, now + RANKED_FOR, best)
+            self._ranked = (replicas, now + RANKING_TTL, best)
         return self._ranked[2]
 
     # ---- what goes over the wire
@@ -433,7 +433,7 @@ def _reserved_bytes(part: SmallUpload) -> int:
     The weight of a file in a batch of reservations.  All files of a request get the same targets.  So a medium file
     counts as its share of one put, and the next put goes to other servers.
     """
-    share = part.upload.size * ASKED_BYTES // MAX_MEDIUM if part.upload.size > MAX_SMALL else 0
+    share = part.upload.size * MAX_REQUEST_BYTES // MAX_MEDIUM if part.upload.size > MAX_SMALL else 0
     return max(share, _upload_bytes(part))
 
 
@@ -457,7 +457,7 @@ def _coded_bytes(part: CodedUpload) -> int:
 
 def _shared_bytes(part: SharedFile) -> int:
     """The weight of a file in a batch: its bytes in the request or its share of the content, whichever is more."""
-    share = -(-part.chunk.length * ASKED_BYTES // MAX_MEDIUM)
+    share = -(-part.chunk.length * MAX_REQUEST_BYTES // MAX_MEDIUM)
     return max(share, _upload_bytes(part.file) + 80 * (1 + len(part.chunk.pieces)))
 
 

@@ -21,16 +21,16 @@ from zope.interface import implementer
 
 from dfs.client.context import Context
 from dfs.client.context.shared_memory import Slot
-from dfs.client.download.shards import SHUNNED, is_sound, shard_of
+from dfs.client.download.shards import SHUN_SECONDS, is_sound, shard_of
 from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
 from dfs.client.small.batch import BegunUpload
 from dfs.client.small.requests import BatchedPut, SharedFile, SharedRequests, SmallUpload
 from dfs.client.small.shards import CodedPut
-from dfs.client.upload.begin import GIVING_UP, UploadOptions, abort_upload
+from dfs.client.upload.begin import ABORT_TIMEOUT, UploadOptions, abort_upload
 from dfs.client.upload.known_hash import chunk_sha256, known_hash_of
 from dfs.client.upload.shared import SlotBody, as_copy, describe, slot_length
-from dfs.client.upload.sources import READ, BufferedBody, ISource
+from dfs.client.upload.sources import READ_LENGTH, BufferedBody, ISource
 from dfs.client.upload.stripe import code_on_a_thread, memory_to_code
 from dfs.client.upload.upload import show_digest, upload_stream
 from dfs.protocol.blocks import piece_crcs
@@ -59,7 +59,7 @@ _log = Logger()
 
 def _held(content: bytes) -> BufferedBody:
     view = memoryview(content)
-    segments: list[bytes | memoryview] = [view[at : at + READ] for at in range(0, len(content), READ)]
+    segments: list[bytes | memoryview] = [view[at : at + READ_LENGTH] for at in range(0, len(content), READ_LENGTH)]
     return BufferedBody(0, len(content), segments, True, known_hash_of(content))
 
 
@@ -194,7 +194,9 @@ class SmallWriter:
                 return 0
         except CancelledError:
             with suppress(DFSError):  # the end of its range does the same
-                await context.caller.call(AbortReserved(self._name, begun.file_id), GIVING_UP, patience=GIVING_UP)
+                await context.caller.call(
+                    AbortReserved(self._name, begun.file_id), ABORT_TIMEOUT, patience=ABORT_TIMEOUT
+                )
             raise
         whole = begun.file_id, 1, size, 1, file_digest(self.sha256)
         try:  # this finds the file, or the reason why it has no name
@@ -267,6 +269,6 @@ async def _get_shards(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo
     reading = Deferred.fromCoroutine(gather(reactor, map(get, shards)))
     if contents := await unless_late(reactor, context.hedge_after, reading):
         return b"".join(contents)[: chunk.length]
-    until = reactor.seconds() + SHUNNED
+    until = reactor.seconds() + SHUN_SECONDS
     context.shunned.update({each.node: until for shard in missing for each in shard.replicas})
     return None

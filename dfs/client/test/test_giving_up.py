@@ -7,9 +7,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import InlineThreads, blocks_of
 from dfs.client.destination import MemoryDestination, write_to
-from dfs.client.download.receive import INLINE, ChunkSink, Expected
+from dfs.client.download.receive import MAX_INLINE_LENGTH, ChunkSink, Expected
 
-CONTENT = bytes(INLINE + 1)
+CONTENT = bytes(MAX_INLINE_LENGTH + 1)
 
 
 class OrdinaryTests(SynchronousTestCase):

@@ -7,7 +7,7 @@ import threading
 from twisted.internet.defer import CancelledError, Deferred, gatherResults
 from twisted.trial.unittest import TestCase
 
-from dfs.client.context.local_files import LONG_STEP, QUEUED, STEP, LocalFiles
+from dfs.client.context.local_files import LONG_STEP_LENGTH, MAX_QUEUED_READS, STEP_LENGTH, LocalFiles
 from dfs.client.context.read_queue import MAX_JOB_READS
 from dfs.client.destination import MemoryDestination, PieceDestination
 from dfs.disk.real import RealDisk
@@ -87,27 +87,27 @@ class LocalFilesTests(TestCase):
 
     async def test_steps(self):
         """A long piece takes few jobs if its destination keeps what is read, and else little memory at a time."""
-        content = os.urandom(LONG_STEP + 5)
+        content = os.urandom(LONG_STEP_LENGTH + 5)
         self.assertTrue(await self.copy(content, content + b"next", kept := PieceDestination(0, len(content))))
         self.assertEqual((b"".join(kept.pieces) == content, self.machine.opened), (True, 2))
         self.machine.opened = 0
         self.assertTrue(await self.copy(content, content + b"next", copied := MemoryDestination(0, len(content))))
-        self.assertEqual((copied.data == content, self.machine.opened), (True, LONG_STEP // STEP + 1))
+        self.assertEqual((copied.data == content, self.machine.opened), (True, LONG_STEP_LENGTH // STEP_LENGTH + 1))
 
     async def test_long_piece_differs(self):
         """A long piece is refused if a byte of any step differs or is missing."""
-        content = bytes(LONG_STEP + 5)
-        for stored in b"x" + content[1:], content[:-1] + b"x", content[:-1], content[:STEP]:
+        content = bytes(LONG_STEP_LENGTH + 5)
+        for stored in b"x" + content[1:], content[:-1] + b"x", content[:-1], content[:STEP_LENGTH]:
             self.assertFalse(await self.copy(content, stored, PieceDestination(0, len(content))))
 
     async def test_other_disks_go_on(self):
         """Few reads wait for a disk that hangs, and none for another disk (S83)."""
         files = self.files(60.0)
-        waiting = [self.read(files, "hung") for _ in range(QUEUED)]
+        waiting = [self.read(files, "hung") for _ in range(MAX_QUEUED_READS)]
         self.assertIsNone(self.successResultOf(self.read(files, "hung")))
         self.assertEqual(await self.read(files, "sound"), [CONTENT])
         self.machine.released.set()
-        self.assertEqual(await gatherResults(waiting), [[CONTENT]] * QUEUED)
+        self.assertEqual(await gatherResults(waiting), [[CONTENT]] * MAX_QUEUED_READS)
 
     async def test_delay(self):
         """A reader gives a hanging disk up, and the next one does not try it (S83)."""

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import api, blocking
 from dfs.client.errors import FileNotStored
-from dfs.client.output_file import AHEAD, LENGTH, OutputFile
+from dfs.client.output_file import MAX_QUEUED_PIECES, PIECE_LENGTH, OutputFile
 from dfs.protocol.errors import FileExists
 
 
@@ -58,7 +58,7 @@ class OutputFileTests(SynchronousTestCase):
 
     def test_published_when_closed(self) -> None:
         """A file of any length appears with ``close``, and not before."""
-        for size in (0, 10, LENGTH, 9 * LENGTH + 7):
+        for size in (0, 10, PIECE_LENGTH, 9 * PIECE_LENGTH + 7):
             data = os.urandom(size)
             with self.client.create("a", replace=True) as file:
                 file.write(data[:5])
@@ -69,15 +69,15 @@ class OutputFileTests(SynchronousTestCase):
     def test_memory(self) -> None:
         """A writer waits for the upload: no more than a few pieces are held."""
         with self.client.create("a") as file:
-            for _ in range(3 * AHEAD):
-                file.write(bytes(LENGTH))
-                self.assertLessEqual(file.tell() - self.cluster.taken, (AHEAD + 1) * LENGTH)
+            for _ in range(3 * MAX_QUEUED_PIECES):
+                file.write(bytes(PIECE_LENGTH))
+                self.assertLessEqual(file.tell() - self.cluster.taken, (MAX_QUEUED_PIECES + 1) * PIECE_LENGTH)
 
     def test_left_by_exception(self) -> None:
         """Nothing is published when an exception leaves the ``with``, whatever stands between it and the file."""
         wrappers = (lambda file: file, io.BufferedWriter, io.TextIOWrapper)
         for wrap in wrappers:
-            for size in (1, 2 * LENGTH):
+            for size in (1, 2 * PIECE_LENGTH):
                 with self.assertRaises(KeyError), wrap(self.client.create("a")) as file:
                     file.write("x" * size if wrap is io.TextIOWrapper else b"x" * size)
                     raise KeyError
@@ -113,7 +113,7 @@ class OutputFileTests(SynchronousTestCase):
         for wrap in (lambda file: file, io.TextIOWrapper):
             self.cluster.given_up.clear()
             file: Any = self.client.create("a")
-            file.write(bytes(LENGTH))
+            file.write(bytes(PIECE_LENGTH))
             file = wrap(file)
             del file
             gc.collect()
@@ -125,13 +125,13 @@ class OutputFileTests(SynchronousTestCase):
         """What ends the upload is raised by a later ``write`` or by ``close``, and never waits for room."""
         file = self.client.create("taken")
         with self.assertRaises(FileExists):
-            for _ in range(3 * AHEAD):
-                file.write(bytes(LENGTH))
+            for _ in range(3 * MAX_QUEUED_PIECES):
+                file.write(bytes(PIECE_LENGTH))
         self.assertRaises(ValueError, file.write, b"x")
         file.close()
         self.assertIn("a write failed", self.flushWarnings()[0]["message"])
         file = self.client.create("taken")
-        file.write(bytes(LENGTH))
+        file.write(bytes(PIECE_LENGTH))
         self.assertRaises(FileExists, file.close)
 
     def test_held(self) -> None:

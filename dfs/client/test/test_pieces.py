@@ -21,7 +21,7 @@ from dfs.client.progress import Meter, Progress
 from dfs.client.test.fake_servers import FakeConnection
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample
 from dfs.client.upload.send import BodyContent, ChunkSender, GateProducer
-from dfs.client.upload.sources import READ, BufferedBody, ISource, PathSource, from_file_object, from_iterator
+from dfs.client.upload.sources import READ_LENGTH, BufferedBody, ISource, PathSource, from_file_object, from_iterator
 from dfs.protocol import messages as m
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.digests import fast_hash_of
@@ -212,15 +212,15 @@ class SourceTests(SynchronousTestCase):
         async def read() -> bytes:
             pieces: list[bytes] = []
             while (body := await source.next_body()) is not None:
-                starts = range(0, body.length, READ)
-                pieces += [bytes(body.read(at, min(READ, body.length - at))) for at in starts]
+                starts = range(0, body.length, READ_LENGTH)
+                pieces += [bytes(body.read(at, min(READ_LENGTH, body.length - at))) for at in starts]
             return b"".join(pieces)
 
         return self.cluster.run(read())
 
     def test_cuts(self) -> None:
         """However a stream's pieces are cut, its chunks are the same bytes (S45)."""
-        data = sample(3 * READ + 5)
+        data = sample(3 * READ_LENGTH + 5)
 
         async def pieces(lengths: tuple[int, ...]) -> AsyncIterator[bytes]:
             at = 0
@@ -229,18 +229,20 @@ class SourceTests(SynchronousTestCase):
                     yield data[at : at + length]
                     at += length
 
-        for lengths in ((READ,), (READ - 1,), (1 << 16, 3), (len(data),), (0, 700_000)):
-            source = from_iterator(pieces(lengths), 2 * READ)
+        for lengths in ((READ_LENGTH,), (READ_LENGTH - 1,), (1 << 16, 3), (len(data),), (0, 700_000)):
+            source = from_iterator(pieces(lengths), 2 * READ_LENGTH)
             self.assertTrue(verifyObject(ISource, source))
             self.assertEqual(self.bodies(source), data, lengths)
             self.assertEqual(source.size, len(data))
 
     def test_body_read_across_its_segments(self) -> None:
         """A body that is held in segments is read at any offset."""
-        data = sample(2 * READ + 9)
-        body = BufferedBody(0, len(data), tuple(data[at : at + READ] for at in range(0, len(data), READ)), True)
-        for offset in (0, 1, READ - 1, READ, 2 * READ, 2 * READ + 8):
-            for length in (1, READ, READ + 2, len(data)):
+        data = sample(2 * READ_LENGTH + 9)
+        body = BufferedBody(
+            0, len(data), tuple(data[at : at + READ_LENGTH] for at in range(0, len(data), READ_LENGTH)), True
+        )
+        for offset in (0, 1, READ_LENGTH - 1, READ_LENGTH, 2 * READ_LENGTH, 2 * READ_LENGTH + 8):
+            for length in (1, READ_LENGTH, READ_LENGTH + 2, len(data)):
                 wanted = min(length, len(data) - offset)
                 self.assertEqual(bytes(body.read(offset, wanted)), data[offset : offset + wanted])
 
@@ -378,18 +380,20 @@ class SendingTests(SynchronousTestCase):
         cluster = FakeCluster()
         server = cluster.servers["chunk-1"]
         connection = FakeConnection(server)
-        data = sample(4 * READ)
-        body = BufferedBody(0, len(data), tuple(data[at : at + READ] for at in range(0, len(data), READ)), True)
+        data = sample(4 * READ_LENGTH)
+        body = BufferedBody(
+            0, len(data), tuple(data[at : at + READ_LENGTH] for at in range(0, len(data), READ_LENGTH)), True
+        )
         grant = Grant(GrantKind.PUT, FileId(1), 0, Generation(1), 10**12, 0, bytes(32))
         target = Target(NodeNumber(1), "chunk-1", "chunk-1:1")
         request = m.PutChunk(FileId(1), 0, Generation(1), len(data), len(data), (target,), 0, 1, True, grant)
-        cluster.run(cluster.client.upload(_one(data), "name", chunk_size=4 * READ, replication=1))
+        cluster.run(cluster.client.upload(_one(data), "name", chunk_size=4 * READ_LENGTH, replication=1))
         moved: list[int] = []
         sending = ChunkSender(connection, request, BodyContent(body, cluster.host.runtime.threads), 1.0, moved.append)  # type: ignore[arg-type]
         sending._gate.shut()
         running = Deferred.fromCoroutine(sending.send())
         cluster.world.run(1.0)
-        self.assertEqual(sum(moved), READ)
+        self.assertEqual(sum(moved), READ_LENGTH)
         GateProducer(sending._gate).resumeProducing()
         cluster.world.run(1.0)
         self.successResultOf(running)

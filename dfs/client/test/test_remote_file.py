@@ -9,12 +9,12 @@ from twisted.internet.defer import Deferred
 
 from dfs.client.download.test.test_download import DATA, DownloadCase, collect
 from dfs.client.errors import ChunkUnreadable
-from dfs.client.remote_file import FRESH, LARGEST_WINDOW, RemoteFile
+from dfs.client.remote_file import LOCATION_TTL, MAX_WINDOW, RemoteFile
 from dfs.client.test.fakes import CHUNK, sample
 from dfs.protocol import messages as m
 from dfs.runtime.concurrency import pause
 
-LARGE = sample(3 * LARGEST_WINDOW + 5)
+LARGE = sample(3 * MAX_WINDOW + 5)
 
 
 class PieceTests(DownloadCase):
@@ -33,7 +33,7 @@ class PieceTests(DownloadCase):
 
         async def read(file: RemoteFile) -> None:
             at = 0
-            for size in (1, 10, CHUNK, 0, 3 * CHUNK - 1, LARGEST_WINDOW + 1, 7, 2 * CHUNK, -1, 5, -1):
+            for size in (1, 10, CHUNK, 0, 3 * CHUNK - 1, MAX_WINDOW + 1, 7, 2 * CHUNK, -1, 5, -1):
                 end = at + size if size >= 0 else None
                 self.assertEqual(await file.read(size), LARGE[at:end])
                 at = min(len(LARGE), at + size) if size >= 0 else len(LARGE)
@@ -61,7 +61,7 @@ class PieceTests(DownloadCase):
             for offset in (4 * CHUNK, 0, 2 * CHUNK, 1, 3 * CHUNK):
                 self.assertEqual(await file.read(offset, 5), DATA[offset:][:5])
             self.assertEqual(len(self.metadata.of(m.ListChunks)), 1)
-            await pause(self.cluster.host.runtime.reactor, FRESH + 1.0)
+            await pause(self.cluster.host.runtime.reactor, LOCATION_TTL + 1.0)
             await file.read(0, 1)
             self.assertEqual(len(self.metadata.of(m.ListChunks)), 2)
 

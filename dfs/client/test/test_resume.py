@@ -9,7 +9,7 @@ from attrs import evolve
 from dfs.client.errors import LocalFileChanged
 from dfs.client.test.fakes import CHUNK, STATE, sample
 from dfs.client.upload import begin as granting
-from dfs.client.upload.manifest import KEPT, STALE, Manifest, ManifestFolder
+from dfs.client.upload.manifest import MAX_MANIFESTS, STALE_AFTER, Manifest, ManifestFolder
 from dfs.client.upload.test.test_upload import PATH, UploadCase
 from dfs.disk.errors import ReadOnly
 from dfs.protocol import messages as m
@@ -212,7 +212,7 @@ class ManifestTests(UploadCase):
     def test_only_ours_are_forgotten(self) -> None:
         """The oldest manifests beyond the bound are removed, and nothing else of a folder that others use too."""
         self.disk.make_folders(STATE)
-        for number in range(KEPT + 3):
+        for number in range(MAX_MANIFESTS + 3):
             self.cluster.write_file(f"{STATE}/{number:064x}.json", b"{}")
             self.cluster.world.run(0.01)
         others = ["notes.json", "a" * 63 + ".json", "b" * 64 + ".txt"]
@@ -220,7 +220,7 @@ class ManifestTests(UploadCase):
             self.cluster.write_file(f"{STATE}/{name}", b"mine")
         self.cluster.run(self.folder.save(MANIFEST))
         names = self.disk.list_folder(STATE)
-        self.assertEqual(len(names), KEPT + len(others))
+        self.assertEqual(len(names), MAX_MANIFESTS + len(others))
         self.assertTrue(set(others) < set(names))
         self.assertNotIn(f"{0:064x}.json", names)
         self.assertIn(f"{MANIFEST.key()}.json", names)
@@ -228,12 +228,12 @@ class ManifestTests(UploadCase):
     def test_interrupted_uploads_are_remembered(self) -> None:
         """A thousand finished uploads later one that was interrupted is still known, for a week (S40)."""
         self.cluster.run(self.folder.save(MANIFEST))
-        for number in range(KEPT):
+        for number in range(MAX_MANIFESTS):
             self.cluster.write_file(f"{STATE}/{number:064x}.json", b'{"state": "committed"}')
         another = evolve(MANIFEST, name="another")
         self.cluster.run(self.folder.save(another))
         self.assertIsNotNone(self.cluster.run(self.folder.load(MANIFEST.key())))
-        self.cluster.world.run(STALE + 1.0)
+        self.cluster.world.run(STALE_AFTER + 1.0)
         self.cluster.run(self.folder.save(evolve(MANIFEST, name="late")))
         self.assertIsNone(self.cluster.run(self.folder.load(MANIFEST.key())))
-        self.assertEqual(len(self.disk.list_folder(STATE)), KEPT)
+        self.assertEqual(len(self.disk.list_folder(STATE)), MAX_MANIFESTS)

@@ -6,7 +6,7 @@ from random import Random
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.context.shared_memory import IDLE, SPARE, SharedMemory
+from dfs.client.context.shared_memory import IDLE_TIMEOUT, SMALL_FILE_RESERVE, SharedMemory
 from dfs.simulation.world.machine import SimulatedMachine
 
 SIZE = 128 << 20
@@ -30,7 +30,10 @@ class SlotTests(SynchronousTestCase):
             self.assertTrue(all(one[1] <= other[0] for one, other in pairwise(ranges)))
         for slot in slots:
             self.shared.give_back(slot, is_done=True)
-        self.assertEqual((len(self.shared.take(SIZE + SPARE).view), self.shared.take(1)), (SIZE + SPARE, None))
+        self.assertEqual(
+            (len(self.shared.take(SIZE + SMALL_FILE_RESERVE).view), self.shared.take(1)),
+            (SIZE + SMALL_FILE_RESERVE, None),
+        )
 
     def test_small_files_leave_room(self):
         """Two large chunks fit beside them."""
@@ -47,9 +50,9 @@ class SlotTests(SynchronousTestCase):
     def test_idle(self):
         """The memory ends only when no slot has been used for a while."""
         slot = self.shared.take(1)
-        self.clock.advance(2 * IDLE)
+        self.clock.advance(2 * IDLE_TIMEOUT)
         self.shared.give_back(slot, is_done=True)
-        self.clock.advance(IDLE - 1)
+        self.clock.advance(IDLE_TIMEOUT - 1)
         self.assertTrue(self.machine.memories)
         self.clock.advance(1)
         self.assertEqual((self.machine.memories, self.clock.getDelayedCalls()), ({}, []))

@@ -4,7 +4,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.watch import POLL, QUIET_STAMPS, batches
+from dfs.client.watch import POLL_INTERVAL, QUIET_STAMPS, batches
 from dfs.protocol.messages.history import ChangePage
 
 
@@ -29,7 +29,7 @@ class PositionTests(SynchronousTestCase):
                 found.append(position)
 
         running = Deferred.fromCoroutine(watch())
-        clock.pump([POLL] * 3)
+        clock.pump([POLL_INTERVAL] * 3)
         if follow:
             self.assertNoResult(running)
         else:

@@ -64,14 +64,14 @@ _log = Logger()
 
 T = TypeVar("T")
 
-PAGE = 1000
+PAGE_SIZE = 1000
 LARGE_FILE = 256 << 20
 LARGE_CHUNK_SIZE = 16 << 20  # of files from LARGE_FILE on: fewer syncs and commits, and a failed chunk is still cheap
 PARALLEL = 8  # chunks in flight
 SENDERS = 2  # of them are sent at once, while the others wait for the disks of their replicas
-WORTH_ASKING = 64 << 20  # bytes from which on an upload asks first whether it fits
+MIN_CHECKED_LENGTH = 64 << 20  # bytes from which on an upload asks first whether it fits
 SAMPLES = 128  # blocks that are read to estimate how much of a file is zeros
-GIVING_UP = 0.5  # seconds that telling metadata of an upload's failure may take
+ABORT_TIMEOUT = 0.5  # seconds that telling metadata of an upload's failure may take
 
 REPLACE = "replace it with --force, or choose another name"
 """What to do where a name is taken."""
@@ -180,7 +180,7 @@ async def create(context: Context, options: UploadOptions, size: int | None) -> 
 async def check_room(context: Context, options: UploadOptions, length: int) -> None:
     """Raises NoSpace before the first byte of a long upload that cannot fit.  It would fill the disks for all other
     writers, and end the trash, for nothing."""
-    if length >= WORTH_ASKING:
+    if length >= MIN_CHECKED_LENGTH:
         await context.ask(CheckRoom(options.name, length, options.replication), Done)
 
 
@@ -216,7 +216,7 @@ async def abort_upload(context: Context, file_id: FileId, epoch: int) -> None:
     """Abort an upload, so that its chunks are collected now.  If this fails, they are collected when it expires."""
     with context.session.operation() as operation:
         request = AbortUpload(operation, file_id, epoch)
-        telling = context.caller.call(request, GIVING_UP, patience=GIVING_UP)
+        telling = context.caller.call(request, ABORT_TIMEOUT, patience=ABORT_TIMEOUT)
         await telling.addErrback(lambda _: Done())  # the upload's own error is what the caller is told
 
 
@@ -233,7 +233,7 @@ async def durable_chunks(context: Context, file_id: FileId) -> dict[int, Committ
     found: dict[int, CommittedChunk] = {}
     first: int | None = 0
     while first is not None:
-        page = await context.ask(ListChunks(file_id, first, PAGE), ChunkPage)
+        page = await context.ask(ListChunks(file_id, first, PAGE_SIZE), ChunkPage)
         for chunk in page.chunks:
             found[chunk.index] = CommittedChunk(chunk.index, chunk.generation, chunk.length, chunk.sha256)
         if page.next_index is not None and page.next_index <= first:

@@ -25,8 +25,8 @@ from dfs.runtime.interfaces import IThreads
 
 VERSION = 1
 OURS = re.compile(r"[0-9a-f]{64}\.json(\.\d+\.new)?")  # what we may remove of a folder that others may use too
-KEPT = 1000  # manifests beyond this many are forgotten: the oldest that nobody will resume, else the oldest
-STALE = 7 * 86400.0  # seconds after which nobody is expected to resume an upload
+MAX_MANIFESTS = 1000  # manifests beyond this many are forgotten: the oldest that nobody will resume, else the oldest
+STALE_AFTER = 7 * 86400.0  # seconds after which nobody is expected to resume an upload
 
 
 @record
@@ -142,11 +142,11 @@ class ManifestFolder:
 
     def _forget_old(self) -> None:
         names = [name for name in self._disk.list_folder(self._folder) if OURS.fullmatch(name)]
-        excess = len(names) - KEPT
+        excess = len(names) - MAX_MANIFESTS
         if excess <= 0:
             return
         aged = sorted((self._age(name), name) for name in names)
-        stale = aged[-1][0] - STALE
+        stale = aged[-1][0] - STALE_AFTER
         unwanted = (name for modified, name in aged if modified < stale or not self._is_open(name))
         for name in list(dict.fromkeys([*islice(unwanted, excess), *(name for _, name in aged)]))[:excess]:
             try:

@@ -11,12 +11,12 @@ from dfs.protocol.redundancy import Scheme
 from dfs.runtime.concurrency import locked
 from dfs.runtime.locks import Lock
 
-AHEAD = 16  # indexes asked for at once
-AHEAD_BYTES = 256 << 20  # of their chunks; the leader promises that room to nobody else
+MAX_AHEAD = 16  # indexes asked for at once
+MAX_AHEAD_BYTES = 256 << 20  # of their chunks; the leader promises that room to nobody else
 
 
 def placed_at_once(chunk_size: int) -> int:
-    return min(AHEAD, AHEAD_BYTES // max(1, chunk_size) or 1)
+    return min(MAX_AHEAD, MAX_AHEAD_BYTES // max(1, chunk_size) or 1)
 
 
 class PlacementsAhead:

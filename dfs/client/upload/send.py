@@ -1,6 +1,6 @@
 """One chunk from its body to its primary, as fast as the slowest replica takes it.
 
-Reading, checksums and hashing run on a thread a READ at a time, one batch ahead
+Reading, checksums and hashing run on a thread a READ_LENGTH at a time, one batch ahead
 of the network; the transport's flow control shuts a gate that the loop waits at.
 At most two batches (2 MiB) and what the transport buffers are held per chunk.
 """
@@ -18,7 +18,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from dfs.client.upload.known_hash import chunk_digest
-from dfs.client.upload.sources import READ, ChunkBody
+from dfs.client.upload.sources import READ_LENGTH, ChunkBody
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.errors import Cancelled, ReplicaCorrupt
 from dfs.protocol.interfaces import Block, IConnection, IPut
@@ -47,8 +47,8 @@ class GateProducer:
 
 
 def read_batch(body: ChunkBody, digest: Any, offset: int) -> list[Block]:
-    """The next READ bytes as blocks; updates ``digest``.  Blocks: runs on a thread."""
-    data = body.read(offset, min(READ, body.length - offset))
+    """The next READ_LENGTH bytes as blocks; updates ``digest``.  Blocks: runs on a thread."""
+    data = body.read(offset, min(READ_LENGTH, body.length - offset))
     digest.update(data)
     return cut_blocks(data, offset)
 
@@ -56,8 +56,8 @@ def read_batch(body: ChunkBody, digest: Any, offset: int) -> list[Block]:
 def hash_body(body: ChunkBody) -> bytes:
     """SHA-256 of a whole body.  Blocks: runs on a thread."""
     digest = hashlib.sha256()
-    for offset in range(0, body.length, READ):
-        digest.update(body.read(offset, min(READ, body.length - offset)))
+    for offset in range(0, body.length, READ_LENGTH):
+        digest.update(body.read(offset, min(READ_LENGTH, body.length - offset)))
     return digest.digest()
 
 

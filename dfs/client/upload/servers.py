@@ -8,7 +8,7 @@ from dfs.client.context import Context
 from dfs.protocol.limits import MAX_NODES
 from dfs.protocol.messages import Placement, Preference
 
-MEMORY = 30.0  # seconds after which a server that failed is tried again
+FAILURE_TTL = 30.0  # seconds after which a server that failed is tried again
 
 
 class KnownServers:
@@ -50,7 +50,7 @@ class KnownServers:
         return Preference(failed, distant) if failed or distant else None
 
     def _lately_failed(self) -> tuple[str, ...]:
-        return tuple(name for name, at in self._failed.items() if self._seconds() - at < MEMORY)[-MAX_NODES:]
+        return tuple(name for name, at in self._failed.items() if self._seconds() - at < FAILURE_TTL)[-MAX_NODES:]
 
     def _is_distant(self, name: str) -> bool:
         paths = self._paths

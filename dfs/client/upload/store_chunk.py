@@ -18,7 +18,7 @@ from attrs import evolve
 from twisted.logger import Logger
 
 from dfs.client.context import Context
-from dfs.client.context.context import LARGE
+from dfs.client.context.context import LARGE_TRANSFER
 from dfs.client.context.retry_budget import RetryBudget
 from dfs.client.errors import LocalFileChanged, LocalFileError, Unavailable
 from dfs.client.progress import Meter
@@ -62,7 +62,7 @@ from dfs.runtime.locks import Semaphore
 _log = Logger()
 
 #: No other place mends these.  All else is tried again until patience ends; Forbidden too, for grants expire.
-FINAL = (
+FATAL_ERRORS = (
     BadRequest,
     FileExists,
     LocalFileError,
@@ -73,7 +73,7 @@ FINAL = (
     UploadGone,
     VersionMismatch,
 )
-AVOIDED = 8  # as many of the nodes that failed last are avoided
+MAX_AVOIDED = 8  # as many of the nodes that failed last are avoided
 
 
 @record
@@ -150,7 +150,7 @@ class ChunkUploader:
     async def _store_new(
         self, body: ChunkBody, placement: Placement, budget: RetryBudget, shards_sent: Callable[[], None]
     ) -> Stored:
-        wants_near = body.length >= LARGE and placement.scheme is None
+        wants_near = body.length >= LARGE_TRANSFER and placement.scheme is None
         for _ in range(1 + wants_near):  # another placement may name a server whose distance is not known
             if wants_near:
                 await self._context.find_nearest({target.address: target.name for target in placement.targets})
@@ -193,7 +193,7 @@ class ChunkUploader:
     async def _send_until_stored(
         self, body: ChunkBody, placement: Placement, budget: RetryBudget, shards_sent: Callable[[], None]
     ) -> Stored:
-        avoid: deque[str] = deque(maxlen=AVOIDED)
+        avoid: deque[str] = deque(maxlen=MAX_AVOIDED)
         while placement.committed is None:
             try:
                 if placement.scheme is not None:
@@ -227,7 +227,7 @@ class ChunkUploader:
 
     def _judge(self, error: DFSError, placement: Placement, budget: RetryBudget) -> None:
         """Raise if another placement cannot fix the error, or if the patience has run out."""
-        if isinstance(error, FINAL):
+        if isinstance(error, FATAL_ERRORS):
             raise error
         if budget.is_over(error):
             index = placement.index

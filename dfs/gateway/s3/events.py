@@ -7,7 +7,7 @@ from functools import partial
 
 from dfs.client.event_rules import asks_for, check, elements_of, rule_from_xml
 from dfs.client.events.documents import for_listener
-from dfs.client.watch import POLL, events_of
+from dfs.client.watch import POLL_INTERVAL, events_of
 from dfs.gateway.http import Response, Write
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import answer
@@ -80,7 +80,7 @@ async def _follow(call: Call, rule: EventRule, has_feed: bool, write: Write) -> 
             blank_at = reactor.seconds() + BLANK
             await write(b" ")
         position = page.position
-        await pause(reactor, 0.0 if page.more else POLL)
+        await pause(reactor, 0.0 if page.more else POLL_INTERVAL)
 
 
 def _invalid(error: BadRequest) -> S3Error:

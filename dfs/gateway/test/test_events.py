@@ -291,7 +291,7 @@ class SendingTests(EventCase):
 
     def refuse_quickly(self, *keys):
         self.patch(sender, "MAX_REFUSALS", 2)
-        self.patch(sender, "LONGEST_PAUSE", 1.0)
+        self.patch(sender, "MAX_BACKOFF", 1.0)
         self.refuse_for_good(*keys)
 
     def test_all_refused(self):

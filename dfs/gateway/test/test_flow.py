@@ -8,7 +8,7 @@ from attrs import evolve
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.context.policies import FRESH
+from dfs.client.context.policies import POLICY_TTL
 from dfs.client.upload import known_hash
 from dfs.gateway import bodies
 from dfs.gateway.memory import LONGEST_SHARD, MAX_DOWNLOAD, Memory, Share
@@ -72,7 +72,7 @@ class CodedCase(GatewayCase):
         super().setUp()
         self.advance = self.cluster.world.clock.advance
         self.cluster.run(self.fs.folders.set_redundancy("", "2+2"))
-        self.advance(FRESH + 1)  # the gateway has forgotten the former policy
+        self.advance(POLICY_TTL + 1)  # the gateway has forgotten the former policy
 
 
 class FlowTests(CodedCase):

@@ -4,7 +4,7 @@ from random import Random
 
 from attrs import evolve
 
-from dfs.client.context.policies import FRESH
+from dfs.client.context.policies import POLICY_TTL
 from dfs.gateway.http import LOOK
 from dfs.gateway.test.simulated import BOX, GatewayCase
 from dfs.metaserver.tables import schema
@@ -27,7 +27,7 @@ class LargeChunkTests(GatewayCase):
         super().setUp()
         self.cluster.run(self.fs.folders.set_redundancy("", "4+2"))
         self.pool, self.advance = self.gateway.services.http.memory.users, self.cluster.world.clock.advance
-        self.advance(FRESH + 1)  # the gateway has forgotten the former policy
+        self.advance(POLICY_TTL + 1)  # the gateway has forgotten the former policy
 
     def chunk_size(self, key):
         return self.cluster.run(self.fs.stat(f"box/{key}")).chunk_size

@@ -124,7 +124,7 @@ async def memory_unreadable(env: Environment) -> None:
     for prefix in ("d/refused/", "d/held off/"):
         (name,) = await put_all(env, client, [MEDIUM], prefix)
         check(await forms(client, name) == "s" and machine.copied == before, "the shards did not go over sockets")
-    await env.sleep(shared_memory.HELD_OFF)
+    await env.sleep(shared_memory.HOLD_OFF_SECONDS)
     await put_all(env, client, [MEDIUM], "d/later/")
     check(machine.copied == before + 6, "shared memory is not used again")
 
@@ -219,7 +219,7 @@ async def unreadable(env: Environment) -> None:
     for disk, fault in faults:
         disk.recover(fault)
     check(not await opened_by_reads(env, client, ["d/0"]), "a disk that failed is tried again at once")
-    await env.sleep(local_files.HELD_OFF)
+    await env.sleep(local_files.HOLD_OFF_SECONDS)
     check(await opened_by_reads(env, client, ["d/0"]) == 4, "the files are not used again")
 
 

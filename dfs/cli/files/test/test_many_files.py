@@ -27,7 +27,7 @@ from dfs.client.download.download import partial_path
 from dfs.client.errors import BadRequest, ChunkUnreadable, FileExists, Unavailable
 from dfs.client.many import Ended
 from dfs.client.trees import Trees
-from dfs.client.walk import PAGE, Skipped, Walk
+from dfs.client.walk import PAGE_SIZE, Skipped, Walk
 from dfs.runtime.options import PARALLEL, SHARED
 from dfs.runtime.settings import resolve
 
@@ -40,7 +40,7 @@ class WalkTests(SynchronousTestCase):
         passed over."""
         root = self.mktemp()
         os.makedirs(os.path.join(root, "a", "b"))
-        wanted = {os.path.join(root, "a", f"{number}") for number in range(2 * PAGE + 3)} | {
+        wanted = {os.path.join(root, "a", f"{number}") for number in range(2 * PAGE_SIZE + 3)} | {
             os.path.join(root, "a", "b", "x.dfs-part")
         }
         left = partial_path(os.path.join(root, "a", "b", "line\nend"), 7)
@@ -54,7 +54,7 @@ class WalkTests(SynchronousTestCase):
         walk = Walk(root, passed.append)
         found: list[str] = []
         while page := walk.page():
-            self.assertLessEqual(len(page), PAGE)
+            self.assertLessEqual(len(page), PAGE_SIZE)
             found += page
         self.assertEqual((len(found), set(found)), (len(wanted), wanted))
         self.assertEqual(

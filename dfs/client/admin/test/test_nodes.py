@@ -22,7 +22,7 @@ class EventTests(SynchronousTestCase):
     """Pages of ten."""
 
     def setUp(self) -> None:
-        self.patch(operating, "PAGE", 10)
+        self.patch(operating, "PAGE_SIZE", 10)
         self.bench = Bench()
         context: Any = self  # it is asked, as a client's is
         self.operator = Operator(context)

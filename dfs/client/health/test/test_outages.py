@@ -4,7 +4,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.health.assessment import assess, unreachable
-from dfs.client.health.outages import PASSING, problem_of
+from dfs.client.health.outages import TRANSIENT_CAUSES, problem_of
 from dfs.client.health.test.clusters import served
 from dfs.client.health.test.test_assessment import NO_LEADER, alarms
 from dfs.protocol import messages as m
@@ -12,7 +12,7 @@ from dfs.protocol.messages import table
 from dfs.protocol.test.samples import samples
 
 LINE = m.ServeLine("nas", ("/mnt/1", "/mnt/my disk"), "/ssd", "/etc/dfs.key")
-WITHOUT_RECOVERY = PASSING | {"full-disks", "too-old", "no-disk", "no-election"}
+WITHOUT_RECOVERY = TRANSIENT_CAUSES | {"full-disks", "too-old", "no-disk", "no-election"}
 
 
 def outage(cause):

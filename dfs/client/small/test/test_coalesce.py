@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.errors import Unavailable
-from dfs.client.small.coalesce import GATHER, Coalescer
+from dfs.client.small.coalesce import LINGER_SECONDS, Coalescer
 
 
 class CoalescerTests(SynchronousTestCase):
@@ -66,10 +66,10 @@ class GatheringTests(SynchronousTestCase):
         self.assertEqual((self.sent, self.clock.getDelayedCalls()), ([[1]], []))
 
     def test_those_ahead_hang(self) -> None:
-        """Parts that wait for a hanging disk hold up later ones for GATHER at most."""
+        """Parts that wait for a hanging disk hold up later ones for LINGER_SECONDS at most."""
         self.add(1)
-        self.clock.advance(GATHER / 2)
+        self.clock.advance(LINGER_SECONDS / 2)
         self.add(2)
         self.assertEqual(self.sent, [])
-        self.clock.advance(GATHER / 2)
+        self.clock.advance(LINGER_SECONDS / 2)
         self.assertEqual(self.sent, [[1, 2]])

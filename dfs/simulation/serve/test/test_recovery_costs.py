@@ -100,7 +100,7 @@ class CostTests(ServeCase):
         """Tables that were rebuilt may lack any file.  Still the next recovery reads none that they have."""
         old = self.put_old()
         self.patch(replica_lists, "PROGRESS_INTERVAL", 0.0)
-        self.patch(replica_lists, "SLICE", 16)
+        self.patch(replica_lists, "REPLICAS_PER_TURN", 16)
         self.lose_members()
         self.recover(self.nas)
         self.assertRegex("\n".join(self.nas.told), r"files recorded: \d+ of \d+ \(100 %\)")
