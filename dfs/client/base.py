@@ -174,9 +174,9 @@ class BaseClient:
         context = self._context
         await self._recipes.close()
         await context.reports.finish()
-        for short_way in context.local_files, context.shared_memory:
-            if short_way is not None:
-                short_way.close()
+        for short_circuit in context.local_files, context.shared_memory:
+            if short_circuit is not None:
+                short_circuit.close()
         ends: tuple[Deferred[None], ...] = (context.pool.stop(), context.caller.stop())
         await at_most(context.runtime.reactor, CLOSE_TIMEOUT, DeferredList(ends, consumeErrors=True))
         if self._threads is not None:

@@ -88,7 +88,7 @@ def check(rule: EventRule) -> EventRule:
     if len(rule.events) > MAX_RULE_EVENTS:
         raise BadRequest(f"a rule has at most {MAX_RULE_EVENTS} events")
     texts = (rule.prefix, 1024), (rule.suffix, 1024), (rule.name, 255), (rule.target, 64)
-    if any(len(text.encode(errors="replace")) > most for text, most in texts):
+    if any(len(text.encode(errors="replace")) > limit for text, limit in texts):
         raise BadRequest("a prefix and a suffix have at most 1,024 bytes, an Id 255, and the name of a target 64")
     return rule
 

@@ -118,10 +118,10 @@ def _filter(rule: Element) -> ExpiryFilter | None:
     return ExpiryFilter.of(tags, _number(rule, LARGER, 0, MAX_SIZE), _number(rule, SMALLER, 1, MAX_SIZE))
 
 
-def _number(rule: Element, path: str, least: int, most: int) -> int | None:
+def _number(rule: Element, path: str, minimum: int, maximum: int) -> int | None:
     match [(each.text or "").strip() for each in rule.findall(f".//{path}")]:
         case []:
             return None
-        case [text] if re.fullmatch("[0-9]{1,19}", text) and least <= int(text) <= most:
+        case [text] if re.fullmatch("[0-9]{1,19}", text) and minimum <= int(text) <= maximum:
             return int(text)
-    raise BadRuleValue(f"{path} must be one whole number from {least} to {most}")
+    raise BadRuleValue(f"{path} must be one whole number from {minimum} to {maximum}")

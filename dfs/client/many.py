@@ -114,14 +114,14 @@ class UploadMany:
 
     def __init__(
         self, requests: SharedRequests, pairs: AsyncIterator[Pair],
-        options_for: Callable[[str], Awaitable[UploadOptions]], skip_same: bool, told: OnFileDone, meter: Meter,
+        options_for: Callable[[str], Awaitable[UploadOptions]], skip_same: bool, on_done: OnFileDone, meter: Meter,
     ) -> None:  # fmt: skip
         self._requests = requests
         self._context = requests.context
         self._pairs = pairs
         self._options_for = options_for
         self._skip_same = skip_same
-        self._told = told
+        self._on_done = on_done
         self._meter = meter
         self._ready: deque[LocalFile] = deque()
         self._feeding = Lock()
@@ -138,11 +138,11 @@ class UploadMany:
             except (Unavailable, ClusterFull):
                 raise
             except DFSError as error:
-                self._told(Ended(found.pair.name, found.pair.path, 0, False, error))
+                self._on_done(Ended(found.pair.name, found.pair.path, 0, False, error))
             else:
                 if skipped:
                     self._meter.skip(size)
-                self._told(Ended(found.pair.name, found.pair.path, size, skipped, None))
+                self._on_done(Ended(found.pair.name, found.pair.path, size, skipped, None))
 
     async def _next(self) -> LocalFile | None:
         if not self._ready:
@@ -252,7 +252,7 @@ class DownloadMany:
 
     def __init__(
         self, requests: SharedRequests, infos: AsyncIterator[FileInfo], path_of: PathOf, force: bool, skip_same: bool,
-        sync: bool, told: OnFileDone, meter: Meter,
+        sync: bool, on_done: OnFileDone, meter: Meter,
     ) -> None:  # fmt: skip
         self._requests = requests
         self._context = requests.context
@@ -261,7 +261,7 @@ class DownloadMany:
         self._force = force
         self._skip_same = skip_same
         self._sync = sync
-        self._told = told
+        self._on_done = on_done
         self._meter = meter
         self._feeding = Lock()
         self._large = Lock()
@@ -285,9 +285,9 @@ class DownloadMany:
             except Unavailable:
                 raise
             except DFSError as error:
-                self._told(Ended(info.name, path, info.size, False, error))
+                self._on_done(Ended(info.name, path, info.size, False, error))
             else:
-                self._told(Ended(info.name, path, info.size, skipped, None))
+                self._on_done(Ended(info.name, path, info.size, skipped, None))
 
     async def _next(self) -> tuple[FileInfo, str] | None:
         """A file and its path.  Folders are made ahead, for many files at a time: workers that each waited for a folder
@@ -297,7 +297,7 @@ class DownloadMany:
                 try:
                     path = await self._path_of(info)
                 except DFSError as error:
-                    self._told(Ended(info.name, "", info.size, False, error))
+                    self._on_done(Ended(info.name, "", info.size, False, error))
                 else:
                     if not is_marker(info):  # its folder is made now
                         self._ready.append((info, path))

@@ -38,11 +38,11 @@ def check_parallel(parallel: int) -> None:
         raise BadRequest(f"parallel must be from 1 to {MAX_PARALLEL}, not {parallel}")
 
 
-def check_length(what: str, text: str, most: int) -> None:
+def check_length(what: str, text: str, limit: int) -> None:
     """For an argument that has to fit a field of so many bytes.  Raises BadName."""
     try:
         length = len(text.encode())
     except UnicodeError:
         raise BadName(f"the {what} is not text", "give it in UTF-8") from None
-    if length > most:
-        raise BadName(f"the {what} is too long", f"give one of up to {most:,} bytes")
+    if length > limit:
+        raise BadName(f"the {what} is too long", f"give one of up to {limit:,} bytes")

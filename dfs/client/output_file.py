@@ -59,28 +59,28 @@ class _Stream:
 
     def __init__(self, client: api.Client, name: str, options: dict[str, Any]) -> None:
         self._pieces: DeferredQueue[bytes] = DeferredQueue()
-        self._room = FlowSwitch()
+        self._backpressure = FlowSwitch()
         self._upload = Deferred.fromCoroutine(self._run(client, name, options))
 
     async def _run(self, client: api.Client, name: str, options: dict[str, Any]) -> UploadResult:
         try:
             return await client.upload(self._taken(), name, **options)
         finally:
-            self._room.open()
+            self._backpressure.open()
 
     async def _taken(self) -> AsyncIterator[bytes]:
         while piece := await self._pieces.get():
-            self._room.open()
+            self._backpressure.open()
             yield piece
 
     async def put(self, piece: bytes) -> None:
         """Queue a piece for the upload, waiting while the queue is full.  Raises what ended the upload."""
-        await self._room.passed()
+        await self._backpressure.passed()
         if self._upload.called:
             await self._upload
         self._pieces.put(piece)
         if len(self._pieces.pending) >= MAX_QUEUED_PIECES:
-            self._room.shut()
+            self._backpressure.shut()
 
     async def end(self) -> UploadResult:
         """End the stream, and wait until the file is committed."""

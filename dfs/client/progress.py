@@ -35,7 +35,7 @@ class Meter:
     def __init__(self, seconds: Callable[[], float], total: int | None, observer: Observer | None) -> None:
         self._seconds = seconds
         self._observer = observer
-        self._marks: deque[tuple[float, int]] = deque([(seconds(), 0)])
+        self._samples: deque[tuple[float, int]] = deque([(seconds(), 0)])
         self._moved = 0
         self.total = total
         self.done = 0
@@ -44,26 +44,26 @@ class Meter:
     def skip(self, count: int) -> None:
         """Count bytes as done that needed no transfer."""
         self.done += count
-        self._tell()
+        self._notify()
 
     def advance(self, count: int) -> None:
         """Count bytes that were transferred."""
         now = self._seconds()
         self.done += count
         self._moved += count
-        if now - self._marks[-1][0] >= 0.1:
-            self._marks.append((now, self._moved))
-            while now - self._marks[0][0] > RATE_WINDOW and len(self._marks) > 2:
-                self._marks.popleft()
-        self._tell()
+        if now - self._samples[-1][0] >= 0.1:
+            self._samples.append((now, self._moved))
+            while now - self._samples[0][0] > RATE_WINDOW and len(self._samples) > 2:
+                self._samples.popleft()
+        self._notify()
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         if self._observer is not None:
             self._observer(self.progress())
 
     def progress(self) -> Progress:
         """The current progress, with the recent rate and the estimated time left."""
-        began, moved = self._marks[0]
+        began, moved = self._samples[0]
         elapsed = self._seconds() - began
         rate = max(0.0, (self._moved - moved) / elapsed) if elapsed > 0 else 0.0
         remaining = (self.total - self.done) / rate if self.total is not None and rate > 0 else None

@@ -63,14 +63,14 @@ class RecipeQueue:
         self._running: Deferred[None] | None = None
         self._is_idle = True
         self._is_closing = False
-        self._room = FlowSwitch()
+        self._backpressure = FlowSwitch()
         self._rested = FlowSwitch()
 
     async def add(self, name: str) -> None:
         """Queue a file to have its recipes stored.  This waits only if the queue is crowded."""
         if len(self._names) >= HIGH_WATER:
             self._rested.open()
-            await self._wait(self._room, RECIPE_TIMEOUT)
+            await self._wait(self._backpressure, RECIPE_TIMEOUT)
         if len(self._names) >= MAX_WAITING:
             _log.warn("the recipe of {name!r} is not stored: the cluster is too slow", name=name)
             return
@@ -99,7 +99,7 @@ class RecipeQueue:
         while names := list(self._names)[:PARALLEL_FILES]:
             await gather(self._reactor, map(self._store, names))
             if len(self._names) < HIGH_WATER:
-                self._room.open()
+                self._backpressure.open()
             if len(self._names) < PARALLEL_FILES and not self._is_closing:
                 await self._wait(self._rested, ROUND_INTERVAL)
         self._is_idle = True

@@ -133,10 +133,10 @@ def tags_of(properties: Properties) -> list[tuple[str, str]]:
     return sorted((each.key.removeprefix(TAG), each.value) for each in properties.own if each.key.startswith(TAG))
 
 
-def with_tags(properties: Properties, tags: Sequence[tuple[str, str]], most: int = MAX_TAGS) -> Properties:
+def with_tags(properties: Properties, tags: Sequence[tuple[str, str]], limit: int = MAX_TAGS) -> Properties:
     """A copy of ``properties`` with its tags replaced.  Raises BadRequest."""
-    if not len(dict(tags)) == len(tags) <= most or any(not 0 < len(key) <= 128 or len(v) > 256 for key, v in tags):
-        raise BadTags(f"give up to {most} different keys of 1 to 128 characters, values of up to 256")
+    if not len(dict(tags)) == len(tags) <= limit or any(not 0 < len(key) <= 128 or len(v) > 256 for key, v in tags):
+        raise BadTags(f"give up to {limit} different keys of 1 to 128 characters, values of up to 256")
     removed = dict.fromkeys(TAG + key for key, _ in tags_of(properties))
     return checked(properties.changed({**removed, **{TAG + key: value for key, value in tags}}))
 
@@ -147,6 +147,6 @@ def checked(properties: Properties) -> Properties:
     length = MAX_PROPERTIES - SPARE_BYTES
     longest = max(len(text.encode()) for text in (properties.content_type, *(each.key for each in properties.own)))
     if len(properties.own) > keys or length_of(properties) > length or longest > MAX_TEXT:
-        sentence = f"metadata and tags have at most {keys} keys and {length} bytes; a key or the type {MAX_TEXT} bytes"
-        raise MetadataTooLarge(sentence)
+        message = f"metadata and tags have at most {keys} keys and {length} bytes; a key or the type {MAX_TEXT} bytes"
+        raise MetadataTooLarge(message)
     return properties

@@ -31,24 +31,24 @@ def parse_time(text: str, now: datetime) -> datetime:
     A duration, as in ``1h30m``, means that long before ``now``, and ``yesterday`` is the same as ``1d``.  A date means
     the beginning of that day, and so does ``today``.  A time of day, as in ``14:00`` or ``yesterday 14:00``, is local.
     Raises BadTime, also for a local time that a change of the clocks skips or repeats."""
-    words = {"now": "0s", "today": "0:00", "yesterday": "1d"}.get(text.strip().lower(), text.strip())
-    words = re.sub(r"(?i) ago$", "", re.sub(r"(?i)(?<=[-:][0-9]{2}) ?UTC$", "Z", words))
+    normal = {"now": "0s", "today": "0:00", "yesterday": "1d"}.get(text.strip().lower(), text.strip())
+    normal = re.sub(r"(?i) ago$", "", re.sub(r"(?i)(?<=[-:][0-9]{2}) ?UTC$", "Z", normal))
     try:
-        if found := _TIME_OF_DAY.fullmatch(words):
+        if found := _TIME_OF_DAY.fullmatch(normal):
             day = now.astimezone().date() - timedelta(days=(found[1] or "").lower() == "yesterday")
             return with_zone(datetime.fromisoformat(f"{day}T{found[2]:0>2}:{found[3]}:{found[4] or '00'}"))
-        if re.fullmatch(f"(?:{_AMOUNT})+", words):
-            if re.search(r"[0-9] ?M(?![a-zA-Z])", words):
+        if re.fullmatch(f"(?:{_AMOUNT})+", normal):
+            if re.search(r"[0-9] ?M(?![a-zA-Z])", normal):
                 raise BadTime(f"{text!r} may mean minutes or months", "write m for minutes, and days for months")
-            seconds = sum(float(number) * _UNITS[unit.lower()] for number, unit in re.findall(_AMOUNT, words))
+            seconds = sum(float(number) * _UNITS[unit.lower()] for number, unit in re.findall(_AMOUNT, normal))
             return (now - timedelta(seconds=seconds)).astimezone()
-        if found := re.fullmatch(f"({_DATE})(Z|\\+[0-9:]+)", words):
+        if found := re.fullmatch(f"({_DATE})(Z|\\+[0-9:]+)", normal):
             return datetime.fromisoformat(f"{found[1]}T00:00{found[2]}")
-        if found := re.fullmatch(f"({_DATE})-([0-9:]+)", words):
+        if found := re.fullmatch(f"({_DATE})-([0-9:]+)", normal):
             forms = f"write {found[1]}T{found[2]} or {found[1]}T00:00-{found[2]}"
             raise BadTime(f"{text!r} may end in a time of day or in a zone", forms)
-        if re.match(_DATE, words):
-            return with_zone(datetime.fromisoformat(words))
+        if re.match(_DATE, normal):
+            return with_zone(datetime.fromisoformat(normal))
     except (KeyError, ValueError, OverflowError, OSError):
         pass  # the sentence below names the forms that are known
     raise BadTime(f"{text!r} is not a time", FORMS)

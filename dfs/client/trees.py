@@ -176,11 +176,11 @@ class Trees:
         async def rename(name: str) -> FileInfo:
             return await act(name, new + name.removeprefix(old), replace=replace)
 
-        def tell(end: Ended) -> None:
+        def report(end: Ended) -> None:
             outcomes.add(end.error is None)
             told(end)
 
-        await self._each(self._listing(old) if files is None else files, rename, tell, parallel)
+        await self._each(self._listing(old) if files is None else files, rename, report, parallel)
         if files is None and not keep and outcomes == {True}:
             await remove_emptied(self._requests.context, old)
 

@@ -133,13 +133,13 @@ def differs(found: Difference) -> bool:
 @frozen
 class Undo:
     """
-    Restores names to what they were at an earlier moment.  ``told`` is called after each name, with the error if it
+    Restores names to what they were at an earlier moment.  ``on_done`` is called after each name, with the error if it
     failed.
     """
 
     _context: Context
     _client: Names
-    _told: Callable[[Difference, DFSError | None], None] | None
+    _on_done: Callable[[Difference, DFSError | None], None] | None
 
     async def run(
         self, differences: Sequence[Difference] | Differences, removed: Mapping[str, FolderRemoval], *, delete: bool
@@ -180,16 +180,17 @@ class Undo:
             except (FileNotFound, Forbidden) as error:
                 reason = type(error)(f"its settings were not restored: {error.message}", error.hint)
                 failed.append((Difference(folder, None, None), reason))
-                if self._told:
-                    self._told(*failed[-1])
+                if self._on_done:
+                    self._on_done(*failed[-1])
         self._context.policies.forget()
         return done, failed
 
     async def _undo_all(
-        self, differences: Iterable[Difference], untold: type[DFSError] | tuple[()] = ()
+        self, differences: Iterable[Difference], retried_later: type[DFSError] | tuple[()] = ()
     ) -> list[tuple[Difference, DFSError]]:
-        """Undo the differences, and return the failures.  Errors of the class ``untold`` are left to a second try."""
-        told = self._told
+        """Undo the differences, and return the failures.  Errors of the class ``retried_later`` are left to a second
+        try."""
+        on_done = self._on_done
         todo = iter(differences)
         failed = list[tuple[Difference, DFSError]]()
 
@@ -199,11 +200,11 @@ class Undo:
                     await self._undo_one(each)
                 except (FileNotFound, FileExists, PreconditionFailed, Forbidden, QuotaExceeded, BadRequest) as error:
                     failed.append((each, error))
-                    if told and not isinstance(error, untold):
-                        told(each, error)
+                    if on_done and not isinstance(error, retried_later):
+                        on_done(each, error)
                 else:
-                    if told:
-                        told(each, None)
+                    if on_done:
+                        on_done(each, None)
 
         await gather(self._context.runtime.reactor, (work() for _ in range(PARALLEL_STEPS)))
         return failed

@@ -43,11 +43,11 @@ def upload_any(
     context = requests.context
     is_file = options.part is None
     # From far away a large chunk is worth the search for the nearest server, which only a stream makes.
-    most = min(LARGE_TRANSFER - 1 if context.caller.is_far else MAX_MEDIUM, options.chunk_size_for(None))
-    if isinstance(source, io.BytesIO) and source.getbuffer().nbytes - source.tell() <= most:
+    max_batched = min(LARGE_TRANSFER - 1 if context.caller.is_far else MAX_MEDIUM, options.chunk_size_for(None))
+    if isinstance(source, io.BytesIO) and source.getbuffer().nbytes - source.tell() <= max_batched:
         source = source.read()
     if isinstance(source, bytes):
-        if not is_file or len(source) > most:
+        if not is_file or len(source) > max_batched:
             return _upload_file_object(context, io.BytesIO(source), options, progress)
         if options.final_properties is not None:
             options = evolve(options, properties=options.final_properties(), final_properties=None)
@@ -91,23 +91,23 @@ async def _upload_buffered(
 ) -> UploadResult:
     """A program may have hundreds of streams open, and each gathers a chunk in memory.  So only a few get large
     chunks."""
-    places = context.long_streams
-    has_place = False
+    permits = context.long_streams
+    has_permit = False
 
     async def afford(large: int) -> int:
-        nonlocal has_place
-        if not large or not places.tokens:
+        nonlocal has_permit
+        if not large or not permits.tokens:
             return stream.chunk_size
-        has_place = True
-        await places.acquire()
+        has_permit = True
+        await permits.acquire()
         return large
 
     stream.afford = afford
     try:
         return await upload_stream(context, stream, options, progress)
     finally:
-        if has_place:
-            places.release()
+        if has_permit:
+            permits.release()
 
 
 async def _upload_file_object(

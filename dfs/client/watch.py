@@ -78,7 +78,7 @@ async def batches(
         after = page.position + page.offset
     elif not 0 <= after <= page.position + page.offset:
         raise BadRequest(f"the feed of {top!r} has never had the position {after}", "it may be of another cluster")
-    told: int | None = None
+    reported: int | None = None
     while True:
         offset = page.offset
         if after >= page.first:
@@ -87,8 +87,8 @@ async def batches(
             raise HistoryGone(f"the cluster was recovered after the position {after}", "compare the folder anew")
         events = events_of(page, prefix)
         after = page.position + offset
-        if page.changes or not follow or told is None or after - told >= QUIET_STAMPS:
-            yield events, (told := after)
+        if page.changes or not follow or reported is None or after - reported >= QUIET_STAMPS:
+            yield events, (reported := after)
         if not page.more:
             if not follow:
                 return

@@ -580,8 +580,8 @@ def _again(meta: str, patience: float, login: str | None = None, at: Past | None
 def _progress(callback: Any) -> Callable[[Any], None]:
     """Tells a callback of fsspec what an observer of the client is told."""
 
-    def told(progress: Any) -> None:
+    def report(progress: Any) -> None:
         callback.set_size(progress.total)
         callback.absolute_update(progress.done)
 
-    return told
+    return report

@@ -45,7 +45,7 @@ class MetadataBackups:
         """
         context = self._context
         reader = self._context.runtime.entropy(16)
-        await self._check_room()
+        await self._check_free_space()
         copies, spec = await context.policies.copies(m.BACKUP_NAME, None)
         opened = await context.ask(m.OpenTables(reader), m.TablesOpened)
         stored: list[m.FileInfo] = []
@@ -64,13 +64,13 @@ class MetadataBackups:
         await context.ask(m.KeepBackup(stored[0].file_id, opened.moment, length), m.Done)
         return await self.state()
 
-    async def _check_room(self) -> None:
+    async def _check_free_space(self) -> None:
         """A backup takes no space that would end the trash early, or that uploads need."""
         size = (await self.state()).size
         policy = await self._context.policies.of(m.BACKUP_NAME)
         alive = await self._alive_nodes()
-        roomy = sum(node.fullness < Fullness.YIELDING and node.free > 2 * size for node in alive)
-        if roomy < min(len(alive), policy.scheme.pieces if policy else len(alive)):
+        with_free_space = sum(node.fullness < Fullness.YIELDING and node.free > 2 * size for node in alive)
+        if with_free_space < min(len(alive), policy.scheme.pieces if policy else len(alive)):
             raise ClusterFull("the disks are too full for a backup of the metadata", "delete files, or add a disk")
 
     async def _alive_nodes(self) -> list[m.NodeInfo]:

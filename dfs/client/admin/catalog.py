@@ -185,8 +185,8 @@ class Catalog:
 
     def add(self, files: Sequence[Candidate], recipes: Sequence[tuple[FileId, Recipe]]) -> None:
         """Note files, and recipes with the ids of their content.  Either may be added again."""
-        for file_id, rivals in groupby(files, attrgetter("file_id")):
-            for rank, candidate in enumerate(rivals):
+        for file_id, same_id in groupby(files, attrgetter("file_id")):
+            for rank, candidate in enumerate(same_id):
                 self._files[file_id, rank] = candidate
                 self._names.note(candidate)
         for content, recipe in recipes:

@@ -53,7 +53,7 @@ class Rotation:
         self._runtime = runtime
         self._disk = disk
         self._path = path
-        self._patience = patience
+        self._step_timeout = patience
         self.prepare: Callable[[str], None] = lambda new: None
         self._keys = KeyRing(cluster_key)
         identity = Identity(Role.META, "dfs key", self._keys.cluster, runtime.entropy(16), self._keys)
@@ -87,7 +87,7 @@ class Rotation:
 
     async def _spread(self, ring: Ring) -> KeyState:
         reactor = self._runtime.reactor
-        deadline = reactor.seconds() + self._patience
+        deadline = reactor.seconds() + self._step_timeout
         await self._save(ring)
         while True:
             if newer := (await self._ask(GetRing(self._keys.version))).ring:
@@ -101,13 +101,13 @@ class Rotation:
                 return KeyState(ring, tuple(holder.name for holder in found.holders if holder.version is None))
             if reactor.seconds() >= deadline:
                 raise Unavailable(
-                    f"{', '.join(late) or 'the leader'} did not take the new key within {self._patience:g} s",
+                    f"{', '.join(late) or 'the leader'} did not take the new key within {self._step_timeout:g} s",
                     hint="its log says why; then run the same command again",
                 )
             await deferLater(reactor, POLL_INTERVAL)
 
     async def _ask(self, request: object) -> Any:
-        return await self._caller.call(request, timeout=10.0, patience=self._patience)
+        return await self._caller.call(request, timeout=10.0, patience=self._step_timeout)
 
     async def _save(self, ring: Ring) -> None:
         if ring == self._keys.ring:

@@ -76,7 +76,7 @@ class Membership:
         :raises NoSuchMember: somebody removed it meanwhile.
         """
         reactor = self._context.runtime.reactor
-        patience = self._context.patience
+        timeout = self._context.patience
         match = -1
         since = reactor.seconds()
         while True:
@@ -88,8 +88,8 @@ class Membership:
             if member.match > match:
                 match = member.match
                 since = reactor.seconds()
-            elif reactor.seconds() - since > patience:
-                raise _stuck(member, found.last_index, patience)
+            elif reactor.seconds() - since > timeout:
+                raise _stuck(member, found.last_index, timeout)
             await pause(reactor, POLL_INTERVAL)
 
     async def promote(self, name: str) -> Members:
@@ -142,10 +142,10 @@ class Membership:
             self._must_name(found, name)
             raise
 
-    async def _of_leader(self, patience: float | None = None) -> Members:
+    async def _of_leader(self, timeout: float | None = None) -> Members:
         context = self._context
         await context.log_in()
-        found = await cancellable(context.caller.call(GetMembers(True), patience=patience or context.patience))
+        found = await cancellable(context.caller.call(GetMembers(True), patience=timeout or context.patience))
         assert isinstance(found, Members)  # nothing else answers this request
         return found
 
@@ -164,10 +164,10 @@ def _named(found: Members, name: str) -> MemberInfo | None:
     return next((member for member in found.members if member.name == name), None)
 
 
-def _stuck(member: MemberInfo, last_index: int, patience: float) -> Unavailable:
+def _stuck(member: MemberInfo, last_index: int, timeout: float) -> Unavailable:
     where = f"holds {member.match} of {last_index} entries" if member.alive else f"does not answer at {member.address}"
     return Unavailable(
-        f"{member.name} is a learner, but {where} and got no further for {patience:g} s",
+        f"{member.name} is a learner, but {where} and got no further for {timeout:g} s",
         f"start it with `twistd dfs-meta --join`, then `dfs meta promote --name {member.name}`; "
         f"or take it back: `dfs meta remove --name {member.name}`",
     )

@@ -160,7 +160,7 @@ class Monitor:
         :param replication: the copies that your uploads ask for, if they name a number.  What is said of new files
             and of the room then holds for those.
         """
-        return await self._judge(await self.look(), counts, replication)
+        return await self._assess(await self.look(), counts, replication)
 
     async def status(self) -> dict[str, Any]:
         """The document of ``dfs status --json``."""
@@ -179,7 +179,7 @@ class Monitor:
         context = self._context
         return Look((await ask(context.runtime, address, GetStatus(), Status, context.caller),), {})
 
-    async def _judge(self, found: Look, counts: bool, replication: int | None) -> Health:
+    async def _assess(self, found: Look, counts: bool, replication: int | None) -> Health:
         return assess(await gather_facts(self._context.runtime, found, self._context.caller, counts, replication))
 
     async def overview(self) -> Overview:
@@ -255,7 +255,7 @@ class Monitor:
     async def snapshot(self, replication: int | None = None) -> Snapshot:
         """The status, and the counters of every process that answers.  See :meth:`health` for ``replication``."""
         seen = await self.look()
-        found = Snapshot(seen.document(), health=await self._judge(seen, True, replication))
+        found = Snapshot(seen.document(), health=await self._assess(seen, True, replication))
         document = found.status
         questions = [self._member(found, each) for each in document["meta"] if each["role"] != "unreachable"]
         questions += [self._node(found, each) for each in document["chunk_servers"] if each["state"] != "dead"]

@@ -198,7 +198,7 @@ class Rebuild:
         forks, merge_from = await self._forks(metadata, ending, known_below)
         self._known = Known(merge_from or known_below or 0, unknown)
         if known_below:  # so that the leader heals nothing before all have told what they hold
-            await self._tell(metadata, BeginRebuild(FileId(1), Generation(1)))
+            await self._ask_leader(metadata, BeginRebuild(FileId(1), Generation(1)))
         if merge_from:  # its ids go on above all replicas, also above those whose footers are not read
             outline = await self._lists.outline()
             self._highest = outline.file_id, outline.generation
@@ -207,7 +207,7 @@ class Rebuild:
         await self._fill(metadata, catalog)
         has_begun = known_below and not merge_from
         if not settings.dry_run and self._highest[0] and not has_begun:
-            await self._tell(metadata, BeginRebuild(*self._highest, merge_from))
+            await self._ask_leader(metadata, BeginRebuild(*self._highest, merge_from))
         await self._recover_all(metadata, catalog)
         await self._check_known(metadata)
         self.report.unreadable = sum(server.unreadable for server in self._lists.servers)
@@ -215,7 +215,7 @@ class Rebuild:
         if not settings.dry_run:
             has_added = known_below is not None and self.report.verdicts[Verdict.RECOVERED]  # which is a change
             if forks or has_added or ending.overruled is not None:
-                await self._tell(metadata, evolve(ending, forks=forks))
+                await self._ask_leader(metadata, evolve(ending, forks=forks))
             self.report.forks = len(forks)
             await self._adopt_all(founding)
 
@@ -226,17 +226,17 @@ class Rebuild:
 
         A restore leaves a fork open that has a member.  It adds newer files anyway, so it merges only if its base has
         left a side behind."""
-        served = None if self._settings.dry_run else await self._tell(metadata, GetLineage())
+        served = None if self._settings.dry_run else await self._ask_leader(metadata, GetLineage())
         if not isinstance(served, LineageReport):
             return (), 0
         lineage = served.lineage
         given_up = [fork for fork in ending.forks if not contains(lineage, fork.lineage)]
         forks = [*given_up, *(fork for fork in served.open_forks if known_below is None or not fork.has_member)]
         for server in self._lists.servers:  # it may not have registered yet
-            witness = Fork(server.position or Lineage(), server.name)
-            is_new = with_evidence(served.forks, lineage, witness) != served.forks
-            if is_new and not any(evolve(fork, is_given_up=True).settles(witness) for fork in forks):
-                forks.append(witness)
+            evidence = Fork(server.position or Lineage(), server.name)
+            is_new = with_evidence(served.forks, lineage, evidence) != served.forks
+            if is_new and not any(evolve(fork, is_given_up=True).settles(evidence) for fork in forks):
+                forks.append(evidence)
         if known_below is None and not forks and await self._has_unknown_replicas(metadata):
             return (), 1
         merged = forks if known_below is None else given_up
@@ -245,7 +245,7 @@ class Rebuild:
 
     async def _has_unknown_replicas(self, metadata: LeaderCaller) -> bool:
         """They may be of a side that no witness has shown, because a position is written only now and then."""
-        status = await self._tell(metadata, GetStatus())
+        status = await self._ask_leader(metadata, GetStatus())
         alarms = status.typed_alarms if isinstance(status, Status) else ()
         return any(alarm.kind == ProblemKind.UNKNOWN_REPLICAS for alarm in alarms)
 
@@ -333,7 +333,7 @@ class Rebuild:
     async def _compared(self, metadata: LeaderCaller, ids: range) -> AsyncIterator[ComparedFile]:
         """Compare these files with the indexes, and show those that are gone."""
         count = 0
-        async for file in compared_files(partial(self._tell, metadata), self._lists, ids):
+        async for file in compared_files(partial(self._ask_leader, metadata), self._lists, ids):
             if file.recorded is not None and file.is_gone:
                 self._show_gone(file.recorded)
             count += 1
@@ -344,7 +344,7 @@ class Rebuild:
         """A new recipe may build on older ones, and show older content.  Read the footers of just those."""
         first_row: int | None = 0
         while first_row is not None:
-            page = await self._tell(metadata, ListRecipes(extents, first_row))
+            page = await self._ask_leader(metadata, ListRecipes(extents, first_row))
             if not isinstance(page, RecipePage):
                 raise BadRequest("the metadata does not list its recipes")
             for file_id in await self._executor.run(catalog.lacking, page.contents):
@@ -452,7 +452,7 @@ class Rebuild:
         Recover a metadata backup.  It is not reported, because it is no user's file.  The metadata keeps it until it
         has made newer ones.
         """
-        if candidate.whole and not candidate.rival and not self._settings.dry_run:
+        if candidate.whole and not candidate.id_taken_by and not self._settings.dry_run:
             with suppress(FileExists, FileNotFound, BadRequest):
                 await self._record(metadata, candidate, candidate.name)
 
@@ -477,9 +477,9 @@ class Rebuild:
 
         async def record(file: ComposedFile, name: str) -> bool:
             while pages and pages[-1][1].first_row < file.recipe.count:
-                await self._tell(metadata, RecoverRecipe(*pages[-1], ""))
+                await self._ask_leader(metadata, RecoverRecipe(*pages[-1], ""))
                 pages.pop()
-            return await self._tell(metadata, RecoverRecipe(file.content, file.recipe, name)) == Recovered(True)
+            return await self._ask_leader(metadata, RecoverRecipe(file.content, file.recipe, name)) == Recovered(True)
 
         for file, naming in zip(composed.composition.files, composed.namings, strict=True):
             own = file.candidate
@@ -492,20 +492,24 @@ class Rebuild:
         """Record one file, under its own name or else under its ``lost_name``."""
         candidate = file.candidate
         file_id = candidate.file_id
-        told = candidate.contradictions
+        contradictions = candidate.contradictions
         if not candidate.whole:
             own = candidate.name or lost_name(candidate)
-            return Finding(Verdict.INCOMPLETE, file_id, own, candidate.size, shortage(candidate), told)
-        if candidate.rival:
+            return Finding(Verdict.INCOMPLETE, file_id, own, candidate.size, shortage(candidate), contradictions)
+        if candidate.id_taken_by:
             own = candidate.name or lost_name(candidate)
-            sentence = f"{candidate.rival!r}, of another history of the metadata, has the same file id: kept, not named"
-            return Finding(Verdict.REFUSED, file_id, own, candidate.size, sentence, told)
+            message = (
+                f"{candidate.id_taken_by!r}, of another history of the metadata, has the same file id: kept, not named"
+            )
+            return Finding(Verdict.REFUSED, file_id, own, candidate.size, message, contradictions)
         name, why = file.naming
         if file.is_nameless:
             name = lost_name(candidate)
             why = "a part of a composed file"
         elif candidate.is_recipe:
-            return Finding(Verdict.INCOMPLETE, file_id, candidate.name, 0, "a recipe of it cannot be read", told)
+            return Finding(
+                Verdict.INCOMPLETE, file_id, candidate.name, 0, "a recipe of it cannot be read", contradictions
+            )
         return await self._name(candidate, name, why, partial(self._record, metadata, candidate))
 
     async def _name(
@@ -513,7 +517,7 @@ class Rebuild:
     ) -> Finding:
         """Record a file under ``name``, or under its ``lost_name`` if that is taken."""
         file_id = candidate.file_id
-        told = candidate.contradictions
+        contradictions = candidate.contradictions
         new = True
         try:
             if not self._settings.dry_run:
@@ -526,9 +530,9 @@ class Rebuild:
                     why = error.message
                     new = await record(name)
         except (FileExists, FileNotFound, BadRequest) as error:
-            return Finding(Verdict.REFUSED, file_id, name, candidate.size, error.message, told)
+            return Finding(Verdict.REFUSED, file_id, name, candidate.size, error.message, contradictions)
         verdict = Verdict.LOST_AND_FOUND if why else Verdict.RECOVERED if new else Verdict.KNOWN
-        return Finding(verdict, file_id, name, candidate.size, why, told)
+        return Finding(verdict, file_id, name, candidate.size, why, contradictions)
 
     async def _record(self, metadata: LeaderCaller, candidate: Candidate, name: str) -> bool:
         """
@@ -555,11 +559,11 @@ class Rebuild:
                 tuple(shards[index] for index in range(first, first + step) if index in shards),
                 candidate.part == BACKUP_PART,
             )
-            answer = await self._tell(metadata, part)
+            answer = await self._ask_leader(metadata, part)
             new = new or (isinstance(answer, Recovered) and answer.new)
         return new
 
-    def _tell(self, metadata: LeaderCaller, request: object) -> Deferred[object]:
+    def _ask_leader(self, metadata: LeaderCaller, request: object) -> Deferred[object]:
         return metadata.call(request, patience=self._settings.patience)
 
     # ---- the new cluster

@@ -87,7 +87,7 @@ class Candidate:
     missing: tuple[int, ...]
     open_end: bool
     contradictions: tuple[str, ...]
-    rival: str = ""
+    id_taken_by: str = ""
     part: PartKey | None = None  # it is not the file of that name, but a part or a recipe of it
     properties: Properties | None = None  # as far as its labels keep them
     shards: tuple[FoundShards, ...] = ()
@@ -142,44 +142,44 @@ class Assembly:
             generation = max(each.held.generation for each in replicas)
             copy = chunks.get(index)
             labels = [(each.held, ShardLabel.decode(each.description)) for each in replicas]
-            told = [(held, label) for held, label in labels if label and held.generation == generation]
-            if not told or (copy is not None and copy.generation > generation):
+            labelled = [(held, label) for held, label in labels if label and held.generation == generation]
+            if not labelled or (copy is not None and copy.generation > generation):
                 continue
-            length, sha256 = Counter((label.length, label.sha256) for _, label in told).most_common(1)[0][0]
+            length, sha256 = Counter((label.length, label.sha256) for _, label in labelled).most_common(1)[0][0]
             if copy is not None and copy.generation == generation:
                 length = copy.length
                 sha256 = copy.sha256
-            told = [(held, label) for held, label in told if (label.length, label.sha256) == (length, sha256)]
+            labelled = [(held, label) for held, label in labelled if (label.length, label.sha256) == (length, sha256)]
             scheme = None
             if copy is None or copy.generation < generation:
-                scheme = _best_scheme([(held.index, label.parity) for held, label in told])
+                scheme = _best_scheme([(held.index, label.parity) for held, label in labelled])
                 chunks[index] = CommittedChunk(index, generation, length if scheme else 0, sha256)  # 0: it is missing
-                if (said := told[0][1].description) is not None:
-                    self._describe(index, said)
-            shards = {held.index: FoundShard(held.index, held.sha256) for held, _ in told}
+                if (description := labelled[0][1].description) is not None:
+                    self._describe(index, description)
+            shards = {held.index: FoundShard(held.index, held.sha256) for held, _ in labelled}
             self._found.append(FoundShards(index, scheme, tuple(shards.values())))
         self._chunks = [chunks[index] for index in sorted(chunks)]
         self._shards = {}
         if not self._chunks:  # only shards that say nothing
             self._chunks = [CommittedChunk(0, Generation(0), 0, NO_DIGEST)]
 
-    def _describe(self, index: int, said: Description) -> None:
-        properties, name = split_label(said.label.name)  # an older client that resumed the upload wrote none
-        label = evolve(said.label, name=name)
+    def _describe(self, index: int, description: Description) -> None:
+        properties, name = split_label(description.label.name)  # an older client that resumed the upload wrote none
+        label = evolve(description.label, name=name)
         self._properties = self._properties or properties
         if self._label is None:
             self._label = label
         elif self._label != label:
             self._contradict(f"chunk {index} is said to be of {name!r}")
-        if said.last:
+        if description.last:
             self._last = index
-        if said.written_ms:
-            self._written.append(said.written_ms)
+        if description.written_ms:
+            self._written.append(description.written_ms)
             self._written = [min(self._written)]
 
-    def _contradict(self, sentence: str) -> None:
+    def _contradict(self, message: str) -> None:
         if len(self._contradictions) < MAX_REPORTED:
-            self._contradictions.append(sentence)
+            self._contradictions.append(message)
 
     def finish(self) -> Candidate:
         """Finish the assembly, and return the file as a Candidate."""
@@ -257,7 +257,7 @@ class Histories:
         found = [(history, assembly.finish()) for history, assembly in self._assemblies.items()]
         found.sort(key=lambda each: (each[1].whole, each[1].created_ms, each[0]), reverse=True)
         first, *others = (candidate for _, candidate in found)
-        return [first, *(evolve(other, rival=first.name or lost_name(first)) for other in others)]
+        return [first, *(evolve(other, id_taken_by=first.name or lost_name(first)) for other in others)]
 
 
 def _best_scheme(shards: Sequence[tuple[int, int]]) -> Scheme | None:
@@ -297,7 +297,7 @@ class Names:
 
     def note(self, candidate: Candidate) -> None:
         """Every file, whole or not, before the first question."""
-        if candidate.name and not candidate.rival and candidate.part is None:
+        if candidate.name and not candidate.id_taken_by and candidate.part is None:
             self._newest[candidate.name] = max(candidate.file_id, self._newest.get(candidate.name) or FileId(0))
 
     def name_of(self, candidate: Candidate) -> tuple[str, str]:

@@ -117,10 +117,10 @@ class Server:
     :ivar unreadable: how many footers it could not read.
     """
 
-    def __init__(self, runtime: Runtime, identity: Identity, address: str, patience: float) -> None:
+    def __init__(self, runtime: Runtime, identity: Identity, address: str, retry_timeout: float) -> None:
         self._runtime = runtime
         self._identity = identity
-        self._patience = patience
+        self._retry_timeout = retry_timeout
         self._connection: IConnection | None = None
         self._level = OLDEST_LEVEL
         self.address = address
@@ -134,12 +134,16 @@ class Server:
     async def ask(self, request: object) -> object:
         """Send a request and return the answer.  Raises the server's error, or Unavailable."""
         clock = self._runtime.reactor
-        deadline = clock.seconds() + self._patience
+        deadline = clock.seconds() + self._retry_timeout
         while True:
             try:
                 if self._connection is None:
                     self._connection = await connect(
-                        self._runtime, self.address, self._identity, Purpose.CONTROL, timeout=min(5.0, self._patience)
+                        self._runtime,
+                        self.address,
+                        self._identity,
+                        Purpose.CONTROL,
+                        timeout=min(5.0, self._retry_timeout),
                     )
                     self._level = self._connection.peer.level
                     self.incarnation = self._connection.peer.incarnation
@@ -242,9 +246,9 @@ class ReplicaLists:
     :ivar absent: the addresses of the others.
     """
 
-    def __init__(self, runtime: Runtime, key: bytes, patience: float) -> None:
+    def __init__(self, runtime: Runtime, key: bytes, retry_timeout: float) -> None:
         self._runtime = runtime
-        self._patience = patience
+        self._retry_timeout = retry_timeout
         name = f"rebuild-{runtime.entropy(4).hex()}"
         self.identity = Identity(Role.META, name, cluster_id_of(key), runtime.entropy(16), key)
         self._pool = BulkPool(runtime, self.identity)
@@ -262,7 +266,7 @@ class ReplicaLists:
         :param founding: of a new cluster, to which some of them may belong already.
         """
         for address in addresses:
-            server = Server(self._runtime, self.identity, address, self._patience)
+            server = Server(self._runtime, self.identity, address, self._retry_timeout)
             try:
                 await server.greet()
             except DFSError as error:
@@ -279,8 +283,8 @@ class ReplicaLists:
             raise Unavailable("no chunk server answers", "name them with --chunk-servers")
         former = {server.founding for server in self.servers} - {b"", founding}
         if len(former) > 1:
-            told = ", ".join(f"{server.name} of {server.founding.hex() or 'none'}" for server in self.servers)
-            raise WrongCluster(f"the chunk servers belong to different clusters of this key ({told})")
+            foundings = ", ".join(f"{server.name} of {server.founding.hex() or 'none'}" for server in self.servers)
+            raise WrongCluster(f"the chunk servers belong to different clusters of this key ({foundings})")
 
     @property
     def founding(self) -> bytes:
@@ -289,7 +293,7 @@ class ReplicaLists:
 
     async def answers(self, name: str, address: str) -> bool:
         """Whether a further chunk server of the same cluster is there."""
-        server = Server(self._runtime, self.identity, address, min(5.0, self._patience))
+        server = Server(self._runtime, self.identity, address, min(5.0, self._retry_timeout))
         with suppress(DFSError):
             await server.greet()
         server.close()

@@ -43,8 +43,8 @@ Allow = Iterable[str | Rule]
 
 def parse_rule(text: str) -> Rule:
     """Parse a rule such as ``reports/:read,list``.  An empty prefix or ``*`` means all names.  Raises BadName."""
-    prefix, colon, words = text.rpartition(":")
-    rights = [Right.__members__.get(word.strip().upper(), 0) for word in words.split(",")]
+    prefix, colon, names = text.rpartition(":")
+    rights = [Right.__members__.get(name.strip().upper(), 0) for name in names.split(",")]
     if not colon or not all(rights):
         hint = "write PREFIX:RIGHTS, as in reports/:read,list; the rights are read, write, list, delete, all and manage"
         raise BadName(f"{text!r} is not a rule", hint)
@@ -144,17 +144,17 @@ class Users:
         """These calls as they see one user.  So a user who is no admin can list, add, change and revoke their keys."""
         return Users(self._context, name)
 
-    async def whose(self, word: str) -> tuple[str, int | None]:
+    async def whose(self, name: str) -> tuple[str, int | None]:
         """The user and the key that a name or an access key stands for, for :meth:`why`."""
         own = (await self.whoami()).user
-        if not own.admin or word == m.GUEST.name:
-            return "" if word == own.name else word, None
+        if not own.admin or name == m.GUEST.name:
+            return "" if name == own.name else name, None
         accounts = await self.list()
-        for account in [each for each in accounts if each.user.name == word] or accounts:
+        for account in [each for each in accounts if each.user.name == name] or accounts:
             for key in account.keys:
-                if word in (key.access_key, id_of(key.number)):
+                if name in (key.access_key, id_of(key.number)):
                     return account.user.name, key.number
-        return word, None
+        return name, None
 
     def audit(
         self, user: str = "", name: str = "", since: datetime | None = None,

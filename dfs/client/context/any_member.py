@@ -44,11 +44,13 @@ class AnyMember:
     caller: LeaderCaller
     seen: int = 0
 
-    async def ask(self, request: object, patience: float) -> object:
+    async def ask(self, request: object, retry_timeout: float) -> object:
         """The answer of a member that is as far as any that answered before.  Raises DFSError."""
         wrapper, expected = FOLLOWER_READS[type(request)]
         at_least = self.seen
-        found: Any = await cancellable(self.caller.call(wrapper(at_least, request), patience=patience, anyone=True))
+        found: Any = await cancellable(
+            self.caller.call(wrapper(at_least, request), patience=retry_timeout, anyone=True)
+        )
         if not isinstance(found, expected) or found.applied < at_least:
             raise InternalError(f"a metadata server answered with {type(found).__name__} of a state that went back")
         self.seen = max(self.seen, found.applied)

@@ -31,8 +31,8 @@ class Reports:
         """Send a report, unless the same one is on its way."""
         if report in self._running or len(self._running) >= MAX_IN_FLIGHT:
             return
-        telling = cancellable(self._caller.call(report, patience=REPORT_TIMEOUT))
-        self._running[report] = telling.addCallbacks(lambda _: None, self._not_told).addCallback(
+        sending = cancellable(self._caller.call(report, patience=REPORT_TIMEOUT))
+        self._running[report] = sending.addCallbacks(lambda _: None, self._log_failure).addCallback(
             lambda _: self._forget(report)
         )
         if self._running[report].called:
@@ -41,7 +41,7 @@ class Reports:
     def _forget(self, report: ReportCorrupt) -> None:
         self._running.pop(report, None)
 
-    def _not_told(self, failure: Failure) -> None:
+    def _log_failure(self, failure: Failure) -> None:
         _log.warn("could not report a corrupt replica: {reason}", reason=failure.getErrorMessage())
 
     async def finish(self) -> None:

@@ -35,7 +35,7 @@ class LoginSearch:
     probe: LeaderCaller | None = None
     was_saved: bool = False
 
-    async def finish(self, runtime: Runtime, caller: LeaderCaller, patience: float) -> None:
+    async def finish(self, runtime: Runtime, caller: LeaderCaller, retry_timeout: float) -> None:
         """
         Look for the cluster's saved login, and make ``caller`` use it if there is one.  Raises Unavailable,
         SettingError.
@@ -45,17 +45,17 @@ class LoginSearch:
         remote = [each for each in caller.addresses if not each.startswith(("127.", "[::1]", "localhost:"))]
         login = await runtime.threads.run(logins.saved_for, remote) if remote else None  # spares round trips
         if login is None:
-            cluster = await self._cluster(runtime, caller, patience)
+            cluster = await self._cluster(runtime, caller, retry_timeout)
             login = await runtime.threads.run(logins.find, cluster, caller.addresses)
         self.login = login
         self.is_over = True
         self.was_saved = login is not None
         caller.identity = with_login(caller.identity, login)
 
-    async def _cluster(self, runtime: Runtime, caller: LeaderCaller, patience: float) -> bytes:
+    async def _cluster(self, runtime: Runtime, caller: LeaderCaller, retry_timeout: float) -> bytes:
         self.probe = probe = LeaderCaller(runtime, caller.identity, caller.addresses)
         try:
-            await cancellable(probe.call(GetAccess(), patience=patience, anyone=True))
+            await cancellable(probe.call(GetAccess(), patience=retry_timeout, anyone=True))
         finally:
             self.probe = None
             probe.stop()  # type: ignore[unused-awaitable]

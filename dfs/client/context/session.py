@@ -47,7 +47,7 @@ class _Numbers:
         return next(iter(self.open))
 
     @property
-    def has_room(self) -> bool:
+    def is_within_window(self) -> bool:
         """The next operation would be within the window."""
         return not self.open or self.last + 1 - self.floor < SEQUENCE_WINDOW
 
@@ -66,7 +66,7 @@ class Session:
         """An operation to carry in one request and all its retries; ended with the block."""
         now = self._cluster_time_ms()
         self._sessions = [each for each in self._sessions if each.open or now - each.used_ms < IDLE_MS]
-        numbers = next((each for each in self._sessions if each.has_room), None)
+        numbers = next((each for each in self._sessions if each.is_within_window), None)
         if numbers is None:
             numbers = _Numbers(max(0, now - self._ahead_ms).to_bytes(8, "big") + self._entropy(8))
             self._sessions.append(numbers)

@@ -246,7 +246,7 @@ async def stream_chunks(
         await read_into(context, wanted, destination, meter)
         return destination
 
-    def has_room(length: int) -> bool:
+    def may_read_ahead(length: int) -> bool:
         held = sum(count for count, _ in ahead)
         if not ahead:
             return True
@@ -263,7 +263,7 @@ async def stream_chunks(
         while True:
             if not coming and len(ahead) < parallel and (part := await chunks.take()) is not None:
                 coming.extend(_portions(part[1], memory))
-            if coming and has_room(coming[0].length):
+            if coming and may_read_ahead(coming[0].length):
                 wanted = coming.popleft()
                 if borrow is not None and not has_begun:
                     # The first read has the disks to itself, and streams that begin together all find memory for it.
@@ -287,11 +287,11 @@ def _portions(wanted: ChunkRange, memory: int | None) -> Iterator[ChunkRange]:
     SHA-256 of its own.  Only what does not fit into ``memory`` is cut further, and then checked by its CRCs alone."""
     chunk = wanted.chunk
     end = wanted.offset + wanted.length
-    most = min(PORTION_LENGTH, memory or PORTION_LENGTH)
+    max_length = min(PORTION_LENGTH, memory or PORTION_LENGTH)
     step = chunk.length
-    if chunk.stripe is not None and wanted.length > most:
+    if chunk.stripe is not None and wanted.length > max_length:
         shard = -(-chunk.length // chunk.stripe.scheme.data)
-        step = shard * max(1, most // shard)
+        step = shard * max(1, max_length // shard)
     if memory is not None and min(step, wanted.length) > memory:
         step = memory
     for start in range(wanted.offset - wanted.offset % step, end, step):

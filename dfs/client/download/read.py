@@ -48,7 +48,7 @@ async def read_into(context: Context, wanted: ChunkRange, destination: Destinati
         if await fetch.run(destination):
             break
         rounds += 1
-        _judge(context, wanted, tries, budget, rounds)
+        _raise_if_hopeless(context, wanted, tries, budget, rounds)
         await budget.pause()
         chunk = await _look_up(context, wanted, tries)
         if (chunk.stripe and chunk.stripe.scheme) != (stripe and stripe.scheme):
@@ -67,7 +67,7 @@ async def read_chunk(context: Context, wanted: ChunkRange) -> bytearray:
     return destination.data
 
 
-def _judge(context: Context, wanted: ChunkRange, tries: Tries, budget: RetryBudget, rounds: int) -> None:
+def _raise_if_hopeless(context: Context, wanted: ChunkRange, tries: Tries, budget: RetryBudget, rounds: int) -> None:
     """Raise ChunkUnreadable when there is no sense in another round."""
     tried = sorted(tries.failed.items())
     unreachable = any(not isinstance(error, ReplicaCorrupt | ReplicaNotFound) for _, error in tried)

@@ -149,7 +149,7 @@ class ShardFetch:
         held = [position for position, shard in enumerate(self._stripe.shards) if shard.replicas]
         return sorted(held, key=lambda position: (position in self._failed, not self._is_sound(position)))
 
-    async def _collect(self, readers: Mapping[int, Reader], count: int, tell: Moved) -> dict[int, Pieces]:
+    async def _collect(self, readers: Mapping[int, Reader], count: int, on_moved: Moved) -> dict[int, Pieces]:
         """What ``count`` of the readers get, by position, or fewer if that fails.  The next reader is begun when one
         fails or all are silent."""
         reactor = self._context.runtime.reactor
@@ -163,7 +163,7 @@ class ShardFetch:
         def moved() -> None:
             nonlocal has_moved
             has_moved = True
-            tell()
+            on_moved()
 
         async def read(position: int) -> None:
             if (pieces := await readers[position](moved)) is not None:
@@ -226,6 +226,6 @@ def _recovered(found: Mapping[int, Sequence[memoryview]], position: int, wanted:
     """Reconstruct a range of the shard at ``position`` from other shards, on a thread.  Raises ChunkUnreadable."""
     pieces = erasure.recover(found, position)
     if pieces is None:
-        sentence = f"a range of chunk {wanted.chunk.index} of {wanted.name!r} was decoded wrongly"
-        raise ChunkUnreadable(sentence, "check this machine's memory")
+        message = f"a range of chunk {wanted.chunk.index} of {wanted.name!r} was decoded wrongly"
+        raise ChunkUnreadable(message, "check this machine's memory")
     return pieces

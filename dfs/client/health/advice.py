@@ -162,7 +162,7 @@ def add_disk(layout: Layout, text: str = "Add a disk.", reason: str = "") -> Adv
     return Advice(text, joined(reason, how if layout.starter is Starter.SERVE else ""), link=GROWTH_PAGE)
 
 
-def make_room(facts: Facts) -> tuple[Advice, ...]:
+def make_free_space(facts: Facts) -> tuple[Advice, ...]:
     """The first step erases nothing of dfs, because a notice has only that one."""
     space = facts.space
     layout = facts.layout
@@ -197,7 +197,7 @@ def keep_trash(facts: Facts, cause: TrashCause) -> tuple[Advice, ...]:
         text = f"{RESTORE_NOW} To keep more, free space on the disks that hold the metadata."
         return (Advice(text, "With DFS_STORE=semidbm the limit is memory, so choose another store instead."),)
     if any(disk.is_nearly_full and disk.is_working for disk in facts.layout.disks):
-        return make_room(facts)
+        return make_free_space(facts)
     reason = "Only files that had been deleted or replaced were erased. This problem ends within a day."
     return (Advice("Nothing is left to do: the disks have free space again.", reason),)
 
@@ -212,9 +212,9 @@ def _disks_named(disks: Sequence[Disk], layout: Layout) -> str:
 # ---- disks and machines that are missing
 
 
-def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") -> Advice:
+def mend_disk(disk: Disk, layout: Layout, is_needed: bool, why_unused: str = "") -> Advice:
     """:param is_needed: some files may not be readable without it.
-    :param complaint: why `dfs serve` does not use what is at its mount point now.  It may name the cure.
+    :param why_unused: why `dfs serve` does not use what is at its mount point now.  It may name the cure.
     """
     which = disk.hardware and f"The disk is: {disk.hardware}."
     keep = KEEP_OLD_DISK if is_needed else ""
@@ -223,18 +223,18 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
         text = "Look at `dmesg`. Before you replace the disk, check that no file would be lost with it."
         reason = "The disk can still be read, and its data is being copied to other disks that have free space."
         preview = "This command does the check, and changes nothing."
-        return Advice(text, joined(which, cause, complaint, reason, preview), (_what_if_lost([disk], layout),))
+        return Advice(text, joined(which, cause, why_unused, reason, preview), (_what_if_lost([disk], layout),))
     if layout.platform(disk.host) == POD:
         text = f"If the volume is lost, delete its claim and the pod {layout.machine_name(disk.host)}."
-        return Advice(text, joined("The pod returns with an empty volume, which heals.", keep, complaint, cause))
+        return Advice(text, joined("The pod returns with an empty volume, which heals.", keep, why_unused, cause))
     if layout.starter is Starter.SERVE:
         there, how = _mount_again(disk, layout)
         mount = f"its cable and mount it again, or mount an empty disk {there}."
-        if complaint and complaint != sentence_of(nothing_mounted(disk.path)):
-            return Advice(complaint, joined(f"If the disk is away or broken, check {mount}", how, keep, which, cause))
+        if why_unused and why_unused != sentence_of(nothing_mounted(disk.path)):
+            return Advice(why_unused, joined(f"If the disk is away or broken, check {mount}", how, keep, which, cause))
         owner = "If the new disk needs another owner, `dfs status` prints the `chown` within a minute."
         owner = "" if layout.platform(disk.host) else owner  # the image gives an empty volume to its user
-        return Advice(f"Check {mount}", joined(how, owner, keep, which, complaint, cause))
+        return Advice(f"Check {mount}", joined(how, owner, keep, which, why_unused, cause))
     if disk.condition is DiskState.SOUND:
         return _start_again([disk], COUNTS_AGAIN)
     reason = joined("Stop its chunk server, mount an empty disk in its place, and start the server again.", keep, cause)
@@ -393,8 +393,8 @@ def bring_back(places: Sequence[str], reason: str = "") -> Advice:
     return Advice(f"Bring back {listed(places)}.", joined(reason, check))
 
 
-def choose_side(witness: str, layout: Layout, leader: str | None) -> list[Advice]:
-    """:param witness: the subject of a fork.  Only a member's folder has a path.
+def choose_branch(evidence: str, layout: Layout, leader: str | None) -> list[Advice]:
+    """:param evidence: the subject of a fork.  Only a member's folder has a path.
     :param leader: its folder has the served state.  Another voter may be of the other side until it is replaced.
     """
     holds = "Until you choose, the trash, expiry rules and deletes free no space."
@@ -405,7 +405,7 @@ def choose_side(witness: str, layout: Layout, leader: str | None) -> list[Advice
     if served is None:  # the machines have not told their paths yet
         return [Advice("Look again in a minute. dfs then shows the commands with which you choose.", holds)]
 
-    host, is_folder, path = witness.partition(":/")
+    host, is_folder, path = evidence.partition(":/")
     other = f"/{path}"
     servers: list[Disk | Member] = [*layout.disks, *layout.members]
     if is_folder and (host, dirname(other)) not in [(each.host, each.path) for each in servers]:
@@ -570,22 +570,24 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
     disk = next((disk for disk in layout.disks if disk.name == subject), None)
     member = next((member for member in layout.members if member.name == subject), None)
     if kind is ProblemKind.FORKED:
-        return choose_side(subject, layout, leader)
+        return choose_branch(subject, layout, leader)
     if kind is ProblemKind.SPLIT_BRAIN:
         address = next((member.address for member in layout.members if member.name == leader), "ADDRESS:PORT")
-        stray = layout.machine_name(subject)
+        separate = layout.machine_name(subject)
         own = layout.machine_name(host_of(address))
-        text = f"If {stray} was restored from an old snapshot, restart `dfs serve` there with `--meta {address}` added."
+        text = (
+            f"If {separate} was restored from an old snapshot, restart `dfs serve` there with `--meta {address}` added."
+        )
         reason = "The files that were stored there are kept, and `dfs status` then says how to add them."
         stop = Advice(f"If instead {own} runs from an old disk, stop `dfs serve` there.")
-        compare = f"To tell which is old, run `dfs ls -r` on {stray} and on {own}, and look for your latest files."
+        compare = f"To tell which is old, run `dfs ls -r` on {separate} and on {own}, and look for your latest files."
         return [Advice(text, reason), stop, Advice(compare)]
     if kind is ProblemKind.METADATA_SET_ASIDE:
         host, _, path = subject.partition(":/")
         reason = "It erases only that old metadata, for good. Check first that no rename or revocation is missing."
         line = commands.line_of(layout, host)
-        look = commands.read_only(line, "To see which files it lists", f"/{path}")
-        return [look, commands.discard(line, "If you miss no file", reason, f"/{path}")]
+        inspect = commands.read_only(line, "To see which files it lists", f"/{path}")
+        return [inspect, commands.discard(line, "If you miss no file", reason, f"/{path}")]
     if kind is ProblemKind.DRAIN:
         return [
             add_disk(layout, f"Add a {layout.noun}."),

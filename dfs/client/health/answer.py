@@ -139,7 +139,7 @@ class Survival:
 
 
 @frozen
-class Room:
+class Capacity:
     """The space for new files in a folder without a setting of its own.
 
     :ivar scheme: what they get while all disks work.
@@ -193,7 +193,7 @@ class Health:
     can_read: bool | None = None
     can_upload: bool | None = None
     survives: Survival | None = None
-    room: Room | None = None
+    room: Capacity | None = None
     files: int = 0
     bytes: int = 0
     census: Census | None = None

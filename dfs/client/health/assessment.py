@@ -9,7 +9,7 @@ from dfs.client.health.answer import Health, Problem, Tone, Verdict
 from dfs.client.health.capacity import can_upload, free_space
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Layout
-from dfs.client.health.outages import NOT_SERVED, most_telling, problem_of
+from dfs.client.health.outages import NOT_SERVED, problem_of, root_cause
 from dfs.client.health.problems import problems
 from dfs.client.health.survival import can_read, survival
 from dfs.client.health.verdict import STILL_STORED, further_advice, verdict
@@ -59,7 +59,7 @@ def unreachable(last: Health | None, why: str, outage: ServeOutage | None = None
     layout = evolve(layout, members=tuple(evolve(member, is_up=False) for member in layout.members))
     todo = tuple(advice.reach_cluster(layout, why))
     problem = Problem(ProblemKind.NO_LEADER, "", Tone.MISSING, "The cluster does not answer.", NOT_SERVED, todo)
-    if known := most_telling([outage] if outage else []):
+    if known := root_cause([outage] if outage else []):
         problem = problem_of(known)
     said = Verdict(Tone.MISSING, problem.summary, joined(problem.effect, STILL_STORED), problem, STILL_STORED)
     return Health(said, (problem,), layout, last.cluster_id if last else "", can_read=False, can_upload=False)

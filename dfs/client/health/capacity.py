@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from statistics import linear_regression
 from typing import Literal
 
-from dfs.client.health.answer import Room
+from dfs.client.health.answer import Capacity
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Layout
 from dfs.protocol.messages import ProblemKind, SpaceSample
@@ -22,22 +22,22 @@ def tables_length(files: int, pieces: int) -> int:
     return 700 * files + 300 * pieces
 
 
-def free_space(facts: Facts) -> Room:
+def free_space(facts: Facts) -> Capacity:
     """No free_space is told while new files are less safe than they should be: fewer copies would make it look
     larger."""
     layout = facts.layout
     working = [disk for disk in layout.disks if disk.is_working]
     expected = sum(not disk.is_leaving and not (disk.is_lost and layout.successor(disk)) for disk in layout.disks)
     scheme, written = (_on(facts.scheme, disks) for disks in (expected, len(working)))
-    has_room = written.parity >= scheme.parity and can_upload(facts) is not False
-    roomy = [disk for disk in working if not disk.is_nearly_full]
+    has_free_space = written.parity >= scheme.parity and can_upload(facts) is not False
+    with_ample_space = [disk for disk in working if not disk.is_nearly_full]
     troubled = _troubled(facts)
     is_any_short = any(disk.is_nearly_full and (disk.free or disk.name not in troubled) for disk in working)
-    is_nearly_full = is_any_short and (len(roomy) < written.pieces or not fitting(written, roomy))
+    is_nearly_full = is_any_short and (len(with_ample_space) < written.pieces or not fitting(written, with_ample_space))
     growth = growth_rate(samples_until_now(facts))
-    fits = fitting(written, working) if has_room else 0
+    fits = fitting(written, working) if has_free_space else 0
     lowers_quorum = facts.safety is not None and facts.safety.lowers_quorum
-    return Room(scheme, written, fits, facts.write_quorum, is_nearly_full, growth, lowers_quorum)
+    return Capacity(scheme, written, fits, facts.write_quorum, is_nearly_full, growth, lowers_quorum)
 
 
 def _troubled(facts: Facts) -> set[str]:
@@ -83,8 +83,8 @@ def is_full(facts: Facts) -> bool:
     is_any_short = any(member.name in alarmed for member in voters)
     unable = sum(member.name in alarmed or not member.is_up for member in voters) if is_any_short else 0
     usable = [disk for disk in facts.layout.disks if disk.is_working or disk.is_in_doubt]
-    with_room = sum(bool(disk.free) or not disk.has_reported for disk in usable)
-    return with_room < min(facts.write_quorum, len(usable)) or 0 < len(voters) <= 2 * unable
+    with_free_space = sum(bool(disk.free) or not disk.has_reported for disk in usable)
+    return with_free_space < min(facts.write_quorum, len(usable)) or 0 < len(voters) <= 2 * unable
 
 
 def can_upload(facts: Facts) -> bool | None:

@@ -189,10 +189,10 @@ class Layout:
     def is_down(self, host: str) -> bool:
         """Whether nothing of this machine answers."""
         disks = self.machines.get(host, ())
-        is_silent = all(disk.is_down for disk in disks) and not self._tells_of_failure(host)
+        is_silent = all(disk.is_down for disk in disks) and not self._has_live_failed_disk(host)
         return is_silent and not any(member.is_up for member in self.members if member.host == host)
 
-    def _tells_of_failure(self, host: str) -> bool:
+    def _has_live_failed_disk(self, host: str) -> bool:
         """Whether the server of a failed disk still runs there.  The leader keeps its last report and calls it silent
         either way.  But `dfs serve` runs a gateway beside it, and elsewhere sound servers would be heard too."""
         failed = [disk.condition is DiskState.FAILED for disk in self.machines.get(host, ())]
@@ -229,8 +229,8 @@ class Layout:
         their first machine, and may have been moved.  A name that all disks of another machine have is that one's."""
         if self.starter is not Starter.SERVE or host not in self.machines:
             return set()
-        if told := [disk for disk in self.machines[host] if disk.machine]:
-            return {min(told, key=lambda disk: disk.is_down).machine}  # a missing disk may have a former name
+        if reported := [disk for disk in self.machines[host] if disk.machine]:
+            return {min(reported, key=lambda disk: disk.is_down).machine}  # a missing disk may have a former name
         own = self._origins[host]
         origins = self._origins.values()
         return {name for name in own if {name} not in origins} or own
@@ -286,7 +286,7 @@ class Layout:
             return f"{f'{member.path} on' if member.path else 'the SSD of'} {self.machine_name(member.host)}"
         return member.name if disk is None else self.disk_name(disk)
 
-    def in_owners_words(self, message: str) -> str:
+    def with_mount_points(self, message: str) -> str:
         """A server's message, with mount points for the names that `dfs serve` has given.  Commands stay."""
         if self.starter is not Starter.SERVE:
             return message

@@ -36,7 +36,7 @@ def rank(outage: ServeOutage) -> int:
     return list(Cause).index(Cause(outage.cause))
 
 
-def most_telling(outages: Iterable[ServeOutage]) -> ServeOutage | None:
+def root_cause(outages: Iterable[ServeOutage]) -> ServeOutage | None:
     """Of those that several machines report, the first with the lowest rank."""
     return min((outage for outage in outages if outage.cause in DESCRIBERS), key=rank, default=None)
 
@@ -63,7 +63,7 @@ def _bring_back(outage: ServeOutage) -> list[Advice]:
     return [bring_back(outage.missing, _notes(outage))] if outage.missing else []
 
 
-def _look(outage: ServeOutage) -> list[Advice]:
+def _read_meanwhile(outage: ServeOutage) -> list[Advice]:
     return [commands.read_only(outage.line, "To read the files meanwhile")] if outage.base else []
 
 
@@ -77,7 +77,7 @@ def _last_resort(outage: ServeOutage, otherwise: str, reason: str = MAY_LOSE) ->
         is_one = len(outage.missing) == 1
         purpose = f"Only if {listed(outage.missing)} {'is' if is_one else 'are'} lost for good"
         reason = joined(reason, "A machine that is missing must stay switched off during the recovery.")
-    return [*_bring_back(outage), *_look(outage), commands.recover(outage.line, purpose, reason)]
+    return [*_bring_back(outage), *_read_meanwhile(outage), commands.recover(outage.line, purpose, reason)]
 
 
 # ---- the causes
@@ -119,7 +119,7 @@ def _forked(outage: ServeOutage) -> Description:
     steps = [Advice(f"To keep the files as {other} serves them, run `dfs status` there, which shows the command.")]
     if outage.base:
         reason = f"Files that only {other} has are added. Its renames, deletes, users and settings are lost."
-        steps += _look(outage)
+        steps += _read_meanwhile(outage)
         purpose = f"To keep the files as {here} has them instead"
         steps.append(commands.recover(outage.line, purpose, reason, outage.base))
     return summary, steps
@@ -144,7 +144,7 @@ def _metadata_left_out(outage: ServeOutage) -> Description:
     flag = shlex.join(["--metadata", path])
     summary = f"`dfs serve` on {outage.line.machine} was started without `{flag}`, and needs the metadata there."
     recover = commands.recover(outage.line, f"Only if {path} is lost for good", MAY_LOSE)
-    return summary, [Advice(f"Start `dfs serve` again with `{flag}` added."), *_look(outage), recover]
+    return summary, [Advice(f"Start `dfs serve` again with `{flag}` added."), *_read_meanwhile(outage), recover]
 
 
 def _failover(outage: ServeOutage) -> Description:

@@ -13,11 +13,11 @@ from posixpath import dirname
 from attrs import evolve
 
 from dfs.client.health import advice
-from dfs.client.health.answer import Problem, Room, Tone
+from dfs.client.health.answer import Capacity, Problem, Tone
 from dfs.client.health.capacity import has_one_disk_left, has_too_few_disks, is_full
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
-from dfs.client.health.outages import NOT_SERVED, most_telling, problem_of
+from dfs.client.health.outages import NOT_SERVED, problem_of, root_cause
 from dfs.client.health.survival import awaited, lost_files
 from dfs.client.health.words import HOUR, count, joined, listed, rounded, sentence_of, too_few_answer, trash_warning
 from dfs.disk.probe import DiskState
@@ -43,9 +43,9 @@ CHECKING = "The files are being checked."
 NO_LOSS = "No file is lost."
 
 
-def problems(facts: Facts, room: Room, can_read: bool | None) -> tuple[Problem, ...]:
+def problems(facts: Facts, capacity: Capacity, can_read: bool | None) -> tuple[Problem, ...]:
     """The worst first."""
-    return tuple(_Finder(facts, room, can_read).all())
+    return tuple(_Finder(facts, capacity, can_read).all())
 
 
 def _loss(facts: Facts, can_read: bool | None) -> str:
@@ -61,12 +61,12 @@ def _loss(facts: Facts, can_read: bool | None) -> str:
 
 
 class _Finder:
-    def __init__(self, facts: Facts, room: Room, can_read: bool | None) -> None:
+    def __init__(self, facts: Facts, capacity: Capacity, can_read: bool | None) -> None:
         self._facts = facts
         self._layout = facts.layout
-        self._room = room
+        self._capacity = capacity
         self._can_read = can_read
-        self._alarms = {_identity(alarm): facts.layout.in_owners_words(alarm.sentence) for alarm in facts.alarms}
+        self._alarms = {_identity(alarm): facts.layout.with_mount_points(alarm.sentence) for alarm in facts.alarms}
         self._silent = [member for member in facts.layout.members if not member.is_up]
         self._too_old = {alarm.subject for alarm in facts.alarms if alarm.kind == Kind.TOO_OLD}
         self._loss = _loss(facts, can_read)
@@ -129,7 +129,7 @@ class _Finder:
     def _reported_outage(self) -> Problem | None:
         """The cause that `dfs serve` has found.  It replaces its symptoms: silent members, and their alarms."""
         facts = self._facts
-        outage = most_telling(facts.outages)
+        outage = root_cause(facts.outages)
         if outage is None or facts.leader is not None or facts.followed is not None:
             return None
         return problem_of(outage, [member.disk for member in self._silent if member.disk])
@@ -140,8 +140,8 @@ class _Finder:
         layout = self._layout
         if leader := next((member for member in layout.members if member.name == facts.followed), None):
             summary = f"The metadata server {self._place(leader)} leads, but does not answer here."
-            look = advice.reach_leader(self._why_silent(leader))
-            return Problem(Kind.MEMBER, leader.name, Tone.DOUBT, summary, "", (look,))
+            check = advice.reach_leader(self._why_silent(leader))
+            return Problem(Kind.MEMBER, leader.name, Tone.DOUBT, summary, "", (check,))
         full = [member for member in layout.members if self._take(member.name, Kind.METADATA_SPACE)]
         for member in layout.members:
             self._take(member.name, Kind.NO_LEADER, *OF_A_MEMBER * (not member.is_up))
@@ -173,19 +173,19 @@ class _Finder:
                     Kind.DISK, member.disk, Tone.DOUBT, summary, "", (advice.WAIT_FOR_HEALING,), (member.disk,)
                 )
                 continue
-            said = self._take(member.name, *OF_A_MEMBER)
-            if not said and self._holds_other_state(member):  # `dfs serve` has stopped it, and replaces it
+            message = self._take(member.name, *OF_A_MEMBER)
+            if not message and self._holds_other_state(member):  # `dfs serve` has stopped it, and replaces it
                 continue
-            said = said or sentence_of(self._why_silent(member))
+            message = message or sentence_of(self._why_silent(member))
             kind, subject = (Kind.DISK, member.disk) if member.disk else (Kind.MEMBER, member.name)
             summary = f"The metadata server {self._place(member)} does not answer."
             todo = (advice.start_members([member], self._layout),)
-            yield Problem(kind, subject, Tone.DOUBT, summary, said, todo, (member.disk,) if member.disk else ())
+            yield Problem(kind, subject, Tone.DOUBT, summary, message, todo, (member.disk,) if member.disk else ())
 
     def _holds_other_state(self, member: Member) -> bool:
         """Whether the member's disk has the other side of a fork."""
-        witnesses = (subject for kind, subject in self._alarms if kind is Kind.FORKED)
-        return f"{member.host}:{member.path}" in map(dirname, witnesses)
+        evidence = (subject for kind, subject in self._alarms if kind is Kind.FORKED)
+        return f"{member.host}:{member.path}" in map(dirname, evidence)
 
     # ---- disks and machines
 
@@ -225,8 +225,8 @@ class _Finder:
         is_dispensable = layout.starter is Starter.SERVE and disk.is_down and disk not in awaited(self._facts)
         name = layout.disk_name(disk)
         is_replaced = (disk.is_lost or is_dispensable) and layout.successor(disk) is not None
-        complaint = "" if is_replaced else self._take(f"{disk.host}:{disk.path}", Kind.UNUSED_FOLDER)
-        is_gone = disk.is_down and (bool(complaint) or any(not member.is_up for member in members))
+        why_unused = "" if is_replaced else self._take(f"{disk.host}:{disk.path}", Kind.UNUSED_FOLDER)
+        is_gone = disk.is_down and (bool(why_unused) or any(not member.is_up for member in members))
         if not (disk.is_lost or is_gone or disk.condition is DiskState.READ_ONLY):
             trouble = self._take(disk.name, Kind.DISK)
             summary = f"{name} is in trouble."
@@ -239,7 +239,7 @@ class _Finder:
         summary = f"{name} {'is missing' if layout.starter is Starter.SERVE else f'at {disk.address} is dead'}."
         if disk.condition is not DiskState.SOUND:
             summary = f"{name} {'has failed' if disk.condition is DiskState.FAILED else 'takes no more writes'}."
-        mend = advice.mend_disk(disk, layout, self._can_read is not True, complaint)
+        mend = advice.mend_disk(disk, layout, self._can_read is not True, why_unused)
         todo = (mend, *advice.take_out(disk, layout), *advice.forget([disk], self._facts))
         if is_replaced:
             healing = self._facts.healing
@@ -306,9 +306,9 @@ class _Finder:
     def _full(self) -> Iterator[Problem]:
         """Filling and full disks are one problem, so that getting worse does not look like an end."""
         layout = self._layout
-        room = self._room
+        capacity = self._capacity
         refuses = is_full(self._facts)
-        if not (refuses or room.is_nearly_full):
+        if not (refuses or capacity.is_nearly_full):
             return
         short = [member for member in layout.members if self._take(member.name, Kind.METADATA_SPACE)]
         working = [disk for disk in layout.disks if disk.is_working]
@@ -317,11 +317,11 @@ class _Finder:
         summary = layout.sentence(full, f"is {state}", f"are {state}")
         if len(full) in (0, len(working)) and len(working) != 1:
             summary = f"The disks are {state}."
-        effect = f"There is free space for about {format_size(room.fits)} more"
-        effect += "." if room.full_in is None else f", which lasts about {rounded(room.full_in)}."
-        if not room.fits:
+        effect = f"There is free space for about {format_size(capacity.fits)} more"
+        effect += "." if capacity.full_in is None else f", which lasts about {rounded(capacity.full_in)}."
+        if not capacity.fits:
             effect = "Uploads are refused." if refuses else "New files may get fewer copies than they should."
-        todo = advice.make_room(self._facts)
+        todo = advice.make_free_space(self._facts)
         if short and self._facts.space and self._facts.space.remedy is Remedy.FREE_MEMBER:
             summary = summary if full else "The disks that hold the metadata are full."
             effect = "Uploads are refused."
@@ -372,22 +372,25 @@ class _Finder:
         disks = {disk.name: disk for disk in layout.disks if disk.state is not NodeState.DEAD}
         disks |= {member.name: disks[member.disk] for member in layout.members if member.disk in disks}
         is_forked = any(kind is Kind.FORKED for kind, _ in self._alarms)
-        for (kind, subject), sentence in self._alarms.items():
+        for (kind, subject), message in self._alarms.items():
             if is_forked and kind in (Kind.UNKNOWN_REPLICAS, Kind.METADATA_DIFFERS):  # the other side explains them
                 continue
             names_no_disk = kind in (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER, Kind.EVENTS_LATE)
             disk = None if names_no_disk else disks.get(subject)
             where = ""
-            if disk and layout.starter is Starter.SERVE and layout.disk_name(disk) not in sentence:
+            if disk and layout.starter is Starter.SERVE and layout.disk_name(disk) not in message:
                 where = f"That is {layout.disk_name(disk)}."
             if kind in OF_ONE_SERVER and self._loss == NO_LOSS:
                 where = joined(where, NO_LOSS)
             todo = tuple(advice.for_alarm(kind, subject, layout, self._facts.leader))
             if kind is Kind.FORKED:  # a headline, and what each side has
-                sentence, _, sides = sentence.partition(": ")
-                sides = sides.replace(subject, layout.folder_name(subject))
-                subject, where = "", joined(sides and f"{sides}.", where)  # it stays one when a better witness is found
-            yield Problem(kind, subject, Tone.DOUBT, sentence_of(sentence), where, todo, (disk.name,) if disk else ())
+                message, _, branches = message.partition(": ")
+                branches = branches.replace(subject, layout.folder_name(subject))
+                subject, where = (
+                    "",
+                    joined(branches and f"{branches}.", where),
+                )  # it stays one when a better witness is found
+            yield Problem(kind, subject, Tone.DOUBT, sentence_of(message), where, todo, (disk.name,) if disk else ())
 
 
 def _identity(alarm: Alarm) -> tuple[Kind, str]:

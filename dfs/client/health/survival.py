@@ -100,12 +100,12 @@ def _places(servers: Collection[Disk | Member]) -> tuple[list[object], list[obje
 def _leaving(servers: Collection[Disk | Member], needed: int) -> Losses:
     """The losses that leave so many of these servers."""
 
-    def most(places: Iterable[object]) -> int:
+    def max_losses(places: Iterable[object]) -> int:
         lost = accumulate(sorted(Counter(places).values(), reverse=True))
         return sum(len(servers) - each >= needed for each in lost)
 
     machines, drives = _places(servers)
-    return Losses(most(drives), most(machines))
+    return Losses(max_losses(drives), max_losses(machines))
 
 
 # ---- in words

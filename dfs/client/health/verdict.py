@@ -28,26 +28,30 @@ STILL_STORED = "Stored files stay on the disks."
 
 def verdict(facts: Facts, health: Health) -> Verdict:
     """:param health: complete but for its verdict."""
-    news = next((each for each in health.problems if each.kind in HEADLINE_KINDS or facts.leader is None), None)
-    if news is not None and facts.leader is None:
-        headline, why = (news.effect, news.summary) if news.effect else (news.summary, "")
-        return Verdict(news.tone, headline, joined(why, STILL_STORED), news, STILL_STORED)
+    main_problem = next((each for each in health.problems if each.kind in HEADLINE_KINDS or facts.leader is None), None)
+    if main_problem is not None and facts.leader is None:
+        headline, why = (
+            (main_problem.effect, main_problem.summary) if main_problem.effect else (main_problem.summary, "")
+        )
+        return Verdict(main_problem.tone, headline, joined(why, STILL_STORED), main_problem, STILL_STORED)
     shortage = _shortage(facts)
     doubt = _doubt(facts)
     readable = "All files can be read." if health.can_read else _unreadable_for_now(facts)
-    if news is not None and health.is_read_only:
-        files = joined(readable, *(each.summary for each in health.problems if each is not news))
-        return Verdict(news.tone, news.summary, joined(news.effect, files), news, files)
-    if news is not None and not (shortage and news.tone is Tone.DOUBT):
-        headline, effect = _split(news)
+    if main_problem is not None and health.is_read_only:
+        files = joined(readable, *(each.summary for each in health.problems if each is not main_problem))
+        return Verdict(main_problem.tone, main_problem.summary, joined(main_problem.effect, files), main_problem, files)
+    if main_problem is not None and not (shortage and main_problem.tone is Tone.DOUBT):
+        headline, effect = _split(main_problem)
         is_whole = not shortage and health.survives is not None and health.can_read
         safety: tuple[str, ...] = _protection(facts, health.survives) if is_whole else ()
-        if news.kind in (Kind.FULL, Kind.TOO_FEW_DISKS) or awaited(facts):  # no promise that nothing stops
+        if main_problem.kind in (Kind.FULL, Kind.TOO_FEW_DISKS) or awaited(facts):  # no promise that nothing stops
             safety = (readable, *safety[:1], _age(facts) if safety else "")
-        progress = "" if health.can_read is False else _progress(facts, news)  # what cannot be read does not heal
+        progress = (
+            "" if health.can_read is False else _progress(facts, main_problem)
+        )  # what cannot be read does not heal
         files = joined(shortage, progress, *safety)
-        unsaid = "" if any(safety) or _tells_of_loss(news) else readable or CHECKING
-        return Verdict(news.tone, headline, joined(effect, files), news, joined(unsaid, files))
+        unsaid = "" if any(safety) or _states_losses(main_problem) else readable or CHECKING
+        return Verdict(main_problem.tone, headline, joined(effect, files), main_problem, joined(unsaid, files))
     if shortage and facts.healing is not None:
         headline = "Some files would not survive a lost disk." if facts.healing.single else LESS_SAFE
         counts = "" if _is_coded(facts) else shortage
@@ -57,7 +61,7 @@ def verdict(facts: Facts, health: Health) -> Verdict:
     return Verdict(Tone.DOUBT if health.problems else Tone.WELL, *_protection(facts, health.survives))
 
 
-def _tells_of_loss(problem: Problem) -> bool:
+def _states_losses(problem: Problem) -> bool:
     """Whether its own sentences say if files are lost."""
     return problem.tone is Tone.MISSING and problem.kind in (Kind.DISK, Kind.MACHINE, Kind.TOO_OLD, Kind.UNREADABLE)
 
@@ -88,7 +92,7 @@ def _shortage(facts: Facts) -> str:
     return f"{count(healing.chunks, 'chunk lacks', 'chunks lack')} a copy."
 
 
-def _progress(facts: Facts, news: Problem | None = None) -> str:
+def _progress(facts: Facts, main_problem: Problem | None = None) -> str:
     """What dfs does about missing pieces, and for how long."""
     healing = facts.healing
     layout = facts.layout
@@ -96,7 +100,9 @@ def _progress(facts: Facts, news: Problem | None = None) -> str:
         has_failed = any(each.condition is DiskState.FAILED and not each.is_counted for each in layout.disks)
         if has_failed or layout.in_state(NodeState.SUSPECT):
             return _countdown(facts)
-        is_gone = news is not None and any(disk.name in news.disks for disk in layout.in_state(NodeState.DEAD))
+        is_gone = main_problem is not None and any(
+            disk.name in main_problem.disks for disk in layout.in_state(NodeState.DEAD)
+        )
         is_healed = healing is not None and not (healing.chunks or healing.counting)
         return "Its data is on the other disks now." if is_gone and is_healed else ""
     if healing.aside:

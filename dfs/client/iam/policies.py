@@ -41,8 +41,8 @@ def nearest_policy(name: str, text: bytes) -> tuple[NamedPolicy, tuple[str, ...]
     try:
         policy, gaps = _policy(name, [ParsedStatement(*each) for each in statements_of(text)])
     except BadPolicy as error:
-        sentence = f"{error.message}; it denies everything until you replace it with `dfs user policy`"
-        return NamedPolicy(name, denied=EVERYTHING), (sentence,)
+        message = f"{error.message}; it denies everything until you replace it with `dfs user policy`"
+        return NamedPolicy(name, denied=EVERYTHING), (message,)
     return policy if gaps else evolve(policy, text=json_text(text)), tuple(map(str, gaps))
 
 

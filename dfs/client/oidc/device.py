@@ -47,8 +47,8 @@ def _call(url: str, arguments: dict[str, Any], expected: str) -> dict[str, Any]:
         raise Unavailable(error.message, "check the address; SSL_CERT_FILE names an authority to trust") from None
     if answer.status == 200 and expected in answer.fields:
         return answer.fields
-    sentence = answer.body[:500].decode(errors="replace").strip().removesuffix(".")
+    message = answer.body[:500].decode(errors="replace").strip().removesuffix(".")
     kind = {400: BadRequest, 403: PermissionDenied, 503: Unavailable}.get(answer.status)
-    if kind is None or not sentence.isprintable():
+    if kind is None or not message.isprintable():
         raise BadRequest(f"{url} answered {answer.status}", "name a gateway of a release that has single sign-on")
-    raise kind(sentence[:1].lower() + sentence[1:])
+    raise kind(message[:1].lower() + message[1:])

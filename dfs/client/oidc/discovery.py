@@ -70,8 +70,8 @@ def _configuration(issuer: str, authority: str) -> dict[str, Any]:
     except Unavailable as error:
         raise Unavailable(error.message, "check the address; name a private authority with --ca-file") from None
     if answer.status != 200 or not isinstance(named := answer.fields.get("issuer"), str):
-        sentence = f"{issuer}{WELL_KNOWN} answered {answer.status}, and not with the configuration of a provider"
-        raise BadRequest(sentence, "check the issuer's address")
+        message = f"{issuer}{WELL_KNOWN} answered {answer.status}, and not with the configuration of a provider"
+        raise BadRequest(message, "check the issuer's address")
     if named.removesuffix("/") != issuer:
         raise BadRequest(f"the provider at {issuer} calls itself {named[:200]!r}", "give that as the issuer")
     return answer.fields

@@ -41,8 +41,8 @@ class _Waiting(Generic[Part, Outcome]):
 class Coalescer(Generic[Part, Outcome]):
     """:param send: does a batch, with an outcome for each part in order; what it raises each part's caller is told.
     :param key: parts travel together where their keys are equal.
-    :param weigh: bytes of a part, of which ``heaviest`` fit in one batch, and ``most`` parts.
-    :param ahead: how many parts are in later steps.  Call :meth:`look` when they become fewer.
+    :param weigh: bytes of a part, of which ``max_weight`` fit in one batch, and ``max_parts`` parts.
+    :param ahead: how many parts are in later steps.  Call :meth:`schedule_flush` when they become fewer.
     """
 
     def __init__(
@@ -51,8 +51,8 @@ class Coalescer(Generic[Part, Outcome]):
         send: Callable[[Sequence[Part]], Coroutine[Deferred[Any], Any, Sequence[Outcome]]],
         key: Callable[[Part], Hashable],
         weigh: Callable[[Part], int],
-        most: int,
-        heaviest: int,
+        max_parts: int,
+        max_weight: int,
         at_once: int = 1,
         ahead: Callable[[], int] = lambda: 0,
     ) -> None:
@@ -60,8 +60,8 @@ class Coalescer(Generic[Part, Outcome]):
         self._send = send
         self._key = key
         self._weigh = weigh
-        self._most = most
-        self._heaviest = heaviest
+        self._max_parts = max_parts
+        self._max_weight = max_weight
         self._at_once = at_once
         self._waiting: deque[_Waiting[Part, Outcome]] = deque()
         self._due = False
@@ -81,10 +81,10 @@ class Coalescer(Generic[Part, Outcome]):
             raise Busy("too many small files wait to be sent")
         waiting: _Waiting[Part, Outcome] = _Waiting(part, Deferred(lambda _: self._leave(waiting)), self._last)
         self._waiting.append(waiting)
-        self.look()
+        self.schedule_flush()
         return waiting.done
 
-    def look(self) -> None:
+    def schedule_flush(self) -> None:
         """At the end of this turn, send what can be sent."""
         if not self._due and self._waiting and len(self._running) < self._at_once:
             self._due = True
@@ -106,13 +106,13 @@ class Coalescer(Generic[Part, Outcome]):
 
     def _ended(self, _: object, number: int) -> None:
         del self._running[number]
-        self.look()
+        self.schedule_flush()
 
     def _gathers(self) -> bool:
         """Whether the next batch waits for more parts."""
-        is_short = len(self._waiting) < min(self._ahead() / 2, self._most)
-        if is_short and 2 * sum(self._weigh(each.part) for each in self._waiting) < self._heaviest:
-            self._gathering = self._gathering or self._reactor.callLater(LINGER_SECONDS, self.look)
+        is_short = len(self._waiting) < min(self._ahead() / 2, self._max_parts)
+        if is_short and 2 * sum(self._weigh(each.part) for each in self._waiting) < self._max_weight:
+            self._gathering = self._gathering or self._reactor.callLater(LINGER_SECONDS, self.schedule_flush)
             if self._gathering.active():
                 return True
         timer = self._gathering
@@ -127,10 +127,10 @@ class Coalescer(Generic[Part, Outcome]):
         taken: list[_Waiting[Part, Outcome]] = []
         left: deque[_Waiting[Part, Outcome]] = deque()
         weight = 0
-        while self._waiting and len(taken) < self._most:
+        while self._waiting and len(taken) < self._max_parts:
             each = self._waiting.popleft()
             weight += self._weigh(each.part)
-            if taken and (weight > self._heaviest or self._key(each.part) != key):
+            if taken and (weight > self._max_weight or self._key(each.part) != key):
                 weight -= self._weigh(each.part)
                 left.append(each)
             else:
@@ -138,7 +138,7 @@ class Coalescer(Generic[Part, Outcome]):
         self._waiting.extendleft(reversed(left))
         return taken
 
-    def _as_patient(self, number: int) -> list[_Waiting[Part, Outcome]]:
+    def _take_older(self, number: int) -> list[_Waiting[Part, Outcome]]:
         """The parts that came before this batch was sent: they have waited as long, and fail with it."""
         found = [each for each in self._waiting if each.after < number]
         self._waiting = deque(each for each in self._waiting if each.after >= number)
@@ -154,7 +154,7 @@ class Coalescer(Generic[Part, Outcome]):
                         await self._run([each], number)
                 return
             if self._at_once == 1 and isinstance(error, Unavailable):
-                batch += self._as_patient(number)
+                batch += self._take_older(number)
             for each in batch:
                 if not each.done.called:
                     each.done.errback(Failure(error))

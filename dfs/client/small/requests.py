@@ -195,7 +195,7 @@ class SharedRequests:
             outcome = await (self._puts if chunk.chunk.length <= MAX_SMALL else self._medium_puts).add(chunk)
         finally:
             self._under_way -= 1
-            self._reserves.look()
+            self._reserves.schedule_flush()
         if outcome.refusal is not None:
             raise error_of(outcome.refusal)
         return outcome
@@ -216,7 +216,7 @@ class SharedRequests:
             yield
         finally:
             self._under_way -= 1
-            self._reserves.look()
+            self._reserves.schedule_flush()
 
     async def delete(self, file: GetFile) -> FileInfo:
         """Delete a file, and return its FileInfo.  Raises FileNotFound, or any other error of the metadata servers."""
@@ -368,14 +368,14 @@ class BatchSink:
         self.whole: Deferred[bytes] = Deferred(lambda _: self._give_up(Cancelled("the reader gave up")))
         self._pieces: list[memoryview] = []
         self._length = 0
-        self._most = MAX_BATCH
+        self._limit = MAX_BATCH
         self._stream: IIncomingStream | None = None
         self._over = False
 
-    def attach(self, stream: IIncomingStream, most: int) -> None:
-        """Attach the incoming stream, which may carry at most ``most`` bytes."""
+    def attach(self, stream: IIncomingStream, limit: int) -> None:
+        """Attach the incoming stream, which may carry at most ``limit`` bytes."""
         self._stream = stream
-        self._most = most
+        self._limit = limit
 
     def _give_up(self, error: DFSError) -> None:
         if not self._over:
@@ -387,7 +387,7 @@ class BatchSink:
         """Buffer a block, and fail if more bytes arrive than were committed."""
         self._pieces += block.pieces
         self._length += block.length
-        if self._length > self._most and not self._over:
+        if self._length > self._limit and not self._over:
             error = ReplicaCorrupt("more bytes came than were committed")
             self._give_up(error)
             self.whole.errback(error)

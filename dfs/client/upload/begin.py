@@ -177,21 +177,21 @@ async def create(context: Context, options: UploadOptions, size: int | None) -> 
     )
 
 
-async def check_room(context: Context, options: UploadOptions, length: int) -> None:
+async def check_free_space(context: Context, options: UploadOptions, length: int) -> None:
     """Raises NoSpace before the first byte of a long upload that cannot fit.  It would fill the disks for all other
     writers, and end the trash, for nothing."""
     if length >= MIN_CHECKED_LENGTH:
         await context.ask(CheckRoom(options.name, length, options.replication), Done)
 
 
-async def check_room_for_file(context: Context, options: UploadOptions, source: PathSource) -> None:
+async def check_free_space_for_file(context: Context, options: UploadOptions, source: PathSource) -> None:
     """
-    Like :func:`check_room`, for a local file.  Blocks of zeros take no space unless they are encrypted.  So a file that
-    is refused is sampled, and asks again with a low estimate of its other blocks.
+    Like :func:`check_free_space`, for a local file.  Blocks of zeros take no space unless they are encrypted.  So a
+    file that is refused is sampled, and asks again with a low estimate of its other blocks.
     """
     assert source.size is not None
     try:
-        await check_room(context, options, source.allocated)
+        await check_free_space(context, options, source.allocated)
     except FileTooLarge as refusal:
         servers = (await context.ask(GetStatus(), Status)).chunk_servers
         if any(server.disk and server.disk.encrypted for server in servers):
@@ -201,7 +201,7 @@ async def check_room_for_file(context: Context, options: UploadOptions, source: 
         if expected < SAMPLES // 16 or stored > expected * 3 // 4:
             raise
         try:
-            await check_room(context, options, source.size * stored // SAMPLES * 3 // 4)
+            await check_free_space(context, options, source.size * stored // SAMPLES * 3 // 4)
         except FileTooLarge:
             raise refusal from None  # it tells of the whole file
 
@@ -216,8 +216,8 @@ async def abort_upload(context: Context, file_id: FileId, epoch: int) -> None:
     """Abort an upload, so that its chunks are collected now.  If this fails, they are collected when it expires."""
     with context.session.operation() as operation:
         request = AbortUpload(operation, file_id, epoch)
-        telling = context.caller.call(request, ABORT_TIMEOUT, patience=ABORT_TIMEOUT)
-        await telling.addErrback(lambda _: Done())  # the upload's own error is what the caller is told
+        aborting = context.caller.call(request, ABORT_TIMEOUT, patience=ABORT_TIMEOUT)
+        await aborting.addErrback(lambda _: Done())  # the upload's own error is what the caller is told
 
 
 async def committed_file(context: Context, file_id: int) -> FileInfo | None:
@@ -265,7 +265,7 @@ async def begin(
     cluster = context.caller.cluster.hex()
     key = manifest_key(cluster, options.name, path, source.size, source.modified)
     if not options.resume:
-        await check_room_for_file(context, options, source)
+        await check_free_space_for_file(context, options, source)
         granted = await create(context, options, source.size)  # first: a refused upload loses no manifest
         await _forget(folder, key)
         return StartedUpload(None, granted, {}, None)
@@ -280,7 +280,7 @@ async def begin(
                     return resumed
             elif former is None or former.replication == options.replication:
                 return resumed
-    await check_room_for_file(context, options, source)
+    await check_free_space_for_file(context, options, source)
     granted = await create(context, options, source.size)  # first: a refused upload loses nothing of the former
     if former is not None:
         await abort_upload(context, former.file_id, former.epoch)

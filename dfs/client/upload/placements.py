@@ -50,8 +50,8 @@ class PlacementsAhead:
     async def _allocate(self, index: int) -> None:
         if index in self._known:
             return  # another writer asked for it meanwhile
-        most = placed_at_once(self._granted.chunk_size)
-        count = most if self._count is None else max(1, min(most, self._count - index))
+        limit = placed_at_once(self._granted.chunk_size)
+        count = limit if self._count is None else max(1, min(limit, self._count - index))
         upload = self._granted
         scheme = self._scheme
         answer = await self._context.mutate(

@@ -200,10 +200,10 @@ class ChunkUploader:
                     return Stored(await self._put_shards(placement, body, shards_sent), body.length, 0, False)
                 written = await self._put(placement, body, may_leave=not avoid)
             except DFSError as error:
-                self._judge(error, placement, budget)
-                guilty = self._guilty(placement, error)
-                self._servers.failed(guilty)
-                avoid.extend(name for name in guilty if name not in avoid)
+                self._raise_if_hopeless(error, placement, budget)
+                suspects = self._suspects(placement, error)
+                self._servers.failed(suspects)
+                avoid.extend(name for name in suspects if name not in avoid)
                 await budget.pause()
                 placement = await self._replace(placement, avoid)
             else:
@@ -225,7 +225,7 @@ class ChunkUploader:
                 "upload it again",
             )
 
-    def _judge(self, error: DFSError, placement: Placement, budget: RetryBudget) -> None:
+    def _raise_if_hopeless(self, error: DFSError, placement: Placement, budget: RetryBudget) -> None:
         """Raise if another placement cannot fix the error, or if the patience has run out."""
         if isinstance(error, FATAL_ERRORS):
             raise error
@@ -243,7 +243,7 @@ class ChunkUploader:
         if count > 0:
             self._trying[index].moved()
 
-    def _guilty(self, placement: Placement, error: DFSError) -> list[str]:
+    def _suspects(self, placement: Placement, error: DFSError) -> list[str]:
         """The nodes of a placement that an error names, else the primary.  A primary that names all the others
         may be the one that is cut off."""
         named = [target.name for target in placement.targets if target.name in error.nodes]

@@ -26,7 +26,7 @@ from dfs.client.upload.begin import (
     UploadOptions,
     abort_upload,
     begin,
-    check_room,
+    check_free_space,
     create,
     with_scheme,
 )
@@ -270,7 +270,7 @@ async def upload_stream(
     options = await with_scheme(context, options, source.size)
     has_no_holes = isinstance(source, StreamSource) or IReceivingSource.providedBy(source)
     if has_no_holes and source.size:
-        await check_room(context, options, source.size)
+        await check_free_space(context, options, source.size)
     chunk_size = options.chunk_size_for(None)
     if options.chunk_size is None and IResizableSource.providedBy(source):
         chunk_size = await source.choose_chunk_size(options.large_chunk)

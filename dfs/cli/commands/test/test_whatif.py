@@ -12,7 +12,7 @@ from dfs.cli.commands.whatif import _uploads, metadata_loss, whatif
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
 from dfs.cli.serve.retire import meant
-from dfs.client.health.answer import Room
+from dfs.client.health.answer import Capacity
 from dfs.client.health.layout import Disk, Layout, Member, Starter
 from dfs.protocol.redundancy import Scheme
 
@@ -49,7 +49,7 @@ class UploadsTests(SynchronousTestCase):
         """Uploads are called refused only if the write quorum would not fall."""
         two = Scheme.copies(2)
         for lowers, expected in ((False, ["refused", "refused"]), (True, ["refused", "degraded"])):
-            health: Any = SimpleNamespace(room=Room(two, two, 0, 2, lowers_quorum=lowers))
+            health: Any = SimpleNamespace(room=Capacity(two, two, 0, 2, lowers_quorum=lowers))
             self.assertEqual([_uploads(left, health, 3) for left in (0, 1)], expected)
 
 

@@ -168,7 +168,7 @@ class HistoryTests(SynchronousTestCase):
             self.assertEqual(sorted((each.name, each.whole, len(each.chunks)) for each in found), [
                 ("long", True, 2), ("short", True, 1),
             ])  # fmt: skip
-            self.assertEqual([each.rival for each in found], ["", found[0].name])
+            self.assertEqual([each.id_taken_by for each in found], ["", found[0].name])
             self.assertEqual({each.contradictions for each in found}, {()})
 
     def test_the_whole_one_has_the_id(self) -> None:

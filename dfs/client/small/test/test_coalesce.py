@@ -61,7 +61,7 @@ class GatheringTests(SynchronousTestCase):
         """A part does not wait for company once few are ahead of it."""
         self.add(1)
         self.ahead = 2
-        self.coalescer.look()
+        self.coalescer.schedule_flush()
         self.clock.advance(0)
         self.assertEqual((self.sent, self.clock.getDelayedCalls()), ([[1]], []))
 

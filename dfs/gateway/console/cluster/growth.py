@@ -8,7 +8,7 @@ import shlex
 from attrs import asdict
 
 from dfs.client.admin.invitations import invitation_line, is_loopback_only, make_invitation
-from dfs.client.health import Room
+from dfs.client.health import Capacity
 from dfs.client.health.advice import ADD_DISK
 from dfs.client.health.capacity import MIN_HOURS, RATE_HOURS, used_space
 from dfs.client.health.layout import Layout, Starter
@@ -23,7 +23,7 @@ HORIZON = 5 * 365 * DAY
 MAKE_ROOM = "Add a disk, or delete files and empty the trash."
 
 
-def forecast(samples: list[SpaceSample], room: Room | None, can_upload: bool | None = False) -> tuple[str, str]:
+def forecast(samples: list[SpaceSample], room: Capacity | None, can_upload: bool | None = False) -> tuple[str, str]:
     """A headline and its detail.
 
     :param samples: oldest first; the last one is of now.

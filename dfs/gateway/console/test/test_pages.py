@@ -3,7 +3,7 @@
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.health import Room
+from dfs.client.health import Capacity
 from dfs.client.health.assessment import assess
 from dfs.client.health.capacity import growth_rate
 from dfs.client.health.test.clusters import CODED, COPIES, SHARDS, SINGLE, THREE, TWO, facts, served
@@ -95,8 +95,10 @@ class GrowthTests(SynchronousTestCase):
             (growing(24), 0, "The disks are full"),
             (settled, 2400, "has not grown in the last 7 days"),
         ):
-            self.assertIn(words, " ".join(forecast(samples, Room(THREE, THREE, fits, 2, growth=growth_rate(samples)))))
-        self.assertIn("not known", forecast(growing(24), Room(THREE, TWO, 0, 2))[0])
+            self.assertIn(
+                words, " ".join(forecast(samples, Capacity(THREE, THREE, fits, 2, growth=growth_rate(samples))))
+            )
+        self.assertIn("not known", forecast(growing(24), Capacity(THREE, TWO, 0, 2))[0])
 
     def test_one_full_disk(self):
         """The disks are called full only when uploads are refused."""
