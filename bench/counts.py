@@ -253,7 +253,7 @@ async def objects(cluster: SimulatedCluster, meter: Meter) -> Counts:
     await cluster.sleep(SETTLE)
     for length in OBJECTS:
         for way, work in ("up", object_up), ("down", object_down):
-            name = f"{length >> 10} KiB {way}, {'short way' if cluster.settings.short_ways else 'sockets'}"
+            name = f"{length >> 10} KiB {way}, {'short way' if cluster.settings.short_circuit else 'sockets'}"
             found[name] = await meter.of(cluster, applied(cluster, at_once(client, partial(work, length))), OPERATIONS)
             await cluster.sleep(SETTLE)  # the first sweep records its place, which is no cost of the next work
     return found
@@ -263,7 +263,7 @@ def play(seed: int, meter: Meter) -> Counts:
     """Three clusters, each from its start."""
     plain, found = ClusterSettings(chunk_size=CHUNK, scrubs_tables=False), Counts()  # the scrub is no operation's cost
     four = evolve(plain, chunk_servers=4)
-    for settings, script in (plain, measured), (four, objects), (evolve(four, short_ways=True), objects):
+    for settings, script in (plain, measured), (four, objects), (evolve(four, short_circuit=True), objects):
         world = World(seed)
         world.network.window = WINDOW
         cluster = SimulatedCluster(world, settings)
@@ -329,8 +329,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return 0
     with open(RECORD, encoding="utf-8") as file:
         grown = regressions(found, json.load(file))
-    for sentence in grown:
-        sys.stdout.write(f"grew: {sentence}\n")
+    for message in grown:
+        sys.stdout.write(f"grew: {message}\n")
     return 1 if grown else 0
 
 

@@ -34,8 +34,8 @@ PROGRAMS = "dfs.cli.main, dfs.metaserver.tap, dfs.chunkserver.tap, dfs.gateway.t
 """Imported once, so that they have byte code also where PYTHONDONTWRITEBYTECODE is set."""
 
 
-def say(sentence: str) -> None:
-    print(f"setup: {sentence}", flush=True)
+def say(message: str) -> None:
+    print(f"setup: {message}", flush=True)
 
 
 def run(arguments: list[str], timeout: float, **environ: str) -> bool:
@@ -54,10 +54,10 @@ def run(arguments: list[str], timeout: float, **environ: str) -> bool:
     return done.returncode == 0
 
 
-def give_up(sentence: str) -> SystemExit:
+def give_up(message: str) -> SystemExit:
     tail = LOG.read_text(encoding="utf-8", errors="replace").splitlines()[-8:] if LOG.exists() else []
     quoted = "\n".join(f"    {line}" for line in tail)
-    return SystemExit(f"{quoted}\nsetup: {sentence} The whole log is in {LOG.relative_to(ROOT)}.")
+    return SystemExit(f"{quoted}\nsetup: {message} The whole log is in {LOG.relative_to(ROOT)}.")
 
 
 def fingerprint() -> str:

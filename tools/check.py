@@ -23,7 +23,7 @@ from pathlib import Path
 
 from groups import Group, all_groups, chosen_plants, quick
 from jobs import Done, Job, run_jobs
-from planted import judge
+from planted import evaluate_proofs
 from trials import BUILD, ROOT, Outcome, import_product
 
 MAX_FAILED_TWICE = 5
@@ -36,7 +36,7 @@ def failures(outcomes: Iterable[Outcome]) -> list[Outcome]:
     return [line for line in outcomes if line.outcome == "failed"]
 
 
-def tell(heading: str, lines: Iterable[Outcome]) -> None:
+def report(heading: str, lines: Iterable[Outcome]) -> None:
     for line in lines:
         print(f"{heading} {line.test}\n{line.detail.rstrip()}\n", flush=True)
 
@@ -96,7 +96,7 @@ def run_again(failed: Sequence[Done]) -> list[Done]:
                 print(f"UNSTEADY {first.outcomes[0].test} passed alone. The logs are in {logs} and {logs}-again\n")
                 first = replace(first, outcomes=[replace(line, unsteady=True) for line in first.outcomes])
             else:
-                tell("FAILED alone too:", failures(second.outcomes))
+                report("FAILED alone too:", failures(second.outcomes))
                 failed_twice += 1
         final.append(first)
     return final
@@ -107,12 +107,12 @@ def run(jobs: Sequence[Job]) -> list[Done]:
     final: list[Done] = []
     doubtful: list[Done] = []
     for done in run_jobs(jobs):
-        tell("FAILED", failures(done.outcomes))
+        report("FAILED", failures(done.outcomes))
         (doubtful if failures(done.outcomes) and done.job.again else final).append(done)
     return final + run_again(doubtful)
 
 
-def judge_skips(outcomes: Iterable[Outcome]) -> list[Outcome]:
+def check_skips(outcomes: Iterable[Outcome]) -> list[Outcome]:
     """Print each skip with its reason; one outside the allow-list (``test | reason`` patterns) becomes a failure."""
     text = (ROOT / "tools" / "allowed_skips.txt").read_text(encoding="utf-8")
     rows = [line.split("|", 1) for line in text.splitlines() if line.strip() and not line.startswith("#")]
@@ -140,11 +140,11 @@ def count(finished: Sequence[Done], proofs: Sequence[str]) -> list[Outcome]:
         groups.setdefault(done.job.group, []).append(done)
     lines = {name: [line for done in jobs for line in done.outcomes] for name, jobs in groups.items()}
     if proofs:
-        told = lines["planted"]
+        reported = lines["planted"]
         elsewhere = [line for name, found in lines.items() if name != "planted" for line in found]
-        lines["planted"] = judge(chosen_plants(proofs), told, elsewhere)
-        tell("FAILED", [line for line in failures(lines["planted"]) if line not in told])
-    lines = {name: judge_skips(found) for name, found in lines.items()}
+        lines["planted"] = evaluate_proofs(chosen_plants(proofs), reported, elsewhere)
+        report("FAILED", [line for line in failures(lines["planted"]) if line not in reported])
+    lines = {name: check_skips(found) for name, found in lines.items()}
     for name, jobs in groups.items():
         cpu = sum(done.cpu for done in jobs)
         seconds = sum(done.seconds for done in jobs)
@@ -152,7 +152,7 @@ def count(finished: Sequence[Done], proofs: Sequence[str]) -> list[Outcome]:
     return [line for found in lines.values() for line in found]
 
 
-def tell_costs(outcomes: Sequence[Outcome], name: str) -> None:
+def report_costs(outcomes: Sequence[Outcome], name: str) -> None:
     """Print the times of the dearest tests, and write those of all to a file of this name."""
     dearest = sorted(outcomes, key=lambda line: line.cpu, reverse=True)
     rows = [f"{line.cpu:7.1f} s of CPU time in {line.seconds:5.1f} s  {line.test}\n" for line in dearest]
@@ -191,7 +191,7 @@ def main() -> int:
             outcomes += count(run(jobs), chosen.get("planted", []))
             if failures(outcomes):
                 break
-    tell_costs(outcomes, "durations-rest.txt" if options.rest else "durations.txt")
+    report_costs(outcomes, "durations-rest.txt" if options.rest else "durations.txt")
     for line in failures(outcomes):
         print(f"{'unsteady' if line.unsteady else 'failed'} {line.test}")
     print(f"{time.monotonic() - began:.0f} s\n{tally(outcomes)}", flush=True)

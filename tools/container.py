@@ -20,8 +20,8 @@ from contextlib import chdir, suppress
 from pathlib import Path
 from typing import NoReturn
 
-MEMORY = Path("/dev/shm")  # writable with a read-only root too
-GATEWAY = MEMORY / "dfs-gateway"
+SHARED_MEMORY = Path("/dev/shm")  # writable with a read-only root too
+GATEWAY = SHARED_MEMORY / "dfs-gateway"
 HOME = "/var/lib/dfs"  # the image's working folder; that of MinIO's image is /
 DEFAULT_DISK = "data"  # in the image's own volume
 USUAL_VOLUMES = re.compile(r"/data\d*")
@@ -74,8 +74,8 @@ def choose_owner(folders: Sequence[Path], default: Owner) -> Owner:
     return owner
 
 
-def refuse(sentence: str, code: int = 2) -> NoReturn:
-    print(f"dfs: {sentence}", file=sys.stderr)
+def refuse(message: str, code: int = 2) -> NoReturn:
+    print(f"dfs: {message}", file=sys.stderr)
     sys.exit(code)
 
 
@@ -153,8 +153,8 @@ def adopt_variables() -> None:
             print(f"dfs: {name} in MinIO's file of variables is not used", file=sys.stderr)
 
 
-def from_minio(words: list[str]) -> list[str]:
-    """:param words: what follows `minio server`."""
+def from_minio(argv: list[str]) -> list[str]:
+    """:param argv: what follows `minio server`."""
     from dfs.cli.errors import UsageError
     from dfs.cli.minio_command import CERTIFICATES, translate
     from dfs.cli.minio_environment import VOLUMES
@@ -163,7 +163,7 @@ def from_minio(words: list[str]) -> list[str]:
         refuse(f"MinIO would serve HTTPS with {path}; {CERTIFICATES}")
     adopt_variables()
     try:
-        found = translate(words, os.environ.pop(VOLUMES, ""), minio_folder())
+        found = translate(argv, os.environ.pop(VOLUMES, ""), minio_folder())
     except UsageError as error:
         refuse(f"{error}; {error.hint}")
     for flag in found.dropped:
@@ -175,47 +175,47 @@ def from_minio(words: list[str]) -> list[str]:
     return ["serve", *found.flags, *disks]
 
 
-def words_of(program: str, words: list[str]) -> list[str]:
+def argv_of(program: str, argv: list[str]) -> list[str]:
     """Those for `dfs`.  Any other program is run at once."""
     program = "entry" if program == "docker-entrypoint.sh" else program  # that of MinIO's image
-    if program == "entry" and words == ["dfs", "serve", DEFAULT_DISK]:  # the command of earlier images
-        words = []
-    if program == "entry" and words[:1] in (["dfs"], ["minio"]):
-        program, *words = words
-    if program != "dfs" and words[:1] == ["server"]:
-        return from_minio(words[1:])
+    if program == "entry" and argv == ["dfs", "serve", DEFAULT_DISK]:  # the command of earlier images
+        argv = []
+    if program == "entry" and argv[:1] in (["dfs"], ["minio"]):
+        program, *argv = argv
+    if program != "dfs" and argv[:1] == ["server"]:
+        return from_minio(argv[1:])
     if program == "minio":
         refuse("this image takes only `minio server`; see `dfs --help` for the rest")
-    if program == "dfs" or words[:1] in (["serve"], ["--version"]):
-        return words
-    if words and not words[0].startswith("-"):
+    if program == "dfs" or argv[:1] in (["serve"], ["--version"]):
+        return argv
+    if argv and not argv[0].startswith("-"):
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, which the program would inherit
         try:
-            os.execvp(words[0], words)
+            os.execvp(argv[0], argv)
         except OSError as error:
-            refuse(f"cannot run {words[0]}: {error.strerror}", 127)
+            refuse(f"cannot run {argv[0]}: {error.strerror}", 127)
     if os.path.exists("dfs-cluster/cluster.toml"):  # a volume of the first image goes on as that
-        return ["cluster", "run", "--gateway", os.environ.get("DFS_GATEWAY") or "0.0.0.0:9000", *words]
-    return ["serve", *words]
+        return ["cluster", "run", "--gateway", os.environ.get("DFS_GATEWAY") or "0.0.0.0:9000", *argv]
+    return ["serve", *argv]
 
 
-def read_command(words: list[str]) -> tuple[list[str], list[Path], str]:
+def read_command(argv: list[str]) -> tuple[list[str], list[Path], str]:
     """The words to run; and if they start a server, its folders and the address of its gateway."""
-    if {"serve", "cluster"}.isdisjoint(words[:1]) or not {"-h", "--help"}.isdisjoint(words):
-        return words, [], ""
+    if {"serve", "cluster"}.isdisjoint(argv[:1]) or not {"-h", "--help"}.isdisjoint(argv):
+        return argv, [], ""
     from dfs.cli.errors import UsageError
     from dfs.cli.parse import parse
     from dfs.serve.volumes import BITNAMI
 
-    if words[:2] == ["cluster", "run"]:
+    if argv[:2] == ["cluster", "run"]:
         with suppress(UsageError):  # the real command prints it
-            options = parse(words)
-            return words, [Path(options.dir or "dfs-cluster").absolute()], str(options.gateway or "9000")
-    if words[0] == "serve":
+            options = parse(argv)
+            return argv, [Path(options.dir or "dfs-cluster").absolute()], str(options.gateway or "9000")
+    if argv[0] == "serve":
         adopt_variables()
-    for is_named in (True, False) if words[0] == "serve" else ():
+    for is_named in (True, False) if argv[0] == "serve" else ():
         with suppress(UsageError):
-            options = parse(tried := words if is_named else ["serve", *unnamed_disks(), *words[1:]])
+            options = parse(tried := argv if is_named else ["serve", *unnamed_disks(), *argv[1:]])
             refuse_minio_data(options.names)
             if not is_named:
                 ask_for_buckets(options.names)
@@ -226,7 +226,7 @@ def read_command(words: list[str]) -> tuple[list[str], list[Path], str]:
             if ":" not in gateway:
                 gateway = f"[{host}]:{gateway}" if ":" in host else f"{host}:{gateway}"
             return tried, [Path(each) for each in (*options.names, options.metadata) if each], gateway
-    return words, [], ""
+    return argv, [], ""
 
 
 def become(user: int, group: int) -> None:
@@ -242,13 +242,13 @@ def find_writable_folders() -> None:
     """For the saved login, and for temporary files."""
     home = Path(os.environ.get("HOME", "/"))
     if not os.access(home / ".config" if os.path.exists(home / ".config") else home, os.W_OK):
-        os.environ["HOME"] = str(MEMORY / f"dfs-{os.getuid()}")
+        os.environ["HOME"] = str(SHARED_MEMORY / f"dfs-{os.getuid()}")
     if not os.access("/tmp", os.W_OK):
-        os.environ.setdefault("TMPDIR", str(MEMORY))
+        os.environ.setdefault("TMPDIR", str(SHARED_MEMORY))
 
 
 def main() -> None:
-    words, folders, gateway = read_command(words_of(Path(sys.argv[0]).name, sys.argv[1:]))
+    argv, folders, gateway = read_command(argv_of(Path(sys.argv[0]).name, sys.argv[1:]))
     if os.getuid() == 0:
         account = pwd.getpwnam("dfs")
         owner = account.pw_uid, account.pw_gid
@@ -261,13 +261,13 @@ def main() -> None:
         if owner[0]:
             become(*owner)
     find_writable_folders()
-    if gateway and not ("--recover" in words and GATEWAY.exists()):  # that only asks the server that runs
+    if gateway and not ("--recover" in argv and GATEWAY.exists()):  # that only asks the server that runs
         try:
             GATEWAY.write_text(f"{gateway}\n")
         except OSError as error:
             print(f"dfs: cannot write {GATEWAY}: {error.strerror}; the health check needs DFS_GATEWAY", file=sys.stderr)
     command = str(Path(sys.executable).with_name("dfs"))
-    os.execv(command, [command, *words])
+    os.execv(command, [command, *argv])
 
 
 if __name__ == "__main__":

@@ -76,12 +76,12 @@ class Demo:
         address = str(IPv4Address("127.64.0.0") + os.getpid())  # two demos would race for the ports of one address
         with socket.create_server((address, 0)) as probe:
             port = probe.getsockname()[1]
-        words = ["serve", "--any-folder", *DISKS]
+        argv = ["serve", "--any-folder", *DISKS]
         quiet = ["--name", "demo", "--address", address, "--gateway", str(port), "--https", "off"]
-        _show(f"$ dfs {shlex.join(words)} &")
+        _show(f"$ dfs {shlex.join(argv)} &")
         with self._log.open("wb") as log:
             self._server = subprocess.Popen(
-                [*DFS, *words, *quiet, "--json"], cwd=self._folder, env=self._environment, stdout=log, stderr=log
+                [*DFS, *argv, *quiet, "--json"], cwd=self._folder, env=self._environment, stdout=log, stderr=log
             )
         self._until(lambda: '"urls"' in self.log(), "`dfs serve` did not start")
         _show(f"S3 and the console are at http://{address}:{port}.")
@@ -134,18 +134,18 @@ class Demo:
     def _chapter(self, text: str) -> None:
         print(f"\n[{time.monotonic() - self._began:3.0f} s] {text}", flush=True)
 
-    def _dfs(self, *words: str) -> str:
+    def _dfs(self, *argv: str) -> str:
         """Run a command, and return its output.  Raises DemoFailed."""
         done = subprocess.run(
-            [*DFS, *words], cwd=self._folder, env=self._environment, capture_output=True, text=True, timeout=TIMEOUT
+            [*DFS, *argv], cwd=self._folder, env=self._environment, capture_output=True, text=True, timeout=TIMEOUT
         )
         if done.returncode:
-            raise DemoFailed(f"`dfs {shlex.join(words)}` ended with {done.returncode}: {done.stdout}{done.stderr}")
+            raise DemoFailed(f"`dfs {shlex.join(argv)}` ended with {done.returncode}: {done.stdout}{done.stderr}")
         return done.stdout
 
-    def _type(self, *words: str) -> None:
-        _show(f"$ dfs {shlex.join(words)}")
-        _show(self._dfs(*words))
+    def _type(self, *argv: str) -> None:
+        _show(f"$ dfs {shlex.join(argv)}")
+        _show(self._dfs(*argv))
 
     def _status(self) -> Any:
         return json.loads(self._dfs("status", "--json"))

@@ -36,7 +36,7 @@ SEEDS = range(5, 40)
 FOCUSED_SEEDS = range(5)
 """Of the short runs that exercise one feature."""
 
-LONGEST = (
+SLOWEST_TESTS = (
     "ChaosTests.test_run", "test_volumes", "test_old_kernel", "test_programs", "test_story", "test_three_pods",
     "test_spin_down", "test_frozen_disk", "_clients", "test_guide", "test_guides", "test_fsspec",
 )  # fmt: skip
@@ -60,12 +60,12 @@ class Group:
 
 
 def command(
-    name: str, timeout: float, words: list[str], run: Callable[[list[str], Path, float], int | None]
+    name: str, timeout: float, argv: list[str], run: Callable[[list[str], Path, float], int | None]
 ) -> list[Outcome]:
     """One program as one counted check."""
     log = BUILD / "checks" / f"{name}.txt"
     began = time.monotonic()
-    status = run(words, log, timeout)
+    status = run(argv, log, timeout)
     detail = "" if status == 0 else log.read_text(encoding="utf-8", errors="replace")[-6000:]
     if status is None:
         detail += f"\nit gave no answer within {timeout:.0f} s"
@@ -80,7 +80,7 @@ def checks(group: str, table: dict[str, Callable[[], list[Outcome]]]) -> Group:
 def commands(group: str, lines: dict[str, list[str]]) -> dict[str, Callable[[], list[Outcome]]]:
     """The lines of the lint are programs.  Those of other groups begin with a module of ours, and run in forks."""
     run = execute if group == "lint" else execute_module
-    return {name: partial(command, name, TIMEOUTS[group], words, run) for name, words in lines.items()}
+    return {name: partial(command, name, TIMEOUTS[group], argv, run) for name, argv in lines.items()}
 
 
 def planted_bugs_apply() -> list[Outcome]:
@@ -140,7 +140,7 @@ def run_on_processes(name: str, timeout: float, suffix: str = "") -> list[Outcom
 def process_jobs(group: str, names: Sequence[str]) -> list[Job]:
     """A job for each test, since each has a cluster of its own."""
     runs = [partial(run_on_processes, name, TIMEOUTS[group]) for name in names]
-    return [Job(group, run, "waiting", partial(run, "-again"), run.args[0].endswith(LONGEST)) for run in runs]
+    return [Job(group, run, "waiting", partial(run, "-again"), run.args[0].endswith(SLOWEST_TESTS)) for run in runs]
 
 
 def on_processes(group: str, pattern: str, without: str = "") -> Group:

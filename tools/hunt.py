@@ -66,9 +66,9 @@ def by_simulator(what: str, runs: Callable[[Path, int], Iterable[Sequence[str]]]
     """Runs of the whole cluster up to the first violation: how many it took, and what was violated."""
 
     def search(tree: Path, seeds: int) -> str:
-        for count, words in enumerate(runs(tree, seeds), 1):
+        for count, argv in enumerate(runs(tree, seeds), 1):
             try:
-                printed = python(tree, "-m", "dfs.cli.main", "sim", "--json", *words)
+                printed = python(tree, "-m", "dfs.cli.main", "sim", "--json", *argv)
             except subprocess.TimeoutExpired:
                 return "error"
             if not printed:

@@ -20,7 +20,7 @@ from trials import Outcome, start
 
 EXECUTORS = {"computing": 2, "waiting": 4}
 """How many jobs of each executor run at once."""
-BESIDE = 6
+COMPUTE_NICENESS = 6
 """The niceness of what computes: tests that measure time go first, and other work of the machine does not stop it."""
 
 
@@ -51,7 +51,7 @@ class Done:
 
 def find(job: Job, found: IO[bytes]) -> None:
     """Do a job; what it finds goes into the file that the fork shares with its parent."""
-    os.nice(BESIDE if job.executor == "computing" else 0)
+    os.nice(COMPUTE_NICENESS if job.executor == "computing" else 0)
     pickle.dump(job.run(), found)
     found.flush()
 

@@ -128,8 +128,8 @@ def prove(plant: Plant, tree: Path, imported: Imported) -> Outcome:
         return verdict("passed", f"{plant.red} goes red")
     if reason := next((line.detail for line in outcomes if line.outcome == "skipped"), None):
         return verdict("skipped", f"its test is skipped: {reason}")
-    told = "; ".join(f"{line.test} {line.outcome}" for line in outcomes)
-    return verdict("failed", f"{plant.red} does not go red: {told}")
+    reported = "; ".join(f"{line.test} {line.outcome}" for line in outcomes)
+    return verdict("failed", f"{plant.red} does not go red: {reported}")
 
 
 def prove_some(plants: Sequence[Plant], healthy: Path) -> list[Outcome]:
@@ -165,7 +165,9 @@ def without_bugs(plants: Sequence[Plant], healthy: Path) -> list[Job]:
     ]
 
 
-def judge(plants: Sequence[Plant], outcomes: Sequence[Outcome], elsewhere: Sequence[Outcome]) -> list[Outcome]:
+def evaluate_proofs(
+    plants: Sequence[Plant], outcomes: Sequence[Outcome], elsewhere: Sequence[Outcome]
+) -> list[Outcome]:
     """The outcomes of the proofs, and whatever else did not pass.
 
     A bug counts as seen only if its test passed in the tree as it is, and as skipped only if it was skipped there.

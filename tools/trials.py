@@ -238,12 +238,12 @@ def execute_in_fork(work: Callable[[], None], log: Path, timeout: float, cwd: Pa
     return None if status == -signal.SIGALRM else status
 
 
-def execute_module(words: Sequence[str], log: Path, timeout: float) -> int | None:
+def execute_module(argv: Sequence[str], log: Path, timeout: float) -> int | None:
     """As :func:`execute`, for ``python -m``.  The first word names a module that has a function ``main``."""
 
     def work() -> None:
-        sys.argv = list(words)
-        code = importlib.import_module(words[0]).main()
+        sys.argv = list(argv)
+        code = importlib.import_module(argv[0]).main()
         assert not code, f"it ended with {code}"
 
     return execute_in_fork(work, log, timeout)

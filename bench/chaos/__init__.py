@@ -8,7 +8,7 @@ module          holds
 ``rot``         bits that flip at rest
 ``client``      a process that uses S3 and the Python API, and writes down what it was told
 ``journal``     what it writes down
-``judge``       the model against which all journals are judged (pure)
+``checker``     the model against which all journals are judged (pure)
 ``run``         one run from the first start to its report
 ``test_short``  the short run of CI
 ==============  ======================================================================================

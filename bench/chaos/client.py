@@ -27,8 +27,8 @@ import boto3
 from botocore import exceptions
 from botocore.config import Config
 
+from bench.chaos.checker import PUTS
 from bench.chaos.journal import BUCKET, COPY, FILES, READ_BACK, Act, Entry, all_versions, read_journals
-from bench.chaos.judge import PUTS
 from bench.lab.network import HOSTS, address
 from dfs.client import blocking
 from dfs.client.errors import BadRequest, DFSError, FileExists, FileNotFound, HistoryGone, PermissionDenied
@@ -41,7 +41,7 @@ CHUNK = 256 << 10
 FILE_SIZES = (0, 1, 4000, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK + 17, 8 * CHUNK)
 OBJECT_SIZES = (16, 100, 4000, 60_000, 70_000, 300_000, 1_200_000)  # copies, packed shards, and shards in files
 REQUEST_TIMEOUT = 8.0
-PAUSE = 0.15
+OPERATION_INTERVAL = 0.15
 """Seconds between two operations, which bound the load."""
 SNAPSHOT_EVERY = 180.0
 """Seconds between two snapshots of one client.  Each is read whole at the end."""
@@ -72,17 +72,17 @@ def outcome_of(act: Act, error: Exception) -> Outcome | None:
 class Client:
     """The operations, each of which is written to the journal."""
 
-    def __init__(self, name: str, fs: blocking.BlockingClient, journal: TextIO, patience: float) -> None:
+    def __init__(self, name: str, fs: blocking.BlockingClient, journal: TextIO, timeout: float) -> None:
         self.name = name
         self.fs = fs
         self._journal = journal
         config = Config(
             retries={"max_attempts": 0},
-            connect_timeout=patience,
-            read_timeout=patience,
+            connect_timeout=timeout,
+            read_timeout=timeout,
             proxies={},
             request_checksum_calculation="when_required",
-            response_checksum_validation="when_required",  # wrong bytes are for the judge
+            response_checksum_validation="when_required",  # wrong bytes are for the checker
         )
         session = boto3.Session(os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
         self._gateways = [
@@ -97,7 +97,7 @@ class Client:
     def change_gateway(self) -> None:
         self._gateways.append(self._gateways.pop(0))
 
-    def tell(self, act: Act, name: str, subject: str, work: Callable[[], object]) -> Entry:
+    def record(self, act: Act, name: str, subject: str, work: Callable[[], object]) -> Entry:
         """``work`` returns the answer, if the act has one."""
         began = time.monotonic()
         try:
@@ -124,13 +124,13 @@ class Client:
         return digest(self.s3.get_object(**_key(name), **version)["Body"].read())
 
     def read(self, name: str) -> None:
-        self.tell(Act.READ, name, "", lambda: digest(self.fs.read(name)))
+        self.record(Act.READ, name, "", lambda: digest(self.fs.read(name)))
 
     def get(self, name: str) -> None:
-        self.tell(Act.GET, name, "", lambda: self._get(name))
+        self.record(Act.GET, name, "", lambda: self._get(name))
 
     def get_version(self, put: Entry) -> None:
-        self.tell(Act.GET_VERSION, put.name, put.subject, lambda: self._get(put.name, VersionId=put.answer))
+        self.record(Act.GET_VERSION, put.name, put.subject, lambda: self._get(put.name, VersionId=put.answer))
 
     def get_all(self, name: str) -> None:
         def work() -> str:
@@ -139,13 +139,13 @@ class Client:
             digests = [self._get(name, VersionId=each["VersionId"]) for each in listed.get("Versions", ())]
             return all_versions(reversed(digests), len(listed.get("DeleteMarkers", ())))
 
-        self.tell(Act.GET_ALL, name, "", work)
+        self.record(Act.GET_ALL, name, "", work)
 
     def past(self, label: str) -> blocking.BlockingClient:
         return self.fs.at(self.fs.history.moment(f"{BUCKET}/", label))
 
     def get_past(self, name: str, label: str) -> None:
-        self.tell(Act.GET_PAST, name, label, lambda: digest(self.past(label).read(name)))
+        self.record(Act.GET_PAST, name, label, lambda: digest(self.past(label).read(name)))
 
     def get_whole_past(self, names: list[str], label: str) -> None:
         """Read these names and all that the snapshot lists.  What it does not list is absent."""
@@ -158,10 +158,10 @@ class Client:
             return digest(past.read(name))
 
         for name in sorted({*names, *listed}):
-            self.tell(Act.GET_PAST, name, label, partial(read, name))
+            self.record(Act.GET_PAST, name, label, partial(read, name))
 
     def get_copy(self, name: str, far: blocking.BlockingClient) -> None:
-        self.tell(Act.GET_COPY, name, "", lambda: digest(far.read(COPY + name.removeprefix(BUCKET))))
+        self.record(Act.GET_COPY, name, "", lambda: digest(far.read(COPY + name.removeprefix(BUCKET))))
 
 
 def _key(name: str) -> dict[str, str]:
@@ -204,18 +204,18 @@ class Workload:
         name = self._name(FILES)
         content = self._chance.randbytes(self._chance.choice(FILE_SIZES))
         upload = self._client.fs.upload
-        self._client.tell(
+        self._client.record(
             Act.UPLOAD, name, digest(content), lambda: upload(io.BytesIO(content), name, chunk_size=CHUNK, resume=False)
         )
 
     def _delete(self) -> None:
         name = self._name(FILES)
-        self._client.tell(Act.DELETE, name, "", lambda: self._client.fs.delete(name))
+        self._client.record(Act.DELETE, name, "", lambda: self._client.fs.delete(name))
 
     def _store(self, act: Act, send: Callable[[dict[str, str], bytes], Any]) -> None:
         name = self._name(BUCKET)
         content = self._chance.randbytes(self._chance.choice(OBJECT_SIZES))
-        entry = self._client.tell(act, name, digest(content), lambda: send(_key(name), content)["VersionId"])
+        entry = self._client.record(act, name, digest(content), lambda: send(_key(name), content)["VersionId"])
         if entry.outcome is Outcome.DONE:
             self._puts.append(entry)
 
@@ -242,13 +242,13 @@ class Workload:
 
     def _mark(self) -> None:
         name = self._name(BUCKET)
-        self._client.tell(Act.MARK, name, "", lambda: self._client.s3.delete_object(**_key(name)))
+        self._client.record(Act.MARK, name, "", lambda: self._client.s3.delete_object(**_key(name)))
 
     def _erase(self, made_by: Act) -> None:
         if puts := [each for each in self._puts if each.act is made_by]:
             put = self._chance.choice(puts)
             version = _key(put.name) | {"VersionId": put.answer}
-            self._client.tell(Act.ERASE, put.name, put.subject, lambda: self._client.s3.delete_object(**version))
+            self._client.record(Act.ERASE, put.name, put.subject, lambda: self._client.s3.delete_object(**version))
 
     def _get_version(self) -> None:
         if self._puts:
@@ -258,7 +258,7 @@ class Workload:
         if not self._snapshots or time.monotonic() > self._snapshots[-1].ended + SNAPSHOT_EVERY:
             label = f"s{self._chance.getrandbits(40):x}"
             create = self._client.fs.history.create_snapshot
-            entry = self._client.tell(Act.SNAPSHOT, BUCKET, label, lambda: create(BUCKET, label))
+            entry = self._client.record(Act.SNAPSHOT, BUCKET, label, lambda: create(BUCKET, label))
             if entry.outcome is Outcome.DONE:
                 self._snapshots.append(entry)
 
@@ -291,14 +291,14 @@ def read_back(client: Client, entries: list[Entry]) -> None:
 
 def main() -> None:
     name, seed, start = sys.argv[1:]
-    patience = 60.0 if name == READ_BACK else REQUEST_TIMEOUT
-    with blocking.connect(patience=patience) as fs, open(f"{name}.jsonl", "w", buffering=1) as journal:
-        client = Client(name, fs, journal, patience)
+    timeout = 60.0 if name == READ_BACK else REQUEST_TIMEOUT
+    with blocking.connect(patience=timeout) as fs, open(f"{name}.jsonl", "w", buffering=1) as journal:
+        client = Client(name, fs, journal, timeout)
         if name == READ_BACK:
             read_back(client, read_journals(Path()))
             return
         for step in Workload(client, Random(f"{seed} {name}"), float(start)).steps():
-            if select.select([sys.stdin], [], [], PAUSE)[0]:
+            if select.select([sys.stdin], [], [], OPERATION_INTERVAL)[0]:
                 return
             step()
 

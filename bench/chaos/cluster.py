@@ -200,22 +200,22 @@ class Cluster(Laboratory):
 
     # ---- questions
 
-    def attempt(self, *words: str, **changes: str) -> subprocess.CompletedProcess[bytes]:
+    def attempt(self, *argv: str, **changes: str) -> subprocess.CompletedProcess[bytes]:
         """Run a command with the saved login.  Its errors go to a log."""
         usual = self.command_timeout
-        self.command_timeout = FULL_READ if words[:2] in FULL_READERS else usual
+        self.command_timeout = FULL_READ if argv[:2] in FULL_READERS else usual
         try:
-            done = self.run_dfs(*words, data=b"", **changes)
+            done = self.run_dfs(*argv, data=b"", **changes)
         finally:
             self.command_timeout = usual
         with Path(self.folder, "commands.err").open("ab") as log:
             log.write(done.stderr)
         return done
 
-    def ask(self, *words: str, **changes: str) -> str:
+    def ask(self, *argv: str, **changes: str) -> str:
         """The output of a command that must succeed."""
-        done = self.attempt(*words, **changes)
-        require(done.returncode == 0, f"dfs {' '.join(words)}: {(done.stdout + done.stderr).decode()[-2000:]}")
+        done = self.attempt(*argv, **changes)
+        require(done.returncode == 0, f"dfs {' '.join(argv)}: {(done.stdout + done.stderr).decode()[-2000:]}")
         return done.stdout.decode()
 
     def status(self) -> dict[str, Any]:
@@ -236,9 +236,9 @@ class Cluster(Laboratory):
     def wait_for(self, amiss: Callable[[], str], seconds: float = SETTLE) -> None:
         """Until ``amiss`` has nothing to say."""
         latest = time.monotonic() + seconds
-        while sentence := amiss():
+        while message := amiss():
             if time.monotonic() > latest:
-                raise AssertionError(f"after {seconds:.0f} s {sentence}\n{self.situation()}")
+                raise AssertionError(f"after {seconds:.0f} s {message}\n{self.situation()}")
             self.watch(1.0)
 
     def wait_until_whole(self) -> None:

@@ -26,7 +26,7 @@ from dfs.serve.contents import SET_ASIDE
 from dfs.test.harness import require
 
 Undo = Callable[[], object]
-LONGEST = 10.0
+MAX_FAULT_SECONDS = 10.0
 """Seconds of a passing fault, at most.  The longer ones outlast DFS_DEAD_AFTER."""
 ROTTEN_FILES = 20
 CHUNK_FILES = "chunks/*/*/*.chunk"

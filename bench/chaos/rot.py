@@ -9,8 +9,8 @@ from random import Random
 PAGE = 4096
 
 
-def flip_bits(path: Path, chance: Random, most: int | None = 1) -> int:
-    """Flip one bit in each of ``most`` pages of a file, or of all; returns how many.
+def flip_bits(path: Path, chance: Random, limit: int | None = 1) -> int:
+    """Flip one bit in each of ``limit`` pages of a file, or of all; returns how many.
 
     Zeros are spared, because padding and reserved space are never read.  So is a file that was deleted meanwhile.
     """
@@ -18,7 +18,7 @@ def flip_bits(path: Path, chance: Random, most: int | None = 1) -> int:
         with path.open("r+b") as file:
             content = file.read()
             pages = [start for start in range(0, len(content), PAGE) if content[start : start + PAGE].strip(b"\0")]
-            pages = pages if most is None else chance.sample(pages, min(most, len(pages)))
+            pages = pages if limit is None else chance.sample(pages, min(limit, len(pages)))
             for start in pages:
                 offset = chance.choice([at for at, byte in enumerate(content[start : start + PAGE], start) if byte])
                 file.seek(offset)

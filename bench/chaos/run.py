@@ -13,10 +13,10 @@ from pathlib import Path
 
 from attrs import frozen
 
+from bench.chaos.checker import count, find_violations, never_seen, tracebacks, unavailable
 from bench.chaos.cluster import MIRROR, SCHEME, Cluster
-from bench.chaos.faults import LONGEST, Faults
+from bench.chaos.faults import MAX_FAULT_SECONDS, Faults
 from bench.chaos.journal import READ_BACK, read_journals
-from bench.chaos.judge import count, judge, never_seen, tracebacks, unavailable
 from dfs.test.harness import require
 
 CLIENTS = ("client-1", "client-2", "client-3")
@@ -43,7 +43,7 @@ def run(
     minutes: float,
     say: Callable[[str], None],
     kinds: Sequence[str] = (),
-    longest: float = LONGEST,
+    longest: float = MAX_FAULT_SECONDS,
     keep: bool = False,
 ) -> Report:
     """Faults go on for ``minutes``, and at least until each kind was tried once.
@@ -65,7 +65,7 @@ def run(
             never = [kind for kind, times in faults.counts.items() if not times] + never_seen(read_journals(folder))
             violations = [f"this never happened: {each}" for each in never]
         entries = read_journals(folder)
-        violations += judge(entries) + unavailable(entries)
+        violations += find_violations(entries) + unavailable(entries)
         for log in sorted(path for pattern in LOGS for path in folder.glob(pattern)):
             violations += tracebacks(log.name, log.read_text(errors="replace"))
         kept = tempfile.mkdtemp(prefix="dfs-chaos-") if keep or violations else ""

@@ -27,17 +27,17 @@ from dfs.client import blocking
 with blocking.connect() as fs:
     getattr(fs, sys.argv[1])(*sys.argv[2:])
 """
-LONGEST = 300.0  # seconds for any step
+STEP_TIMEOUT = 300.0  # seconds for any step
 
 
 def wait_until(condition: Callable[[], object], interval: float = 0.5) -> None:
-    wait(condition, str(condition), LONGEST, interval)
+    wait(condition, str(condition), STEP_TIMEOUT, interval)
 
 
 class LinkCluster(Cluster):
     """Transfers carry the file that :meth:`make_file` made."""
 
-    command_timeout = LONGEST
+    command_timeout = STEP_TIMEOUT
 
     def build(self) -> None:
         self.network = Network(Path(self.folder), self._exits)
@@ -70,8 +70,8 @@ class LinkCluster(Cluster):
             file.writelines(os.urandom(min(MIB, size - offset)) for offset in range(0, size, MIB))
             os.fsync(file)
 
-    def _transfer(self, *words: str) -> subprocess.Popen[bytes]:
-        command = [*self.network.on(CLIENT), sys.executable, "-c", TRANSFER, *words]
+    def _transfer(self, *argv: str) -> subprocess.Popen[bytes]:
+        command = [*self.network.on(CLIENT), sys.executable, "-c", TRANSFER, *argv]
         return self.spawn(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
 
     def upload(self, name: str, vanishing: int | None = None) -> None:

@@ -17,9 +17,9 @@ NO_LOG_FLUSH = 2
 EXT4_OPTIONS = ("-m", "0", "-E", "lazy_itable_init=0")  # or the kernel writes to an idle disk for minutes
 
 
-def run(*words: str | Path) -> str:
+def run(*argv: str | Path) -> str:
     """The output of a command.  Raises CalledProcessError."""
-    return subprocess.run(words, check=True, capture_output=True, text=True).stdout.strip()
+    return subprocess.run(argv, check=True, capture_output=True, text=True).stdout.strip()
 
 
 class LoopDisk:

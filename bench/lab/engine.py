@@ -48,22 +48,22 @@ class EngineCase(ServeCase):
         self.addCleanup(enter_network, f"/proc/self/fd/{own}")
         enter_network(network)
 
-    def script(self, *words: str) -> str:
+    def script(self, *argv: str) -> str:
         """Run one of the scripts.  The test is skipped if that cannot work on this machine."""
-        done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
         if done.returncode == CANNOT:
             raise SkipTest(done.stderr.strip().splitlines()[-1])
         assert done.returncode == 0, done.stderr
         return done.stdout.strip()
 
-    def attempt(self, *words: str, folder: Path | None = None) -> subprocess.CompletedProcess[str]:
-        command: Sequence[str] = [*self.on_host, *words]
+    def attempt(self, *argv: str, folder: Path | None = None) -> subprocess.CompletedProcess[str]:
+        command: Sequence[str] = [*self.on_host, *argv]
         return subprocess.run(
             command, cwd=folder or self.folder, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
         )
 
-    def must(self, *words: str, folder: Path | None = None) -> str:
-        done = self.attempt(*words, folder=folder)
+    def must(self, *argv: str, folder: Path | None = None) -> str:
+        done = self.attempt(*argv, folder=folder)
         assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]
         return done.stdout.strip()
 

@@ -25,8 +25,8 @@ class ChartTests(EngineCase):
         self.script(KUBE, "fetch")
         super()._start_engine()
 
-    def kube(self, *words: str) -> str:
-        return self.script(KUBE, "run", self.engine, *words)
+    def kube(self, *argv: str) -> str:
+        return self.script(KUBE, "run", self.engine, *argv)
 
     def roll_out(self) -> None:
         self.kube("kubectl", "rollout", "status", "statefulset/dfs", "--timeout=15m")

@@ -162,16 +162,16 @@ class MoveCase(ServeCase):
                     rows += pool.map(row, [bucket] * len(listed), listed)
         return sorted(rows)
 
-    def begin_move(self, *words: str) -> Process:
-        command = self.command("import", self.url, "--move", "--yes", *words, "--dir", self.dir)
+    def begin_move(self, *argv: str) -> Process:
+        command = self.command("import", self.url, "--move", "--yes", *argv, "--dir", self.dir)
         self.moving = self.spawn_logged("move", command)
         return self.moving
 
-    def move(self, *words: str) -> str:
+    def move(self, *argv: str) -> str:
         """It is typed again while it is refused because MinIO has not yet freed the room of the bucket before."""
 
         def attempt() -> str:
-            found = self.timed(moving := self.begin_move(*words))
+            found = self.timed(moving := self.begin_move(*argv))
             assert not moving.process.returncode or "wait five minutes" in moving.errors, moving.out + moving.errors
             return "" if moving.process.returncode else found
 

@@ -19,11 +19,11 @@ class NotPermitted(Exception):
     """This machine cannot make namespaces or loop devices; the sentence says why."""
 
 
-def ip(*words: str) -> None:
+def ip(*argv: str) -> None:
     """Run ip(8).  Raises NotPermitted."""
-    done = subprocess.run(["ip", *words], capture_output=True, text=True, check=False)
+    done = subprocess.run(["ip", *argv], capture_output=True, text=True, check=False)
     if done.returncode:
-        raise NotPermitted(f"ip {' '.join(words)}: {done.stderr.strip()}")
+        raise NotPermitted(f"ip {' '.join(argv)}: {done.stderr.strip()}")
 
 
 def address(host: int) -> str:
@@ -65,9 +65,9 @@ class Network:
         for namespace, interface in ((inside, "lo"), (inside, "eth0"), (switch, port)):
             ip("-n", namespace, "link", "set", interface, "up")
 
-    def _tell(self, *words: object) -> None:
+    def _command(self, *argv: object) -> None:
         assert self._switch.stdout is not None
-        print(*words, file=self._switch.stdin, flush=True)
+        print(*argv, file=self._switch.stdin, flush=True)
         if not self._switch.stdout.readline():
             raise RuntimeError("the switch has ended")
 
@@ -82,7 +82,7 @@ class Network:
 
     def rate(self, host: int, mbit: int) -> None:
         """The rate of the host's cable, in both directions."""
-        self._tell("queue", host, mbit)
+        self._command("queue", host, mbit)
         shape = f"tc qdisc replace dev eth0 root tbf rate {mbit}mbit burst 130kb limit 3mb"
         subprocess.run([*self.on(host), *shape.split()], check=True)
 
@@ -100,15 +100,15 @@ class Network:
         word.  With ``mbit`` all of them share one trunk of that rate."""
         trunks = TRUNKS if mbit else (0, 0)
         for trunk in filter(None, trunks):
-            self._tell("queue", trunk, mbit)
+            self._command("queue", trunk, mbit)
         for one, other in product(here, there):
-            self._tell("path", one, other, round_trip / 2, loss, mtu, trunks[0])
-            self._tell("path", other, one, round_trip / 2, loss, mtu, trunks[1])
+            self._command("path", one, other, round_trip / 2, loss, mtu, trunks[0])
+            self._command("path", other, one, round_trip / 2, loss, mtu, trunks[1])
 
     def deafen(self, source: int, targets: Iterable[int]) -> None:
         """Nothing that ``source`` sends reaches ``targets``, until :meth:`path` is set anew.  It still hears them."""
         for target in targets:
-            self._tell("path", source, target, 0, 1.0, 1500, 0)
+            self._command("path", source, target, 0, 1.0, 1500, 0)
 
     def sent(self, hosts: Iterable[int]) -> int:
         """Bytes that the hosts have sent so far."""

@@ -39,8 +39,8 @@ class ChartCase(LabCase):
             raise SkipTest("Helm and Kubernetes are not installed")
         super().setUp()
 
-    def helm(self, *words: str, code: int = 0) -> str:
-        command = [str(PROGRAMS / "helm"), *words]
+    def helm(self, *argv: str, code: int = 0) -> str:
+        command = [str(PROGRAMS / "helm"), *argv]
         done = subprocess.run(command, env={"HOME": self.folder}, capture_output=True, text=True, check=False)
         self.assertEqual(done.returncode, code, done.stdout + done.stderr)
         return done.stderr if code else done.stdout

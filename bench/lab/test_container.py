@@ -39,8 +39,8 @@ class ImageTests(EngineCase):
         self.project.mkdir()
         self.addCleanup(self.compose, "down", "--volumes", "--timeout=0")
 
-    def compose(self, *words: str) -> str:
-        return self.must("docker", "compose", *words, folder=self.project)
+    def compose(self, *argv: str) -> str:
+        return self.must("docker", "compose", *argv, folder=self.project)
 
     def write(self, **changes: Any) -> None:
         """MinIO's file with our image.  None removes a key."""
@@ -60,8 +60,8 @@ class ImageTests(EngineCase):
         self.assertEqual(done.returncode, 2, done.stderr)
         return done.stderr
 
-    def inside(self, *words: str) -> str:
-        return self.compose("exec", "-T", "dfs", *words)
+    def inside(self, *argv: str) -> str:
+        return self.compose("exec", "-T", "dfs", *argv)
 
     def console_page(self) -> str:
         request = Request("http://127.0.0.1:9001/", headers={"Accept": "text/html"})

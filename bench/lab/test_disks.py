@@ -12,7 +12,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from bench.lab.cluster import LONGEST, wait_until
+from bench.lab.cluster import STEP_TIMEOUT, wait_until
 from bench.lab.disks import LoopDisk, run
 from bench.lab.network import NotPermitted
 from dfs.test.harness import Cluster
@@ -31,7 +31,7 @@ class DiskCase(SynchronousTestCase):
         self.addCleanup(self.cleanup.close)
         atexit.register(self.cleanup.close)  # trial runs no cleanups when it is interrupted
         self.cluster = self.cleanup.enter_context(Cluster())
-        self.cluster.command_timeout = LONGEST
+        self.cluster.command_timeout = STEP_TIMEOUT
         self.cluster.environment["DFS_SEGMENTS"] = "off"  # so each replica is a file of its own, which the tests count
         self.folder, self.must = Path(self.cluster.folder), self.cluster.dfs
         try:
@@ -50,8 +50,8 @@ class DiskCase(SynchronousTestCase):
         self.files = 0
         self.store_files()
 
-    def dfs(self, *words):
-        return self.cluster.run_dfs(*words, "--dir", self.cluster.dir)
+    def dfs(self, *argv):
+        return self.cluster.run_dfs(*argv, "--dir", self.cluster.dir)
 
     def status(self):
         return json.loads(self.dfs("status", "--json").stdout)

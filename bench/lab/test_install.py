@@ -53,7 +53,7 @@ region = us-east-1
 aws_access_key_id = {access_key_id}
 aws_secret_access_key = {secret_access_key}
 """
-STEP = "[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart={}\n"
+ONESHOT_UNIT = "[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart={}\n"
 
 
 class InstallTests(RealClusterCase):
@@ -86,7 +86,7 @@ class InstallTests(RealClusterCase):
     def steps(self, cable: str, spin_up: str) -> None:
         """The commands that the mounts of the first and the third disk need."""
         for name, command in (("cable", cable), ("spin-up", spin_up)):
-            (self.root / f"etc/systemd/system/{name}.service").write_text(STEP.format(command))
+            (self.root / f"etc/systemd/system/{name}.service").write_text(ONESHOT_UNIT.format(command))
 
     def boot(self, is_first: bool = True) -> None:
         log = Path(self.folder, "console")
@@ -124,21 +124,21 @@ class InstallTests(RealClusterCase):
             if init := self.init():
                 os.kill(int(init), signal.SIGKILL)
 
-    def inside(self, *words: str, code: int | None = 0) -> subprocess.CompletedProcess[str]:
+    def inside(self, *argv: str, code: int | None = 0) -> subprocess.CompletedProcess[str]:
         """Run a command as the container's root."""
         init = self.init()
         self.assertTrue(init, "the container does not run")
         environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8"}
-        command = ["nsenter", f"--target={init}", "--all", *words]
+        command = ["nsenter", f"--target={init}", "--all", *argv]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=200, check=False)
-        self.assertIn(code, (None, done.returncode), f"{words}: {done.stdout} {done.stderr}")
+        self.assertIn(code, (None, done.returncode), f"{argv}: {done.stdout} {done.stderr}")
         return done
 
-    def root_runs(self, *words: str, code: int | None = 0) -> subprocess.CompletedProcess[str]:
-        return self.inside(*DFS, *words, code=code)
+    def root_runs(self, *argv: str, code: int | None = 0) -> subprocess.CompletedProcess[str]:
+        return self.inside(*DFS, *argv, code=code)
 
-    def install(self, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
-        return self.root_runs("serve", "--install", *words, code=code)
+    def install(self, *argv: str, code: int = 0) -> subprocess.CompletedProcess[str]:
+        return self.root_runs("serve", "--install", *argv, code=code)
 
     def unit(self, name: str) -> str:
         return self.inside("systemctl", "show", "--value", f"--property={name}", "dfs").stdout.strip()

@@ -31,9 +31,9 @@ from dfs.test.harness import Process, pause, require, wait
 
 KIB = 1 << 10
 MIB = 1 << 20
-LIMIT = 512 * MIB
+MEMORY_LIMIT = 512 * MIB
 DISKS = 4
-STEP = 64 * KIB  # that a slow upload sends each second
+SLOW_RATE = 64 * KIB  # that a slow upload sends each second
 STALL = 50.0  # seconds; the gateway closes a connection after 60
 CONTENT = memoryview(Random(1).randbytes(65 * MIB))
 FAST = {"2 MiB, 8 at once": (2, 8, 64), "8 MiB, 10 at once": (8, 10, 20), "64 MiB, 2 at once": (64, 2, 2)}
@@ -53,7 +53,7 @@ class Wrapped(Dfs):
 
 
 class MemoryGroup:
-    """A control group of version 1 or 2 with a limit of LIMIT."""
+    """A control group of version 1 or 2 with a limit of MEMORY_LIMIT."""
 
     def __init__(self) -> None:
         own = re.search(r":memory:(.*)", Path("/proc/self/cgroup").read_text())
@@ -63,7 +63,7 @@ class MemoryGroup:
 
     def create(self) -> None:
         self.path.mkdir()
-        (self.path / ("memory.limit_in_bytes" if self._is_v1 else "memory.max")).write_text(str(LIMIT))
+        (self.path / ("memory.limit_in_bytes" if self._is_v1 else "memory.max")).write_text(str(MEMORY_LIMIT))
 
     @property
     def enter(self) -> list[str]:
@@ -102,7 +102,7 @@ def answer_of(connection: HTTPConnection, name: str) -> bytes:
 
 
 def send_slowly(side: Dfs, name: str, body: memoryview, delay: float) -> None:
-    """Send STEP bytes a second.  One whose name says so stalls after its first MiB instead."""
+    """Send SLOW_RATE bytes a second.  One whose name says so stalls after its first MiB instead."""
     pause(delay)
     connection = HTTPConnection(side.hosts[0], side.port, timeout=120)
     connection.putrequest("PUT", side.links("PUT", [f"{BUCKET}/{name}"])[0])
@@ -114,9 +114,9 @@ def send_slowly(side: Dfs, name: str, body: memoryview, delay: float) -> None:
         connection.send(body[MIB:])
     else:
         began = time.monotonic()
-        for second, offset in enumerate(range(0, len(body), STEP)):
+        for second, offset in enumerate(range(0, len(body), SLOW_RATE)):
             pause(max(0.0, began + second - time.monotonic()))
-            connection.send(body[offset : offset + STEP])
+            connection.send(body[offset : offset + SLOW_RATE])
     answer_of(connection, name)
     connection.close()
 

@@ -64,9 +64,9 @@ def key_of(number: int) -> str:
     return f"old/{int(digest[:8], 16) % FOLDERS:03}/{digest[8:28]}.jpg"
 
 
-def taken(*words: str | Path) -> float:
+def taken(*argv: str | Path) -> float:
     """What `du` says, in MiB."""
-    lines = subprocess.run(["du", "-scB1", *words], capture_output=True, text=True, check=True).stdout.splitlines()
+    lines = subprocess.run(["du", "-scB1", *argv], capture_output=True, text=True, check=True).stdout.splitlines()
     return int(lines[-1].split()[0]) / (1 << 20)
 
 

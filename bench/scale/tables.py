@@ -152,8 +152,8 @@ class Jobs:
         self._side.command("meta", "transfer-leader")
         self.request("PUT", f"{BUCKET}/elected")
 
-    def du(self, *words: str) -> None:
-        self._side.command("du", *words)
+    def du(self, *argv: str) -> None:
+        self._side.command("du", *argv)
 
     def start_without_a_member(self) -> None:
         self._side.launch()

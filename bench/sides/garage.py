@@ -53,8 +53,8 @@ class Garage(Side):
         self._ask(0, "key", "import", "--yes", *self.keys)
         self._ask(0, "key", "allow", "--create-bucket", self.keys[0])
 
-    def _ask(self, node: int, *words: str) -> str:
-        return self.run(self._program, "-c", f"m{node}.toml", *words)
+    def _ask(self, node: int, *argv: str) -> str:
+        return self.run(self._program, "-c", f"m{node}.toml", *argv)
 
     def _answers(self, node: int) -> bool:
         return self.succeeds(self._program, "-c", f"m{node}.toml", "status")

@@ -65,9 +65,9 @@ class Dfs(Side):
             map(len, self.disks)
         )
 
-    def command(self, *words: str) -> Any:
+    def command(self, *argv: str) -> Any:
         """What `dfs` prints as JSON; a list if that is several lines."""
-        lines = self.cluster.dfs(*words, "--json", data=b"").splitlines()
+        lines = self.cluster.dfs(*argv, "--json", data=b"").splitlines()
         return json.loads(lines[0]) if len(lines) == 1 else [json.loads(line) for line in lines]
 
 

@@ -43,7 +43,7 @@ PASSING = "GARBAGE", "UPLOADS", "RETIRED", "ENDED_LISTS", "UNDER_REPLICATED", "O
 STORAGE, GATEWAY = "storage", "gateway"  # the names of these processes
 OTHERS = "the other processes"
 
-SLACK = {
+ALLOWED_GROWTH = {
     "rows of BACKUPS": 2,  # three are kept, but the calendar may outrun the reconciler that makes them
     "rows of REFERENCES": 2,  # and these are their other rows
     "rows of FILES": 2,
@@ -198,7 +198,7 @@ def growth(years: list[Figures]) -> list[str]:
     return [
         f"{name}: {second.get(name, 0):,} after the second year, and {count:,} after the last"
         for name, count in years[-1].items()
-        if count > second.get(name, 0) + SLACK.get(name, 0)
+        if count > second.get(name, 0) + ALLOWED_GROWTH.get(name, 0)
     ]
 
 

@@ -35,7 +35,7 @@ FULL = 0.85  # of the space that uploads may take
 REPLACED = 0.3
 ROUNDS = 10
 AT_ONCE = 16  # puts or removals
-SECONDS = 5.0  # between two of these groups
+GROUP_INTERVAL = 5.0  # between two of these groups
 SECTOR = 512
 
 
@@ -82,7 +82,7 @@ class Churn:
 
     def _pass_time(self) -> None:
         result_of(self.store.disk.space())  # as each heartbeat does
-        self._clock.advance(SECONDS)
+        self._clock.advance(GROUP_INTERVAL)
         result_of(self.store.saved.save())
 
 

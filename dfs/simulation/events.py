@@ -64,7 +64,7 @@ class Receiver:
         self._dice = dice
 
     def post(self, documents: Iterable[Document], seconds: float) -> Posted:
-        count, most = 0, 1 + self._dice.below(8)  # so many fit into the time
+        count, limit = 0, 1 + self._dice.below(8)  # so many fit into the time
         for each in documents:
             item = each["Records"][0]["s3"]["object"]
             fails = self._dice.chance(self.failures)
@@ -76,7 +76,7 @@ class Receiver:
                 self.first.setdefault((item["sequencer"], each["Key"]), event)
             if fails:
                 return Posted(count, "it is down")
-            if (count := count + 1) == most:
+            if (count := count + 1) == limit:
                 break
         return Posted(count)
 

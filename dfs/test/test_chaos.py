@@ -1,4 +1,4 @@
-"""The judge of bench.chaos: what counts as a violation."""
+"""The checker of bench.chaos: what counts as a violation."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from random import Random
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from bench.chaos.checker import find_violations, never_seen, tracebacks, unavailable
 from bench.chaos.journal import READ_BACK, Act, Entry, all_versions, read_journals
-from bench.chaos.judge import judge, never_seen, tracebacks, unavailable
 from bench.chaos.rot import PAGE, flip_bits
 from bench.chaos.run import processes_in
 from dfs.simulation.history.files import Outcome
@@ -29,10 +29,10 @@ def in_turn(*entries: Entry) -> list[Entry]:
 
 class JudgeCase(SynchronousTestCase):
     def right(self, *entries: Entry) -> None:
-        self.assertEqual(judge(in_turn(*entries)), [])
+        self.assertEqual(find_violations(in_turn(*entries)), [])
 
     def wrong(self, *entries: Entry) -> None:
-        self.assertEqual(len(judge(in_turn(*entries))), 1)
+        self.assertEqual(len(find_violations(in_turn(*entries))), 1)
 
 
 class FileTests(JudgeCase):
@@ -52,8 +52,8 @@ class FileTests(JudgeCase):
     def test_overlap(self) -> None:
         """Of two operations that overlap, either may have come first."""
         done, refused = in_turn(told(Act.UPLOAD, "a"), told(Act.UPLOAD, "b", REFUSED))
-        self.assertEqual(judge([done, evolve(refused, began=-1.0, ended=0.0)]), [])
-        self.assertEqual(len(judge([done, evolve(refused, began=-2.0, ended=-1.0)])), 1)
+        self.assertEqual(find_violations([done, evolve(refused, began=-1.0, ended=0.0)]), [])
+        self.assertEqual(len(find_violations([done, evolve(refused, began=-2.0, ended=-1.0)])), 1)
 
 
 class BucketTests(JudgeCase):

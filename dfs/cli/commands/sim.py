@@ -24,7 +24,7 @@ from dfs.cli.errors import UsageError
 from dfs.simulation.runs import fresh
 from dfs.simulation.runs.report import Totals, lines
 from dfs.simulation.runs.run import FOCUSES, HUNTS, Run, Say, check_scenario, parse_keep, parse_seeds, prepare, writer
-from dfs.simulation.runs.shrink import Shrinker, told
+from dfs.simulation.runs.shrink import Shrinker, summary_lines
 from dfs.simulation.runs.workers import end_all, run_in_order
 from dfs.simulation.workload.plan import Result
 
@@ -127,7 +127,7 @@ def _shrink(run: Run, result: Result, say: Say) -> str:
     say(f"looking for a smaller run that fails like seed {run.seed}")
     shrinker = Shrinker(run, result, say)
     smallest = shrinker.shrink()
-    for line in told(shrinker):
+    for line in summary_lines(shrinker):
         say(line)
     return smallest.command
 

@@ -26,7 +26,7 @@ from dfs.protocol.values import Properties
 from dfs.runtime.options import SHARED
 from dfs.runtime.settings import resolve
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
-from dfs.simulation.scenarios.full_disks import MARKS
+from dfs.simulation.scenarios.full_disks import WATERMARKS
 from dfs.simulation.world.host import World
 
 FILES = {"p/a": b"a", "p/ab": b"ab", "p/sub/c": b"c", "q/d": b"d"}
@@ -104,11 +104,11 @@ class UndoTests(HistoryCase):
         self.cluster.run(self.fs.folders.set_redundancy("", "2"))
         *disks, second, _ = (node.host.disk for node in self.cluster.chunks.values())
         for disk in disks:
-            disk.fill(MARKS.trash)
+            disk.fill(WATERMARKS.trash)
         self.wait(3)
         self.assertIn("to undo this", self.dfs("rm -r q"))
         self.assertEqual(self.err, "")
-        second.fill(MARKS.trash)
+        second.fill(WATERMARKS.trash)
         self.wait(3)
         undo = self.dfs("rm -r p").partition("to undo this: dfs ")[2]
         self.assertIn("the trash may erase the former files within seconds", self.err)
@@ -128,7 +128,7 @@ class UndoTests(HistoryCase):
         self.assertNotIn("to undo this", self.dfs("rm -r q"))
         self.assertEqual(self.err, "")  # the disks have room
         for node in self.cluster.chunks.values():
-            node.host.disk.fill(MARKS.trash)
+            node.host.disk.fill(WATERMARKS.trash)
         self.wait(3)
         undo = self.dfs("rm -r p").partition("to undo this: dfs ")[2]
         self.assertIn("may have erased some of the former files already", self.err)

@@ -24,9 +24,9 @@ def compare_audit(lines: Iterable[Line], required: Iterable[Deed], possible: Con
     :param required: each must have its line.
     :param possible: all that may have happened.
     """
-    told = Counter(deed_of(line) for line in lines if line.get("outcome") == "ok")
-    wrong = [f"the audit log lacks {' of '.join(deed)}" for deed in required if deed not in told]
-    for deed, count in told.items():
+    logged = Counter(deed_of(line) for line in lines if line.get("outcome") == "ok")
+    wrong = [f"the audit log lacks {' of '.join(deed)}" for deed in required if deed not in logged]
+    for deed, count in logged.items():
         if deed not in possible:
             wrong.append(f"the audit log has {' of '.join(deed)}, which did not happen")
         elif count > 1:

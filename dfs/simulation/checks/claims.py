@@ -33,19 +33,19 @@ from dfs.metaserver.tables.records import FileRecord, FileState
 from dfs.protocol.redundancy import chunk_of
 from dfs.simulation.checks.durability import DurabilityCheck
 from dfs.simulation.checks.history import rows
+from dfs.simulation.cluster.clone import ClusterClone
 from dfs.simulation.cluster.inspection import committed_chunks, store_of
 from dfs.simulation.cluster.nodes import SimulatedNode
-from dfs.simulation.cluster.twin import Twin
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import TimedOut
 
 ELECTION = 15.0
 """Virtual seconds within which the copy must have a leader, unless it has lost its majority."""
 CLAIM_TIMEOUT = 600.0
-STEP = 0.25  # between two looks at the faults
-ROOMY = 1 << 39  # free bytes of a disk that no fault has filled, at least
+POLL_INTERVAL = 0.25  # between two looks at the faults
+MIN_UNFILLED_BYTES = 1 << 39  # free bytes of a disk that no fault has filled, at least
 
-Place = tuple[str, ...]
+FailureDomain = tuple[str, ...]
 """The servers of one disk or machine."""
 
 
@@ -112,8 +112,8 @@ class ClaimCheck:
         if before is None or (leader := self._cluster.leader()) is None:
             self.counts["claim not made"] += 1
             return None
-        twin = self._copy(lasting & self._troubles())
-        weakest = self._weakest_first(leader.program, self._places(unit, twin), before.count)
+        clone = self._copy(lasting & self._troubles())
+        weakest = self._weakest_first(leader.program, self._failure_domains(unit, clone), before.count)
         if (after := await self._claim(promise, unit)) is None:
             self.counts["claim not made"] += 1
             return None
@@ -123,9 +123,9 @@ class ClaimCheck:
         if (lost := self._victims(claim, weakest)) is None:
             self.counts["claim void by rot"] += 1
             return None
-        failure = self._try(twin, claim, lost, known)
+        failure = self._try(clone, claim, lost, known)
         self.counts["claim checked"] += 1
-        self._cluster.world.note(f"{claim}; without {lost} the copy's trace is {twin.world.digest}")
+        self._cluster.world.note(f"{claim}; without {lost} the copy's trace is {clone.world.digest}")
         if failure:
             self._durability.violated(f"S57: Health says that {claim}, but without {lost} {failure}")
         return claim
@@ -150,92 +150,92 @@ class ClaimCheck:
         settings = self._cluster.settings
         found = self._troubles()
         noticed_after = settings.suspect_after + 2 * settings.heartbeat_interval + settings.probe_interval
-        for _ in range(int(noticed_after / STEP) + 1):
-            await self._cluster.sleep(STEP)
+        for _ in range(int(noticed_after / POLL_INTERVAL) + 1):
+            await self._cluster.sleep(POLL_INTERVAL)
             found &= self._troubles()
         return found
 
-    def _copy(self, troubles: Collection[tuple[str, int, Trouble]]) -> Twin:
-        twin = Twin(self._cluster, self._dice.below(1 << 30))
+    def _copy(self, troubles: Collection[tuple[str, int, Trouble]]) -> ClusterClone:
+        clone = ClusterClone(self._cluster, self._dice.below(1 << 30))
         for name, node in self._cluster.nodes.items():
             own = {trouble for server, _, trouble in troubles if server == name}
             original = node.host.disk
-            disk = twin.nodes[name].host.disk
+            disk = clone.nodes[name].host.disk
             disk.read_only = Trouble.READ_ONLY in own
             if Trouble.FULL in own:
                 disk.capacity = original.capacity
                 disk.fill(original.free)
             if Trouble.GONE in own:
-                twin.lose(name)
-        return twin
+                clone.lose(name)
+        return clone
 
     # ---- what is destroyed
 
-    def _places(self, unit: Unit, twin: Twin) -> list[Place]:
+    def _failure_domains(self, unit: Unit, clone: ClusterClone) -> list[FailureDomain]:
         """As they really are, not as Health believes."""
         cluster = self._cluster
         found = defaultdict[object, list[str]](list)
-        for name in twin.nodes:
+        for name in clone.nodes:
             found[cluster.nodes[name].host.disk.volume if unit is Unit.DISKS else cluster.machine_of(name)].append(name)
         return self._dice.shuffled(tuple(names) for names in found.values())
 
-    def _weakest_first(self, leader: MetaServer, places: list[Place], count: int) -> list[Place]:
+    def _weakest_first(self, leader: MetaServer, domains: list[FailureDomain], count: int) -> list[FailureDomain]:
         """The places, beginning with those whose loss leaves a chunk with the fewest pieces to spare."""
         store = store_of(leader)
         nodes = queries.nodes_page(store)
-        place_of = {number: place for number, node in nodes for place in places if node.name in place}
-        pieces = defaultdict[tuple[int, int], Counter[Place]](Counter)
+        domain_of = {number: domain for number, node in nodes for domain in domains if node.name in domain}
+        pieces = defaultdict[tuple[int, int], Counter[FailureDomain]](Counter)
         needed = {}
         for piece in committed_chunks(store):
             if schema.FILES.get(store, piece.file_id) is not None:
                 key = piece.file_id, chunk_of(piece.index)
                 needed[key] = piece.coded.scheme.data if piece.coded else 1
-                pieces[key].update(place_of[node] for node in piece.record.nodes if node in place_of)
+                pieces[key].update(domain_of[node] for node in piece.record.nodes if node in domain_of)
 
         def spare(key: tuple[int, int]) -> int:
             return sum(held for _, held in pieces[key].most_common()[count:]) - needed[key]
 
         weakest = pieces[min(pieces, key=spare)] if pieces else Counter()
-        return sorted(places, key=lambda place: -weakest[place])
+        return sorted(domains, key=lambda domain: -weakest[domain])
 
-    def _victims(self, claim: Claim, places: list[Place]) -> list[str] | None:
+    def _victims(self, claim: Claim, domains: list[FailureDomain]) -> list[str] | None:
         """None if more places may have rotted than the claim covers."""
         members = self._cluster.meta
         if claim.promise is Promise.NAMES or (claim.promise is Promise.WITHOUT_PAUSE and self._dice.chance(0.5)):
-            places = sorted(places, key=lambda place: -sum(name in members for name in place))
-        rotten = [place for place in places if any(name in self._durability.damaged for name in place)]
+            domains = sorted(domains, key=lambda domain: -sum(name in members for name in domain))
+        rotten = [domain for domain in domains if any(name in self._durability.damaged for name in domain)]
         if len(rotten) > claim.count:
             return None
-        chosen = list(dict.fromkeys([*rotten, *places]))[: claim.count]
-        lost = [name for place in chosen for name in place]
+        chosen = list(dict.fromkeys([*rotten, *domains]))[: claim.count]
+        lost = [name for domain in chosen for name in domain]
         if claim.promise is Promise.WITHOUT_PAUSE:
             return lost
-        whole = {name for place in chosen[: claim.total] for name in place} if len(rotten) <= claim.total else set()
+        whole = {name for domain in chosen[: claim.total] for name in domain} if len(rotten) <= claim.total else set()
         return [name for name in lost if name in whole or (name in members) == (claim.promise is Promise.NAMES)]
 
     # ---- the trial
 
-    def _try(self, twin: Twin, claim: Claim, lost: list[str], known: Collection[int]) -> str:
+    def _try(self, clone: ClusterClone, claim: Claim, lost: list[str], known: Collection[int]) -> str:
         """The end of a sentence that says what fails in the copy, or ""."""
         for name in lost:
-            twin.lose(name)
-        twin.start()
+            clone.lose(name)
+        clone.start()
         try:
-            if not _elects(twin):
-                if claim.promise is Promise.WITHOUT_PAUSE or not (twin.recover() and _elects(twin)):
+            if not _elects(clone):
+                if claim.promise is Promise.WITHOUT_PAUSE or not (clone.recover() and _elects(clone)):
                     return "there is no leader"
                 self.counts["claim checked after a recovery"] += 1
-            is_unharmed = not lost and not any(name in self._durability.damaged for name in twin.nodes)
+            is_unharmed = not lost and not any(name in self._durability.damaged for name in clone.nodes)
             uploads = claim.can_upload and (is_unharmed or claim.promise is Promise.WITHOUT_PAUSE)
-            return twin.world.run_until(Deferred.fromCoroutine(self._use(twin, known, uploads)), CLAIM_TIMEOUT) or ""
+            return clone.world.run_until(Deferred.fromCoroutine(self._use(clone, known, uploads)), CLAIM_TIMEOUT) or ""
         finally:
-            twin.stop()
+            clone.stop()
 
-    async def _use(self, twin: Twin, known: Collection[int], uploads: bool) -> str:
+    async def _use(self, clone: ClusterClone, known: Collection[int], uploads: bool) -> str:
         """Versions, the trash, windows and snapshots all keep files, so every file is read by its id."""
-        leader = twin.leader()
+        leader = clone.leader()
         assert leader is not None
-        files = await twin.client().__aenter__()
+        files = await clone.client().__aenter__()
         for file_id, file in _files(leader).items():
             if file_id not in known:
                 continue
@@ -258,7 +258,7 @@ def _troubles_of(node: SimulatedNode) -> list[Trouble]:
     found = {
         Trouble.GONE: not node.up or disk.is_shut_down,
         Trouble.READ_ONLY: disk.read_only,
-        Trouble.FULL: disk.free < ROOMY,
+        Trouble.FULL: disk.free < MIN_UNFILLED_BYTES,
     }
     return [trouble for trouble, has_it in found.items() if has_it]
 
@@ -269,9 +269,9 @@ def _files(server: MetaServer) -> dict[int, FileRecord]:
     return {key[0]: file for key, file in found.items() if file.state is not FileState.CONTENT}
 
 
-def _elects(twin: Twin) -> bool:
+def _elects(clone: ClusterClone) -> bool:
     try:
-        twin.world.run_until(lambda: twin.leader() is not None, ELECTION)
+        clone.world.run_until(lambda: clone.leader() is not None, ELECTION)
     except TimedOut:
         return False
     return True

@@ -47,7 +47,7 @@ from dfs.simulation.cluster.inspection import (
 from dfs.simulation.cluster.nodes import SimulatedNode
 from dfs.simulation.cluster.replica_view import PackedReplicas, ReplicaView
 
-LOOKS_A_TICK = 5
+CHECKS_PER_TICK = 5
 """How often the cluster is looked at in a tick of Raft: every 10 ms with the usual 50."""
 SHARDS_EVERY = 0.3  # seconds between two looks at coded chunks, at least
 CLOSE = 8
@@ -84,19 +84,19 @@ class DurabilityCheck:
     def watch(self) -> None:
         """Start checking several times in each Raft tick."""
         self._watching = True
-        self._look_again()
+        self._check_periodically()
 
     def stop(self) -> None:
         """Stop checking."""
         self._watching = False
 
-    def _look_again(self) -> None:
+    def _check_periodically(self) -> None:
         if self._watching:
-            self.look()
+            self.check()
             clock = self.cluster.world.clock
-            clock.post(clock, self.cluster.settings.tick / LOOKS_A_TICK, self._look_again)
+            clock.post(clock, self.cluster.settings.tick / CHECKS_PER_TICK, self._check_periodically)
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Check what must hold at any time."""
         for name, node in self.cluster.meta.items():
             server = node.program
@@ -104,15 +104,15 @@ class DurabilityCheck:
                 seen = glance(server)
                 if seen != self._seen.get(name):
                     self._seen[name] = seen
-                    self._look_at(name, server)
+                    self._check_member(name, server)
 
-    def _look_at(self, name: str, server: MetaServer) -> None:
+    def _check_member(self, name: str, server: MetaServer) -> None:
         core = core_of(server)
         if core is None:
             self._raft.gone(name)
             self._applied.pop(name, None)
             return
-        self._raft.look(name, core)
+        self._raft.check(name, core)
         if core.role is Role.LEADER and leader_of(server) is not None and not core.own_term_committed:
             self.violated(f"S29: {name} serves term {core.term} before it has committed an entry of that term")
         head = head_of(server)
@@ -125,9 +125,9 @@ class DurabilityCheck:
             is_newest = head.index > self._newest
             self._newest = max(self._newest, head.index)
             if is_newest and (now := self.cluster.world.clock.now) >= self._shards_due:
-                self._look_at_shards(server, now)
+                self._check_shards(server, now)
 
-    def _look_at_shards(self, server: MetaServer, now: float) -> None:
+    def _check_shards(self, server: MetaServer, now: float) -> None:
         leader = leader_of(server)
         if leader is not None and leader.conversions.has_policies:
             self._shards_due = now + SHARDS_EVERY
@@ -141,11 +141,11 @@ class DurabilityCheck:
         if known != digest:
             self.violated(f"S38: {name} and {other} have applied entry {index} and differ")
 
-    def violated(self, sentence: str) -> None:
+    def violated(self, message: str) -> None:
         """Record a violation, and put it in the trace."""
-        if sentence not in self.violations:
-            self.violations.append(sentence)
-            self.cluster.world.note(f"VIOLATION {sentence}")
+        if message not in self.violations:
+            self.violations.append(message)
+            self.cluster.world.note(f"VIOLATION {message}")
 
     # When all is well again.
 

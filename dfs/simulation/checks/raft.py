@@ -61,24 +61,24 @@ class RaftCheck:
         """The member is not running."""
         self._seen.pop(name, None)
 
-    def look(self, name: str, core: RaftCore) -> None:
+    def check(self, name: str, core: RaftCore) -> None:
         """Check a member that is running."""
         seen = self._seen.get(name)
         if seen is None or seen.core is not core:
             seen = self._seen[name] = Seen(core)
         if core.role is Role.LEADER and seen.led != core.term:
             seen.led = core.term
-            self._look_at_leader(name, core)
+            self._check_leader(name, core)
         hard = core.state.durable_hard
         if self._votes.get(name) != hard:
-            self._look_at_vote(name, hard)
+            self._check_vote(name, hard)
         log = core.state.log
         if seen.last != (log.last_index, log.last_checksum):
-            self._look_at_entries(name, core, seen)
+            self._check_entries(name, core, seen)
         if seen.commit != core.commit_index:
-            self._look_at_commit(name, core, seen)
+            self._check_commit(name, core, seen)
 
-    def _look_at_leader(self, name: str, core: RaftCore) -> None:
+    def _check_leader(self, name: str, core: RaftCore) -> None:
         former = self._leaders.setdefault(core.term, name)
         if former != name:
             self._violated(f"election safety: {former} and {name} lead term {core.term}")
@@ -90,7 +90,7 @@ class RaftCheck:
                 f"(it has {found})"
             )
 
-    def _look_at_vote(self, name: str, hard: HardState) -> None:
+    def _check_vote(self, name: str, hard: HardState) -> None:
         known = self._votes.get(name)
         if known is not None and (
             hard.term < known.term or (hard.term == known.term and known.vote not in (None, hard.vote))
@@ -98,7 +98,7 @@ class RaftCheck:
             self._violated(f"one vote: {name} had {known} on its disk, then {hard}")
         self._votes[name] = hard
 
-    def _look_at_entries(self, name: str, core: RaftCore, seen: Seen) -> None:
+    def _check_entries(self, name: str, core: RaftCore, seen: Seen) -> None:
         """Compare new entries, from the last one back to the first that is known: its checksum covers all before it."""
         log = core.state.log
         seen.last = (log.last_index, log.last_checksum)
@@ -118,7 +118,7 @@ class RaftCheck:
         if len(self._entries) > KEPT:
             forget_half(self._entries)
 
-    def _look_at_commit(self, name: str, core: RaftCore, seen: Seen) -> None:
+    def _check_commit(self, name: str, core: RaftCore, seen: Seen) -> None:
         if core.commit_index < seen.commit:
             self._violated(f"{name} had committed entry {seen.commit}, now {core.commit_index}")
         if core.commit_index > core.state.log.last_index:

@@ -65,7 +65,7 @@ class ClusterSettings:
     :ivar convert_above: the members convert their tables a few times once they have more records; 0 for never.
     :ivar scrubs_tables: the members do so six times in a ``scrub_period``, so that most runs see a pass.
     :ivar capacity: of each server's disk.
-    :ivar short_ways: the servers count as one process, and the clients as programs on its machine.
+    :ivar short_circuit: the servers count as one process, and the clients as programs on its machine.
     :ivar fast_shards: see MetaConfig.
     """
 
@@ -104,7 +104,7 @@ class ClusterSettings:
     convert_above: int = 0
     scrubs_tables: bool = True
     capacity: int = 1 << 40
-    short_ways: bool = False
+    short_circuit: bool = False
     fast_shards: bool = True
 
 
@@ -231,7 +231,7 @@ class SimulatedCluster:
     :ivar versions: of the protocol that a server speaks from its next start on, by name; see Identity.
     :ivar packs: whether a chunk server packs small replicas from its next start on, by name; see ClusterSettings.
     :ivar encrypts: the same for whether it is given the disk key.
-    :ivar machine: it has all hosts with ClusterSettings.short_ways, and otherwise none.
+    :ivar machine: it has all hosts with ClusterSettings.short_circuit, and otherwise none.
     :ivar metadata_history: every request of a client about names, with its answer.
     """
 
@@ -279,11 +279,11 @@ class SimulatedCluster:
 
     def _host(self, name: str) -> SimulatedHost:
         host = self.world.host(name)
-        if self.settings.short_ways:
+        if self.settings.short_circuit:
             self.machine.add(host)
         return host
 
-    def _with_neighbours(self, runtime: Runtime) -> Runtime:
+    def _with_local_servers(self, runtime: Runtime) -> Runtime:
         return evolve(runtime, chunk_servers=self.machine.chunk_servers)
 
     def _server(self, name: str, key: bytes) -> SimulatedHost:
@@ -395,7 +395,7 @@ class SimulatedCluster:
             )
             if settings.convert_above:
                 config = growing(config, settings.convert_above)
-            server = MetaServer(change(config), self._with_neighbours(runtime), disk, on_fatal)
+            server = MetaServer(change(config), self._with_local_servers(runtime), disk, on_fatal)
             server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by on_fatal
             return server
 
@@ -425,7 +425,7 @@ class SimulatedCluster:
                 probe_interval=settings.probe_interval,
                 versions=self.versions.get(host.name, SPOKEN),
             )
-            server = ChunkServer(config, self._with_neighbours(runtime), disk, on_fatal)
+            server = ChunkServer(config, self._with_local_servers(runtime), disk, on_fatal)
             server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by on_fatal
             return server
 

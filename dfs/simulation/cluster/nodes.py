@@ -104,9 +104,9 @@ class SimulatedNode:
 
     def _fatal(self, reason: object) -> None:
         """The process ends by itself, as a twistd process does."""
-        sentence = str(reason)
-        self.fatal.append(sentence)
-        self.host.world.note(f"{self.name} ends: {sentence}")
+        message = str(reason)
+        self.fatal.append(message)
+        self.host.world.note(f"{self.name} ends: {message}")
         is_restarted = getattr(self.program, "is_damaged", False) and not self.stopping
         self.host.reactor.callLater(0, self._restart if is_restarted else self.host.kill)
 

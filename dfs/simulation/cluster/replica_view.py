@@ -62,7 +62,7 @@ class PackedReplicas:
 
 CHUNKS = f"{DATA}/chunks"
 SEGMENTS = f"{DATA}/segments"
-EVERY = 1 << 30
+NO_LIMIT = 1 << 30
 
 
 @frozen
@@ -172,7 +172,7 @@ class ReplicaView:
         """What the server lists, each with its file and offset."""
         store = dict(self._cluster.chunk_servers())[node].store
         assert store is not None, f"{node} is not ready"
-        for held in store.index.page(b"", EVERY)[0]:
+        for held in store.index.page(b"", NO_LIMIT)[0]:
             ref = ChunkRef(held.file_id, held.index, held.generation)
             place = store.index.location(ref)
             if place is None:

@@ -79,10 +79,10 @@ class FaultContext:
         self.schedule.append(Decision(self._number, self.world.clock.now, f"{kind} {what}"))
         self.world.note(f"fault {kind} {what}")
 
-    def violated(self, sentence: str) -> None:
+    def violated(self, message: str) -> None:
         """Record a broken promise."""
-        self.violations.append(sentence)
-        self.world.note(f"VIOLATION {sentence}")
+        self.violations.append(message)
+        self.world.note(f"VIOLATION {message}")
 
     def later(self, low: float, high: float, end: Callable[[], object]) -> None:
         """Call ``end`` after a random time between two bounds, unless all faults have ended before.  Where servers

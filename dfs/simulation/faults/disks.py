@@ -33,8 +33,8 @@ def full_disk(context: FaultContext, rot_map: RotMap) -> None:
     disk = node.host.disk
     sharing = [each for each in context.cluster.nodes.values() if each.host.disk.volume is disk.volume]
     context.excused |= dict.fromkeys(each.name for each in sharing)
-    marks = watermarks_of(disk.capacity)
-    disk.fill(context.dice.pick([0, 1000, 100_000, marks.log + 1000, marks.uploads + CHUNK_SIZE + 100_000]))
+    watermarks = watermarks_of(disk.capacity)
+    disk.fill(context.dice.pick([0, 1000, 100_000, watermarks.log + 1000, watermarks.uploads + CHUNK_SIZE + 100_000]))
     context.note("full disk", f"{node.name} {disk.free}")
 
     def take() -> None:

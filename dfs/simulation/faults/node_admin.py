@@ -26,7 +26,7 @@ from dfs.simulation.faults.metadata_admin import Change, MetadataAdmin
 MAX_SERVERS = 8
 FEWEST_SERVERS = 4
 """A server is retired only while so many others are there: three copies and one that may be down."""
-ROOM = 1 << 27
+SMALL_CAPACITY = 1 << 27
 """Bytes of a disk where it matters how full it is: one per mille of it is about two chunks."""
 DRAIN_SECONDS = 8.0
 UNDO_TIMEOUT = 60.0
@@ -104,7 +104,7 @@ class NodeAdmin:
     async def balance(self, action: RebalanceAction) -> None:
         """Make disks small enough for the balance to matter, and ask for a rebalancing."""
         for node in self._cluster.chunks.values():
-            node.host.disk.capacity = min(node.host.disk.capacity, ROOM)
+            node.host.disk.capacity = min(node.host.disk.capacity, SMALL_CAPACITY)
         self._context.squeezed |= {name for name, node in self._cluster.meta.items() if not node.host.disk.free}
         self._balanced = True
         await (await self._asked()).rebalance(action, 1 if action is RebalanceAction.START else 0)

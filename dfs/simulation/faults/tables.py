@@ -18,7 +18,7 @@ from dfs.simulation.cluster.nodes import SimulatedNode
 from dfs.simulation.faults.context import FaultContext
 from dfs.simulation.faults.rot_map import RotMap
 
-STRAY = b"\xfe stray"
+STRAY_KEY = b"\xfe stray"
 """A key of no table, so that clients get right answers until the scrub finds it."""
 
 
@@ -31,7 +31,7 @@ def fail_a_check(node: SimulatedNode) -> None:
 
 def add_a_stray(node: SimulatedNode) -> None:
     """The tables get a record that no check of the engine objects to."""
-    store_of(node.program).apply(Batch({STRAY: b""}))
+    store_of(node.program).apply(Batch({STRAY_KEY: b""}))
 
 
 def spin(node: SimulatedNode) -> None:
@@ -47,7 +47,7 @@ def has_sound_tables(node: SimulatedNode) -> bool:
     machine = node.program._machine
     store = machine._store
     is_marked = peek(node.host.disk, f"{DATA}/tables/{DAMAGED}") is not None
-    return not (is_marked or machine.damage or store._guard.failure or STRAY in store._values)
+    return not (is_marked or machine.damage or store._guard.failure or STRAY_KEY in store._values)
 
 
 def _victim(context: FaultContext, rot_map: RotMap) -> SimulatedNode | None:

@@ -68,7 +68,7 @@ class Operation:
         return f"{self.time:.3f} {self.client} {self.kind.value} {self.value[:12]} {self.outcome.value} {span}"
 
     @property
-    def is_look(self) -> bool:
+    def is_read(self) -> bool:
         return self.kind is Kind.READ or self.outcome is Outcome.REFUSED
 
     def after(self, state: str | None) -> tuple[bool, str | None]:

@@ -39,7 +39,7 @@ class Interval(Protocol[S]):
     def ended(self) -> int | None: ...
 
     @property
-    def is_look(self) -> bool:
+    def is_read(self) -> bool:
         """Whether it never changes the state."""
 
     def after(self, state: S) -> tuple[bool, S]:
@@ -87,7 +87,7 @@ def choices(pending: Sequence[Interval[S]], eligible: Iterable[int], state: S) -
         if not fits:
             continue
         if operation.ended is not None:
-            if operation.is_look:
+            if operation.is_read:
                 return [(position, state, True)]
             known.append((position, after, True))
         elif after != state:

@@ -106,7 +106,7 @@ def wrong_answers(answered: Iterable[Answered]) -> Iterator[str]:
             problem = _page_problem(request, answer)
             if problem:
                 yield f"{problem} on the page {answer} of {request}"
-        for info in _told(request, answer):
+        for info in _files_in(request, answer):
             if info.name.startswith(CHANGING):
                 continue
             first = known.setdefault(info.file_id, info)
@@ -120,7 +120,7 @@ def _is_done(answer: object) -> bool:
     return answer is not None and not isinstance(answer, DFSError)
 
 
-def _told(request: object, answer: object) -> tuple[FileInfo, ...]:
+def _files_in(request: object, answer: object) -> tuple[FileInfo, ...]:
     if isinstance(request, DeleteFile) and request.name is None:
         return ()  # may tell of an upload, which grows
     if isinstance(answer, FilePage):
@@ -176,7 +176,7 @@ class Rule(enum.Enum):
     REPLACE = "this file is renamed to it, whichever has it"
 
 
-LOOKS = (Rule.ABSENT, Rule.TAKEN, Rule.HAS, Rule.HAS_NOT)
+READ_RULES = (Rule.ABSENT, Rule.TAKEN, Rule.HAS, Rule.HAS_NOT)
 NAMING = (Rule.COMMIT, Rule.DELETE, Rule.LEAVE)
 """Those that change a name and say which file they mean."""
 
@@ -192,8 +192,8 @@ class Step:
     text: str
 
     @property
-    def is_look(self) -> bool:
-        return self.rule in LOOKS
+    def is_read(self) -> bool:
+        return self.rule in READ_RULES
 
     def after(self, state: NameState) -> tuple[bool, NameState]:
         rule = self.rule
@@ -227,7 +227,7 @@ class Step:
         return f"{self.text}: {self.rule.value}, {self.file_id:x} [{self.began}, {self.ended or ''}]"
 
 
-JUDGED = CreateUpload | CommitFile | StoreFile | AbortUpload | DeleteFile | RenameFile | GetFile | ListFiles
+RECORDED_REQUESTS = CreateUpload | CommitFile | StoreFile | AbortUpload | DeleteFile | RenameFile | GetFile | ListFiles
 """The requests that are recorded."""
 
 
@@ -259,7 +259,7 @@ class MetadataHistory:
 
     def begin(self, client: str, request: object, time: float) -> RequestRecord | None:
         """Record a request; None if it is of another kind."""
-        if not isinstance(request, JUDGED):
+        if not isinstance(request, RECORDED_REQUESTS):
             return None
         self.count += 1
         self._position += 1
@@ -345,7 +345,7 @@ class MetadataHistory:
         if isinstance(request, StoreFile):
             return step(asked, Rule.COMMIT, answer) if answer else None
         if isinstance(request, GetFile):
-            return self._look(asked)
+            return self._read_step(asked)
         if isinstance(request, AbortUpload):
             return step(asked, Rule.END, request.file_id)
         if isinstance(request, CommitFile):
@@ -355,7 +355,7 @@ class MetadataHistory:
             return None if rule is None else step(asked, rule, request.file_id)
         return self._delete(asked)
 
-    def _look(self, asked: RequestRecord) -> Step | None:
+    def _read_step(self, asked: RequestRecord) -> Step | None:
         if isinstance(asked.answer, FileInfo):
             return step(asked, Rule.HAS, asked.answer.file_id)
         if isinstance(asked.answer, FileNotFound):

@@ -48,7 +48,7 @@ class Change(Generic[S]):
     ended: int | None = None
 
     @property
-    def is_look(self) -> bool:
+    def is_read(self) -> bool:
         return self.effect is None
 
     def after(self, state: S) -> tuple[bool, S]:

@@ -20,7 +20,7 @@ AGE = 40
 EARLIEST = AGE / 1.05 - 1.0
 """A monotonic clock may be fast by 5 %, and a lock is exact to a second."""
 
-SLACK = 20.0
+AGE_TOLERANCE = 20.0
 """Seconds of calm by which a thing may outlast its age.  The leader looks for old files every ten."""
 
 LOCK_SLACK = 2 * DAY
@@ -84,17 +84,17 @@ class Ages:
         locks = list(self._locks.born)
         kind.born[await kind.make()] = now
         for kind in self._dice.shuffled(self._kinds)[:3]:
-            await self._look(kind)
+            await self._check_ages(kind)
         await sites.sleep(4.0)
         if leader and (later := sites.leader()) and later[0] == leader[0]:
             self._served = {lock: self._served.get(lock, 0.0) + sites.now - now for lock in locks}
-            due = {lock for lock in locks if self._served[lock] > AGE + SLACK} - self._outlasting
+            due = {lock for lock in locks if self._served[lock] > AGE + AGE_TOLERANCE} - self._outlasting
             if due and not leader[1] and not later[1]:  # while the clock is behind, a lock waits for its date
-                await self._look(self._locks)
+                await self._check_ages(self._locks)
                 if leader == sites.leader():
                     sites.check(due.isdisjoint(self._locks.born), "a lock outlasts its length and the outages")
 
-    async def _look(self, kind: Kind) -> None:
+    async def _check_ages(self, kind: Kind) -> None:
         left = await kind.left() if kind.born else set()
         for number in [number for number in kind.born if number not in left]:
             age = self._sites.now - kind.born.pop(number)
@@ -104,16 +104,16 @@ class Ages:
     async def finish(self) -> None:
         """The faults have ended, and all clocks are right."""
         sites = self._sites
-        end = self._sites.now + AGE + SLACK
+        end = self._sites.now + AGE + AGE_TOLERANCE
         while self._overdue() and sites.now < end:
             await sites.sleep(5.0)
             for kind in self._kinds:
-                await self._look(kind)
+                await self._check_ages(kind)
         sites.check(not self._overdue(), f"{self._overdue()} outlasts its age")
         if self._locks.born:
             await sites.blackout(LOCK_SLACK)
-            await sites.sleep(SLACK)
-            await self._look(self._locks)
+            await sites.sleep(AGE_TOLERANCE)
+            await self._check_ages(self._locks)
             sites.check(not self._locks.born, "a lock outlasts its length by more than two days")
 
     def _overdue(self) -> str:
@@ -157,7 +157,7 @@ class Ages:
         result = await self._files.upload(b"", f"{VAULT}{self._sites.now}", replication=1)
         lock = (await self._files.stat(file_id=result.file_id)).lock
         assert lock is not None
-        if SLACK < lock.until_ms / 1000 - EPOCH - self._sites.now - AGE <= LOCK_SLACK:
+        if AGE_TOLERANCE < lock.until_ms / 1000 - EPOCH - self._sites.now - AGE <= LOCK_SLACK:
             self._outlasting.add(result.file_id)
         return result.file_id
 

@@ -10,7 +10,8 @@ YEAR = 365 * DAY
 ERRORS = (2 * 3600.0, 3 * DAY, 3 * YEAR, 35 * YEAR)
 """Each is drawn up to half as large again, in both directions."""
 
-SHORTEST, LONGEST = 8.0, 70.0
+MIN_ERROR_SECONDS = 8.0
+MAX_ERROR_SECONDS = 70.0
 """Seconds for which a clock stays wrong."""
 
 
@@ -30,7 +31,7 @@ class WrongClocks:
         error = dice.pick(ERRORS) * dice.between(1.0, 1.5) * dice.pick([-1, 1])
         if dice.chance(0.15):
             error = -EPOCH - sites.now  # a machine without a battery
-        seconds = dice.between(SHORTEST, LONGEST)
+        seconds = dice.between(MIN_ERROR_SECONDS, MAX_ERROR_SECONDS)
         sites.contexts[0].note("wrong clock", f"{[host.name for host in hosts]} {error:.0f} for {seconds:.0f}")
         if set(hosts) & set(source):
             self.errors.append((error, sites.now, sites.now + seconds))

@@ -38,10 +38,10 @@ class Batch:
         return range(self.first, self.first + self.count)
 
 
-def _git(*words: str) -> str:
+def _git(*argv: str) -> str:
     """Raises ValueError with a sentence."""
     try:
-        done = subprocess.run(["git", "-C", str(CHECKOUT), *words], capture_output=True, text=True, check=True)
+        done = subprocess.run(["git", "-C", str(CHECKOUT), *argv], capture_output=True, text=True, check=True)
     except (OSError, subprocess.CalledProcessError) as error:
         raise ValueError("fresh seeds follow from a commit, and this dfs does not run from a git checkout") from error
     return done.stdout.strip()

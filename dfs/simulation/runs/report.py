@@ -13,7 +13,7 @@ from typing import Any
 from dfs.simulation.runs.run import Run
 from dfs.simulation.workload.plan import REQUESTS, Result
 
-TOLD = 100
+MAX_REPORTED_VIOLATIONS = 100
 """Violations that are kept for the document; more are counted."""
 
 
@@ -51,7 +51,7 @@ class Totals:
         self.violated += len(result.violations)
         if result.violations:
             self.failed_seeds.append(result.seed)
-        for violation in result.violations[: TOLD - len(self._violations)]:
+        for violation in result.violations[: MAX_REPORTED_VIOLATIONS - len(self._violations)]:
             self._violations.append({"seed": result.seed, "violation": violation, "command": command})
 
     def document(self, wall_seconds: float | None = None) -> dict[str, Any]:
@@ -100,12 +100,12 @@ def operations(counts: Mapping[str, int]) -> str:
 def lines(run: Run, result: Result) -> list[str]:
     """The lines to print for one run."""
     what = f"seed {run.seed}" + (f" {run.scenario}" if run.scenario else "")
-    told = [
+    reported = [
         f"{what}: {result.virtual_seconds:.1f} virtual s in {result.wall_seconds:.2f} s, {result.events} events, "
         f"{sum(result.faults.values())} faults, {operations(result.operations)}, "
         f"{len(result.violations)} violations, trace {result.trace[:16]}"
     ]
-    told += [f"  VIOLATION {violation}" for violation in result.violations]
+    reported += [f"  VIOLATION {violation}" for violation in result.violations]
     if result.violations:
-        told.append(f"  repeat it: {run.command}")
-    return told
+        reported.append(f"  repeat it: {run.command}")
+    return reported

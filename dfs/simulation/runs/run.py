@@ -52,20 +52,20 @@ class Run:
     @property
     def command(self) -> str:
         """The command that repeats it."""
-        words = f"dfs sim --seed {self.seed}"
+        argv = f"dfs sim --seed {self.seed}"
         if self.scenario:
-            words += f" --scenario {self.scenario}"
+            argv += f" --scenario {self.scenario}"
         if self.calm:
-            words += " --calm"
+            argv += " --calm"
         if self.focus:
-            words += f" --focus {self.focus}"
+            argv += f" --focus {self.focus}"
         if self.keep is not None:
-            words += f" --keep {','.join(map(str, sorted(self.keep))) or NO_FAULT}"
+            argv += f" --keep {','.join(map(str, sorted(self.keep))) or NO_FAULT}"
         if self.clients is not None:
-            words += f" --clients {self.clients}"
+            argv += f" --clients {self.clients}"
         if self.seconds is not None:
-            words += f" --phase {self.seconds:g}"
-        return words
+            argv += f" --phase {self.seconds:g}"
+        return argv
 
     @property
     def plan(self) -> Plan:

@@ -115,7 +115,7 @@ class Shrinker:
         return False
 
 
-def told(shrinker: Shrinker) -> list[str]:
+def summary_lines(shrinker: Shrinker) -> list[str]:
     """The lines to print at the end."""
     return [
         f"after {shrinker.tries} runs this is left of it:",

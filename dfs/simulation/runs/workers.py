@@ -94,14 +94,14 @@ def _start() -> _Worker:
 def _in_order(runs: Iterator[Run], workers: list[_Worker]) -> Iterator[tuple[Run, list[Result]]]:
     waiting: deque[Run] = deque()
     done: dict[int, list[Result]] = {}
-    given = told = 0
+    given = reported = 0
     ended = False
     while True:
-        while told in done:
-            yield waiting.popleft(), done.pop(told)
-            told += 1
+        while reported in done:
+            yield waiting.popleft(), done.pop(reported)
+            reported += 1
         for worker in workers:  # at least one gets a run where nobody has one: then all that was given is told
-            if worker.run is None and not ended and given - told < AHEAD * len(workers):
+            if worker.run is None and not ended and given - reported < AHEAD * len(workers):
                 run = next(runs, None)
                 if run is None:
                     ended = True
@@ -109,7 +109,7 @@ def _in_order(runs: Iterator[Run], workers: list[_Worker]) -> Iterator[tuple[Run
                 _give(worker, run, given)
                 waiting.append(run)
                 given += 1
-        if ended and told == given:
+        if ended and reported == given:
             return
         busy = {worker.pipe: worker for worker in workers if worker.run is not None}
         for pipe in wait(list(busy)):

@@ -7,9 +7,9 @@ from attrs import evolve
 from dfs.disk.failed_sync import STEM
 from dfs.disk.watermarks import watermarks_of
 from dfs.simulation.checks.claims import ClaimCheck, Promise, Unit
+from dfs.simulation.cluster.clone import LOG
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.simulation.cluster.disk_view import write_file
-from dfs.simulation.cluster.twin import LOG
 from dfs.simulation.scenarios.coding import CHUNK, SIX, converted
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check
 

@@ -18,7 +18,7 @@ from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.redundancy import is_shard
 from dfs.protocol.values import Properties
-from dfs.simulation.scenarios.coded_uploads import STEP, THREE_MEMBERS, coded_folder, delete_all, forms, held
+from dfs.simulation.scenarios.coded_uploads import POLL_INTERVAL, THREE_MEMBERS, coded_folder, delete_all, forms, held
 from dfs.simulation.scenarios.coding import SIX, converted, findings, rebuild_without_two_disks
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, ending, outcome
 from dfs.simulation.scenarios.small_files import leadership
@@ -45,10 +45,10 @@ async def warmed(env: Environment) -> tuple[Leader, Client]:
 
 async def until_held(env: Environment, count: int) -> None:
     """Returns as soon as the disks have so many pieces, before their writer can have committed them."""
-    for _ in range(round(5.0 / STEP)):
+    for _ in range(round(5.0 / POLL_INTERVAL)):
         if len(held(env)) >= count:
             return
-        await env.sleep(STEP)
+        await env.sleep(POLL_INTERVAL)
     check(False, f"the disks have {len(held(env))} pieces, not {count}")
 
 

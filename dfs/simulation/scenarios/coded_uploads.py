@@ -18,7 +18,7 @@ from dfs.simulation.cluster.inspection import head_of
 from dfs.simulation.scenarios.coding import CHUNK, SIX, converted, findings, rebuild_without_two_disks, stored_bytes
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, ending
 
-STEP = 0.0002  # seconds between two looks at a running upload; a message takes longer
+POLL_INTERVAL = 0.0002  # seconds between two looks at a running upload; a message takes longer
 
 
 async def coded_folder(env: Environment) -> Client:
@@ -47,9 +47,12 @@ async def delete_all(env: Environment) -> None:
 async def every_source(env: Environment) -> None:
     """Paths, streams, parts and appended bytes are coded when they are acknowledged, and no copy of them is written."""
     client = await coded_folder(env)
-    told = list[Progress]()
-    await env.put("d/path", CHUNK + 70_001, progress=told.append)
-    check(told[-1].done == told[-1].total == max(each.done for each in told), f"the progress ends with {told[-1]}")
+    reported = list[Progress]()
+    await env.put("d/path", CHUNK + 70_001, progress=reported.append)
+    check(
+        reported[-1].done == reported[-1].total == max(each.done for each in reported),
+        f"the progress ends with {reported[-1]}",
+    )
     env.stored["d/stream"] = content = env.content(3 * CHUNK + 10)
     await client.upload(io.BytesIO(content), "d/stream", chunk_size=CHUNK)
     check(await forms(client, "d/stream") == "sssc", "only the short end of a stream has copies")
@@ -133,7 +136,7 @@ async def killed_at_each_step(victim: str, env: Environment) -> None:
         end = ending(writer.run(files.upload(path, name, chunk_size=CHUNK, parallel=1)))
         while not is_reached():
             check(not end, f"the upload ended before step {step}: {end}")
-            await env.sleep(STEP)
+            await env.sleep(POLL_INTERVAL)
         servers = {"leader": [leader], "server": [env.dice.pick(list(env.cluster.chunks.values()))], "writer": []}
         for node in servers.get(victim, list(env.cluster.nodes.values())):
             env.dice.pick([node.kill, node.crash])()

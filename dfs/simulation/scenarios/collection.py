@@ -118,8 +118,8 @@ async def two_servers_on_one_folder(env: Environment) -> None:
     reasons: list[str] = []
     ended: Deferred[None] = Deferred()
 
-    def fatal(sentence: str) -> None:
-        reasons.append(sentence)
+    def fatal(message: str) -> None:
+        reasons.append(message)
         if not ended.called:
             ended.callback(None)
 

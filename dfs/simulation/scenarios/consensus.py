@@ -20,7 +20,7 @@ from dfs.simulation.cluster.nodes import SimulatedNode
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, outcome, refused
 
 STEPS = (-365 * 86400.0, -3600.0, -1.0, 5.0, 3600.0, 1e8)
-ROOM = ClusterSettings(chunk_servers=3, patience=20.0)
+THREE_SERVERS = ClusterSettings(chunk_servers=3, patience=20.0)
 
 
 async def leader_dies_in_a_hundred_uploads(env: Environment) -> None:
@@ -258,7 +258,7 @@ async def half_seen(env: Environment) -> None:
 SCENARIOS = (
     Scenario("S24", "the leader dies in the middle of a hundred uploads", leader_dies_in_a_hundred_uploads),
     Scenario("S25", "the leader is cut off", leader_is_cut_off),
-    Scenario("S25", "a minority serves nothing", minority_is_told, ROOM),
+    Scenario("S25", "a minority serves nothing", minority_is_told, THREE_SERVERS),
     Scenario("S27", "all metadata servers die at once", all_metadata_killed),
     Scenario("S27", "a slow follower acknowledges", slow_follower_acknowledges),
     Scenario("S28", "a restart with the founding flags", restart_with_the_same_flags),

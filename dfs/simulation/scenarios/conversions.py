@@ -25,7 +25,7 @@ from dfs.simulation.scenarios.moves import nodes
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, outcome, refused
 from dfs.simulation.world.disk import SimulatedDisk
 
-LOOK = 0.004  # seconds between two looks for the next step
+POLL_INTERVAL = 0.004  # seconds between two looks for the next step
 
 
 async def log_entries_are_lost(before: str, after: str, knows_policy: bool, env: Environment) -> None:
@@ -120,7 +120,7 @@ async def written_wrongly(env: Environment) -> None:
         file_id = (await client.stat(name)).file_id
         found = list[tuple[str, ChunkRef]]()
         while not found:
-            await env.sleep(LOOK / 8)
+            await env.sleep(POLL_INTERVAL / 8)
             found = [(node, ref) for node, ref in _held(stores) if (ref.file_id, ref.index) == (file_id, index)]
         node, ref = found[0]
         env.cluster.chunks[node].host.disk.flip_bits(stores[node].disk.layout.path(ref), 7, hidden=True)
@@ -249,10 +249,10 @@ async def _kill_at(env: Environment, step: int, victims: Victims) -> bool:
     seen = _progress(env)
     idle = 0.0
     while step and idle < 5.0:
-        await env.sleep(LOOK)
+        await env.sleep(POLL_INTERVAL)
         former = seen
         seen = _progress(env)
-        step, idle = (step, idle + LOOK) if former == seen else (step - 1, 0.0)
+        step, idle = (step, idle + POLL_INTERVAL) if former == seen else (step - 1, 0.0)
     for node in () if step else victims(env):
         env.dice.pick([node.kill, node.crash])()
         env.counts["kill"] += 1

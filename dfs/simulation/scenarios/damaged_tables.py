@@ -15,7 +15,7 @@ from dfs.protocol.messages import ProblemKind
 from dfs.simulation.cluster.cluster import DATA
 from dfs.simulation.cluster.inspection import store_of
 from dfs.simulation.cluster.nodes import SimulatedNode
-from dfs.simulation.faults.tables import STRAY, add_a_stray, fail_a_check, has_sound_tables, spin
+from dfs.simulation.faults.tables import STRAY_KEY, add_a_stray, fail_a_check, has_sound_tables, spin
 from dfs.simulation.scenarios.metadata import SHORT_LOG, boundary
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, refused
 
@@ -158,7 +158,7 @@ async def only_member_has_its_whole_log(env: Environment) -> None:
     member = await env.leader()
     add_a_stray(member)
     await replaced(env, member, 30.0)
-    check(store_of(member.program).get(STRAY) is None, "the tables are the same")
+    check(store_of(member.program).get(STRAY_KEY) is None, "the tables are the same")
 
 
 SCENARIOS = (

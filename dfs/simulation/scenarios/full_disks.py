@@ -22,7 +22,7 @@ from dfs.simulation.scenarios.scenario import Environment, Scenario, check, outc
 from dfs.simulation.world.disk import SimulatedDisk
 
 CAPACITY = 512 * MIB
-MARKS = watermarks_of(CAPACITY)
+WATERMARKS = watermarks_of(CAPACITY)
 DAY = 86_400.0
 SHARED = ClusterSettings(
     shares_disks=True, chunk_size=MIB, segment_length=LOG_SEGMENT, keep_deleted=7 * DAY, quarantine=DAY,
@@ -42,8 +42,8 @@ async def leave(env: Environment, free: int) -> None:
     await env.sleep(2.0)
 
 
-async def leave_room(env: Environment, room: int) -> None:
-    await leave(env, max(MARKS.uploads, MARKS.log) + room)
+async def leave_for_uploads(env: Environment, free: int) -> None:
+    await leave(env, max(WATERMARKS.uploads, WATERMARKS.log) + free)
 
 
 async def fill(env: Environment, folder: str = "d") -> ClusterFull:
@@ -84,7 +84,7 @@ async def restart(env: Environment) -> None:
 async def change_until_refused(env: Environment, name: str) -> int:
     """Change the properties of a file until the metadata is read-only.  Returns how often that worked."""
     large = Properties().changed({"note": "x" * (MAX_PROPERTIES - 100)})
-    for number in range(4 * MARKS.step // MAX_PROPERTIES):
+    for number in range(4 * WATERMARKS.step // MAX_PROPERTIES):
         error = await outcome(env.client.files.set_properties(name, evolve(large, modified_ns=number)))
         if isinstance(error, Exception):
             check(isinstance(error, Unavailable) and "can only be read" in str(error), f"a change ends with {error!r}")
@@ -102,7 +102,7 @@ async def endless_upload(env: Environment) -> None:
     """One upload is larger than the room.  It is refused, and leaves nothing behind."""
     await env.put("a")
     await env.put("b")
-    await leave_room(env, 12 * MIB)
+    await leave_for_uploads(env, 12 * MIB)
 
     async def endless() -> AsyncIterator[bytes]:
         piece = env.content(MIB)
@@ -116,17 +116,17 @@ async def endless_upload(env: Environment) -> None:
 
 async def stale_leader(env: Environment) -> None:
     """The disks pass their mark right before an upload.  The leader does not know that yet, and no byte is stored."""
-    await leave_room(env, 12 * MIB)
+    await leave_for_uploads(env, 12 * MIB)
     await env.put("a")
     for disk in disks(env):
-        disk.fill(MARKS.uploads - MIB)
+        disk.fill(WATERMARKS.uploads - MIB)
     await refused(env.put("late", 4 * MIB), ClusterFull)
-    check(min(disk.free for disk in disks(env)) > MARKS.uploads - 2 * MIB, "a chunk server has passed its mark")
+    check(min(disk.free for disk in disks(env)) > WATERMARKS.uploads - 2 * MIB, "a chunk server has passed its mark")
 
 
 async def garbage_at_a_restart(env: Environment) -> None:
     """All servers are killed before they have deleted a file that ended.  The next upload waits for that space."""
-    await leave_room(env, 12 * MIB)
+    await leave_for_uploads(env, 12 * MIB)
     await fill(env)
     for node in env.cluster.chunks.values():
         node.kill()
@@ -146,8 +146,8 @@ async def too_large(env: Environment) -> None:
     """A file that cannot fit is refused before its first byte, so the trash does not yield to it."""
     await env.put("a")
     await delete(env, "a")
-    await leave(env, MARKS.warning)
-    path = env.client.put_local(b"x" * (MARKS.warning - MARKS.uploads + 16 * MIB))
+    await leave(env, WATERMARKS.warning)
+    path = env.client.put_local(b"x" * (WATERMARKS.warning - WATERMARKS.uploads + 16 * MIB))
     before = [disk.free for disk in disks(env)]
     await refused(env.client.files.upload(path, "large"), FileTooLarge)
     check(all(was - disk.free < MIB for was, disk in zip(before, disks(env), strict=True)), "bytes were sent in vain")
@@ -157,7 +157,7 @@ async def too_large(env: Environment) -> None:
 
 async def trash_yields(env: Environment) -> None:
     """All files of full disks are deleted.  The next upload waits a moment, and is stored."""
-    await leave_room(env, 12 * MIB)
+    await leave_for_uploads(env, 12 * MIB)
     error = await fill(env)
     check("files " in error.message and "add a disk" in error.hint, f"the refusal says: {error.message}; {error.hint}")
     await delete(env, *env.stored)
@@ -171,12 +171,12 @@ async def trash_yields_last(env: Environment) -> None:
     for number in range(4):
         await env.put(f"{number}", 2 * MIB)
     await delete(env, *env.stored)
-    await leave(env, MARKS.warning)
-    disks(env)[0].fill(MARKS.healing)
+    await leave(env, WATERMARKS.warning)
+    disks(env)[0].fill(WATERMARKS.healing)
     await env.sleep(10.0)
     check(len([each async for each in env.client.files.trash()]) == 4, "one full disk of four has ended the trash")
     for disk in disks(env):
-        disk.fill(MARKS.trash - MIB // 2)
+        disk.fill(WATERMARKS.trash - MIB // 2)
     await env.sleep(30.0)
     left = [each.info.name async for each in env.client.files.trash()]
     check(left in (["1", "2", "3"], ["2", "3"]), f"the trash holds {left}")
@@ -190,13 +190,13 @@ async def trash_stays(env: Environment) -> None:
     before = {(disk, path) for disk in disks(env) for path in paths(disk, DATA)}
     await env.put("single", MIB, replication=1)
     ((holder, replica),) = {(disk, path) for disk in disks(env) for path in paths(disk, DATA)} - before
-    await leave(env, MARKS.warning)
-    disks(env)[0].fill(MARKS.healing)
+    await leave(env, WATERMARKS.warning)
+    disks(env)[0].fill(WATERMARKS.healing)
     holder.flip_bits(replica, MIB // 2)
     await refused(env.client.download("single"), DFSError)
     await env.sleep(30.0)
     for disk in disks(env):
-        disk.fill(MARKS.healing)
+        disk.fill(WATERMARKS.healing)
     await env.sleep(30.0)
     await refused(env.put("more"), ClusterFull)
     check([each.info.name async for each in env.client.files.trash()] == ["a"], "the trash has ended in vain")
@@ -209,7 +209,7 @@ async def trash_is_spread(env: Environment) -> None:
     for number in range(12):
         await env.put(f"{number}", MIB)
     await delete(env, *env.stored)
-    await leave(env, MARKS.uploads - 7 * MIB)
+    await leave(env, WATERMARKS.uploads - 7 * MIB)
     await refused(env.put("more"), ClusterFull)
     check(len([each async for each in env.client.files.trash()]) == 12, "the trash has ended in vain")
     await env.client.files.history.empty_trash()
@@ -219,7 +219,7 @@ async def trash_yields_to_large_chunks(env: Environment) -> None:
     """The disks are above the mark of the trash, but a writer needs more room than they have."""
     await env.put("a", 8 * MIB)
     await delete(env, "a")
-    await leave(env, MARKS.uploads + MAX_CHUNK_SIZE - 4 * MIB)
+    await leave(env, WATERMARKS.uploads + MAX_CHUNK_SIZE - 4 * MIB)
     content = env.stored["large"] = env.content(5 * MIB)
     await env.client.files.upload(env.client.put_local(content), "large", chunk_size=16 * MIB)
 
@@ -228,12 +228,12 @@ async def versions_hold_it(env: Environment) -> None:
     """Versions and snapshots never yield.  The refusal names the command that ends them, and then uploads work."""
     files = await env.client.enter()
     await files.versions.enable("d/")
-    await leave(env, MARKS.quarantine)
+    await leave(env, WATERMARKS.quarantine)
     for _ in range(6):
         await env.put("d/same", 2 * MIB, replace=True)
     await files.history.create_snapshot("d/", "last")
     await env.put("d/same", 2 * MIB, replace=True)
-    await leave_room(env, 0)
+    await leave_for_uploads(env, 0)
     error = await refused(env.put("d/more"), ClusterFull)
     check("versions 12.0 MiB" in error.message, f"the refusal says: {error.message}")
     use = await files.monitor.space()
@@ -248,13 +248,13 @@ async def healing_fills(env: Environment) -> None:
     """A disk dies and the others cannot take all that it held.  Healing stops, and leaves the members their part."""
     for number in range(12):
         await env.put(f"d/{number}", 3 * MIB)
-    await leave(env, max(MARKS.healing, MARKS.log) + 6 * MIB)
+    await leave(env, max(WATERMARKS.healing, WATERMARKS.log) + 6 * MIB)
     before = sum(disk.free for disk in disks(env)[:3])
     env.cluster.chunks["chunk-4"].crash()
     await env.sleep(20.0)
     free = [disk.free for disk in disks(env)[:3]]
     check(sum(free) < before - 3 * MIB, "healing did not use the room that uploads must leave")
-    check(min(free) > MARKS.member, f"healing has left only {free} bytes")
+    check(min(free) > WATERMARKS.member, f"healing has left only {free} bytes")
     await refused(env.put("more"), ClusterFull)
     await goes_on(env, "d/0", "d/1")
     for disk in disks(env):
@@ -267,14 +267,14 @@ async def foreign_program(env: Environment) -> None:
     that, and take it again when there is room (R32)."""
     for name in "abc":
         await env.put(name)
-    await leave_room(env, 12 * MIB)
+    await leave_for_uploads(env, 12 * MIB)
     writing = disks(env)
     while writing := [disk for disk in writing if disk.free]:
         for disk in writing:
             disk.fill(max(0, disk.free - MIB))
         await env.sleep(0.2)
     await goes_on(env, "a", "b")
-    check(all(disk.free >= MARKS.log for disk in disks(env)), "that program has got the ballast")
+    check(all(disk.free >= WATERMARKS.log for disk in disks(env)), "that program has got the ballast")
     error = await refused(env.put("more"), ClusterFull)
     check("other programs" in error.hint, f"the refusal advises: {error.hint}")
     for disk in disks(env):
@@ -322,10 +322,10 @@ def run_away(env: Environment, victims: list[SimulatedDisk]) -> LoopingCall:
 async def slow_runaway(env: Environment) -> None:
     """Another program takes the last free bytes only after many changes. These have left some reserve (R32)."""
     await env.put("a")
-    await leave(env, MARKS.log + 2 * MIB)
+    await leave(env, WATERMARKS.log + 2 * MIB)
     await env.sleep(7.0)
     large = Properties().changed({"note": "x" * (MAX_PROPERTIES - 100)})
-    for number in range(3 * MARKS.step // MAX_PROPERTIES):
+    for number in range(3 * WATERMARKS.step // MAX_PROPERTIES):
         changing = env.client.files.set_properties("a", evolve(large, modified_ns=number))
         if isinstance(await outcome(changing), Unavailable):
             break
@@ -365,7 +365,7 @@ async def runaway_program(env: Environment) -> None:
     running = run_away(env, disks(env))
     await goes_on(env, "a", "b")
     changes = await change_until_refused(env, "c")
-    check(changes * MAX_PROPERTIES > MARKS.step // 4, f"the reserve lasted for only {changes} changes")
+    check(changes * MAX_PROPERTIES > WATERMARKS.step // 4, f"the reserve lasted for only {changes} changes")
     await refused(env.put("more"), ClusterFull)
     problem = (await files.monitor.health()).problems[0]
     check("deletes and all other changes are refused" in problem.effect, f"the owner is told: {problem}")
@@ -389,7 +389,7 @@ async def runaway_program(env: Environment) -> None:
 
 async def disk_is_added(env: Environment) -> None:
     """New disks end a full cluster within a minute: what rebalancing moves does not wait in the quarantine."""
-    await leave_room(env, 30 * MIB)
+    await leave_for_uploads(env, 30 * MIB)
     await fill(env)
     new = env.cluster.add_chunk_server("chunk-9")
     new.start()

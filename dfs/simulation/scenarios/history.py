@@ -251,8 +251,10 @@ async def checked_past(env: Environment) -> None:
         replica.rot(env.cluster.chunks["chunk-1"].host.disk, 100)
     findings: list[Finding] = []
     report = await files.check("", findings.append, deep=True, repair=True)
-    told = [(each.name, each.damage, each.is_past) for each in findings]
-    check(told == [(name, Damage.CORRUPT, not name.startswith("copy/")) for name in names], f"fsck finds {told}")
+    reported = [(each.name, each.damage, each.is_past) for each in findings]
+    check(
+        reported == [(name, Damage.CORRUPT, not name.startswith("copy/")) for name in names], f"fsck finds {reported}"
+    )
     check((report.files, report.past, report.exit_code) == (6, 4, 6), f"fsck ends with {report}")
     await settled_replicas(env)
 

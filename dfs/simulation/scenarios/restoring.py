@@ -204,8 +204,8 @@ async def late_full_disks(env: Environment) -> None:
     await env.put("f", 1000)
     for name, server in env.cluster.chunk_servers():
         assert server.store is not None
-        marks = server.store.disk.free_space.watermarks
-        env.cluster.chunks[name].host.disk.fill((marks.quarantine + marks.trash) // 2)
+        watermarks = server.store.disk.free_space.watermarks
+        env.cluster.chunks[name].host.disk.fill((watermarks.quarantine + watermarks.trash) // 2)
     for delay, kind, words in ((12.0, ClusterFull, "for a backup"), (40.0, Unavailable, "no disk is in service")):
         error = await refused(with_late_disks(env, delay), kind)
         check(words in error.message, f"it was tried: {error}")

@@ -119,10 +119,10 @@ class Environment:
         self.cluster.start()
 
 
-def check(condition: object, sentence: str) -> None:
+def check(condition: object, message: str) -> None:
     """Raises AssertionError with a sentence."""
     if not condition:
-        raise AssertionError(sentence)
+        raise AssertionError(message)
 
 
 async def refused(doing: Awaitable[Any], *errors: type[BaseException]) -> Any:
@@ -175,6 +175,6 @@ def run_scenario(scenario: Scenario, seed: int, write_trace: Callable[[str], Any
         except (AssertionError, TimedOut, DFSError) as error:
             durability.violated(f"{scenario.line} {scenario.name}: {type(error).__name__}: {error}")
         durability.stop()
-    for sentence in logs.failures:
-        durability.violated(sentence)
+    for message in logs.failures:
+        durability.violated(message)
     return result_of(world, began, {scenario.line: 1}, env.counts, durability.violations)

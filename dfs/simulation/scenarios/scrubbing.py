@@ -82,11 +82,11 @@ async def vanished_file(env: Environment) -> None:
         disk.unlink(path)
     damaged = _store(env).damage
     found: list[DamageKind] = []
-    told = damaged.on_damage
+    reported = damaged.on_damage
 
     def note(damage: Damage) -> None:
         found.append(damage.kind)
-        told(damage)
+        reported(damage)
 
     damaged.on_damage = note
     await env.until(lambda: len(found) >= len(gone), 120.0, "all that is missing is found")

@@ -16,7 +16,7 @@ from dfs.simulation.scenarios.coded_uploads import delete_all, forms
 from dfs.simulation.scenarios.coding import SIX, converted, findings
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check
 
-BESIDE = evolve(SIX, short_ways=True)
+ONE_MACHINE = evolve(SIX, short_circuit=True)
 LENGTHS = 1, 4096, MAX_SMALL, MAX_SMALL + 1, MEDIUM, (1 << 20) + 3, MAX_MEDIUM
 LONG = 512 << 10  # a chunk size whose shards are not small
 
@@ -224,16 +224,16 @@ async def unreadable(env: Environment) -> None:
 
 
 SCENARIOS = (
-    Scenario("S83", "files of every length take the short ways", every_length, BESIDE),
-    Scenario("S83", "long files take the short ways", long_files, BESIDE),
-    Scenario("S83", "a long file meets trouble", long_file_meets_trouble, evolve(BESIDE, patience=30.0)),
-    Scenario("S83", "a client on another machine", other_machine, BESIDE),
-    Scenario("S83", "a client without the disk key", without_the_key, evolve(BESIDE, encrypted=True)),
-    Scenario("S83", "shared memory cannot be read", memory_unreadable, BESIDE),
-    Scenario("S83", "a server reads shared memory late", late_server, BESIDE),
-    Scenario("S83", "a disk hangs under many uploads", disk_hangs, evolve(BESIDE, chunk_servers=7, patience=30.0)),
-    Scenario("S83", "a disk hangs under the read of a copy", copy_hangs, BESIDE),
-    Scenario("S83", "a reader opens a damaged shard", partial(damaged, "d/damaged/"), BESIDE),
-    Scenario("S83", "a reader opens a damaged copy", partial(damaged, "copies/"), BESIDE),
-    Scenario("S83", "a reader cannot read a file", unreadable, BESIDE),
+    Scenario("S83", "files of every length take the short ways", every_length, ONE_MACHINE),
+    Scenario("S83", "long files take the short ways", long_files, ONE_MACHINE),
+    Scenario("S83", "a long file meets trouble", long_file_meets_trouble, evolve(ONE_MACHINE, patience=30.0)),
+    Scenario("S83", "a client on another machine", other_machine, ONE_MACHINE),
+    Scenario("S83", "a client without the disk key", without_the_key, evolve(ONE_MACHINE, encrypted=True)),
+    Scenario("S83", "shared memory cannot be read", memory_unreadable, ONE_MACHINE),
+    Scenario("S83", "a server reads shared memory late", late_server, ONE_MACHINE),
+    Scenario("S83", "a disk hangs under many uploads", disk_hangs, evolve(ONE_MACHINE, chunk_servers=7, patience=30.0)),
+    Scenario("S83", "a disk hangs under the read of a copy", copy_hangs, ONE_MACHINE),
+    Scenario("S83", "a reader opens a damaged shard", partial(damaged, "d/damaged/"), ONE_MACHINE),
+    Scenario("S83", "a reader opens a damaged copy", partial(damaged, "copies/"), ONE_MACHINE),
+    Scenario("S83", "a reader cannot read a file", unreadable, ONE_MACHINE),
 )

@@ -179,8 +179,10 @@ def _damage_tables(drive: Drive, dice: Dice) -> None:
 
 async def leadership_moves(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
     async with owner.client(machine) as client:
-        seats = await client.membership.members()
-        if others := [each.name for each in seats.members if each.voter and each.alive and each.name != seats.leader]:
+        membership = await client.membership.members()
+        if others := [
+            each.name for each in membership.members if each.voter and each.alive and each.name != membership.leader
+        ]:
             await client.membership.transfer(dice.pick(others))
 
 
@@ -242,7 +244,7 @@ async def owner_follows_advice(owner: Owner, machine: ServedMachine, dice: Dice)
 async def _recover_when_told(owner: Owner, machine: ServedMachine) -> None:
     end = owner.world.clock.now + RECOVERY_IS_OFFERED
     while owner.world.clock.now < end:
-        if await owner.recover_if_told(machine) or await owner.health(machine):
+        if await owner.recover_if_advised(machine) or await owner.health(machine):
             return
         await owner.sleep(3.0)
 

@@ -110,14 +110,14 @@ class Hunt:
     async def _step(self, step: int, mix: Mix) -> None:
         owner = self.owner
         dice = Dice(self.world.random(f"step {step}"))
-        serving = await owner.look_around()
+        serving = await owner.inspect_machines()
         if serving:
             await self._work(dice.pick(serving), dice)
             if dice.chance(mix.slow_uploads):
                 upload = owner.store_slowly(dice.pick(serving), dice.content(SLOW_LENGTH), dice.pick([1.0, 4.0, 15.0]))
                 self._uploads.append(Deferred.fromCoroutine(upload))
             await owner.sleep(dice.pick([0.0, 0.5, 0.5]))
-            await owner.look_around()
+            await owner.inspect_machines()
         if self._keep is not None and step not in self._keep:
             return
 
@@ -159,10 +159,10 @@ class Hunt:
 
     # ---- the end
 
-    async def finish(self, other_side: bool = False, work: Work | None = None) -> None:
+    async def finish(self, other_branch: bool = False, work: Work | None = None) -> None:
         """Mend all, do what `dfs serve` advises, and check what is there.  Raises AssertionError, DFSError.
 
-        :param other_side: the owner first chooses against the served side of a fork.
+        :param other_branch: the owner first chooses against the served side of a fork.
         :param work: what clients do while a fork is open.
         """
         owner = self.owner
@@ -174,10 +174,10 @@ class Hunt:
             await owner.sleep(DEAD_AFTER)  # in which drives that have just returned are compared
         if owner.stand_ins:
             await owner.sleep(DEAD_AFTER)
-            await owner.look_around()
+            await owner.inspect_machines()
             for stand_in in list(owner.stand_ins):
                 owner.dismiss(stand_in)
-        await Rest(owner, self.operations, lambda: bool(self._ended_early)).reach(other_side, work)
+        await Rest(owner, self.operations, lambda: bool(self._ended_early)).reach(other_branch, work)
 
         async with owner.client() as client:
             state = await owner.served_state(client)

@@ -13,7 +13,7 @@ from dfs.simulation.world.dice import Dice
 
 
 @frozen
-class _Place:
+class _MountedDrive:
     machine: ServedMachine
     path: str
     drive: Drive
@@ -29,8 +29,8 @@ async def image_is_taken(owner: Owner, machine: ServedMachine, dice: Dice) -> No
         each.start()
 
 
-def _in(image: Image, owner: Owner) -> list[_Place]:
-    return [_Place(*each) for each in owner.drives() if each[2] in image.drives]
+def _in(image: Image, owner: Owner) -> list[_MountedDrive]:
+    return [_MountedDrive(*each) for each in owner.drives() if each[2] in image.drives]
 
 
 async def drives_are_put_back(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
@@ -69,7 +69,7 @@ async def image_is_plugged(owner: Owner, machine: ServedMachine, dice: Dice) -> 
 
         if was_sound:
             await owner.until(lambda: machine.is_announced or machine.state is None, HEALING)
-            is_served = machine in await owner.look_around()
+            is_served = machine in await owner.inspect_machines()
             assert is_served or not all(each.state for each in owner.machines), "a copy of a disk stops the service"
         owner.ledger.is_whole = False
         owner.may_need_recovery = True

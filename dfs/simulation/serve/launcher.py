@@ -22,9 +22,10 @@ from dfs.simulation.serve.drives import ROOT, SimulatedSystem
 from dfs.simulation.world.host import SimulatedHost
 
 PORT = 7000
-TICK = 0.2
+RAFT_TICK = 0.2
 DEAD_AFTER = 8.0
-"""Seconds; with TICK and the times of reports, the only settings that are not the defaults.  They keep a run short."""
+"""Seconds; with RAFT_TICK and the times of reports, the only settings that are not the defaults.  They keep a run
+short."""
 
 
 @frozen
@@ -63,7 +64,7 @@ class SimulatedLauncher:
         self._system = system
         self._key = b""
         self._count = 0
-        self._neighbours: LocalServers = {}  # the members of a machine see each other, as those of one process do
+        self._local_servers: LocalServers = {}  # the members of a machine see each other, as those of one process do
 
     def put(self, key: bytes) -> None:
         self._key = key
@@ -91,7 +92,7 @@ class SimulatedLauncher:
         host.wall_offset = self._machine.wall_offset
         host.restart()
         world.network.forwarded[self._machine.ip, parse_address(flags["advertise"]).port] = host.ip, PORT
-        build = partial(_member, self.member_config, self._neighbours) if plugin == "dfs-meta" else _chunk_server
+        build = partial(_member, self.member_config, self._local_servers) if plugin == "dfs-meta" else _chunk_server
         node = SimulatedNode(host, partial(build, self.lifetimes, flags, f"{ROOT}/{folder}", self._key))
         self.running[start.number] = start, node
         node.start()
@@ -127,17 +128,17 @@ class SimulatedLauncher:
 
 
 def _member(
-    kind: type[MetaConfig], neighbours: LocalServers, lifetimes: Lifetimes, flags: Mapping[str, str], folder: str,
+    kind: type[MetaConfig], local_servers: LocalServers, lifetimes: Lifetimes, flags: Mapping[str, str], folder: str,
     key: bytes, runtime: Runtime, disk: IDisk, end: Callable[[str], None],
 ) -> Program:  # fmt: skip
     config = kind(
         node=flags["node-id"], peers=parse_peers(flags["peers"], founding="join" not in flags), join="join" in flags,
         invitations="invitations" in flags, advertise=flags["advertise"], listen=f"tcp:{PORT}", folder=folder,
-        cluster_key=key, store="memory", protect=True, keep_deleted=lifetimes.trash, tick=TICK, election_ticks=10,
+        cluster_key=key, store="memory", protect=True, keep_deleted=lifetimes.trash, tick=RAFT_TICK, election_ticks=10,
         heartbeat_interval=DEAD_AFTER / 4, suspect_after=DEAD_AFTER / 2, dead_after=DEAD_AFTER, lowers_quorum=True,
         is_backed_up=True, upload_ttl=lifetimes.upload,
     )  # fmt: skip
-    server = MetaServer(config, evolve(runtime, neighbours=neighbours), disk, end)
+    server = MetaServer(config, evolve(runtime, neighbours=local_servers), disk, end)
     server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`
     return server
 

@@ -208,8 +208,8 @@ class Ledger:
         """Each acknowledged change has one line.  After a recovery each listed file has, or there is a gap."""
         users = {each.subject for each in self.changes if each.file is None}
         own = []
-        for told in lines:  # a file is known by the name of its upload
-            line = told | {"names": [name.removesuffix(RENAMED) for name in told.get("names", ())]}
+        for logged in lines:  # a file is known by the name of its upload
+            line = logged | {"names": [name.removesuffix(RENAMED) for name in logged.get("names", ())]}
             action, subject = deed_of(line)
             if action in AUDITED_AS.values() and (subject in self.files or subject in users):
                 own.append(line)

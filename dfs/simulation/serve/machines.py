@@ -34,7 +34,7 @@ class ServedMachine:
     :ivar peers: the hosts of --peers, who share the ``secret``.
     :ivar hints: the addresses of --meta.
     :ivar state: of the latest start, while it runs.
-    :ivar told: all that `dfs serve` has said here.
+    :ivar messages: all that `dfs serve` has said here.
     :ivar on_message: is called with each line of that.
     :ivar refusals: the messages with which it has ended.
     :ivar defects: the failures with which it should not have ended.
@@ -57,12 +57,12 @@ class ServedMachine:
         self.is_announced = False
         self.servers: Servers | None = None  # of the latest start
         self.service: Service | None = None  # likewise
-        self.told: list[str] = []
+        self.messages: list[str] = []
         self.refusals: list[str] = []
         self.defects: list[Failure] = []
         self.on_message: Callable[[str], None] = lambda message: None
         self._made = 0
-        self._told_before_start = 0
+        self._messages_before_start = 0
 
     # ---- drives
 
@@ -112,7 +112,7 @@ class ServedMachine:
     @property
     def log(self) -> list[str]:
         """What `dfs serve` has said since its latest start."""
-        return self.told[self._told_before_start :]
+        return self.messages[self._messages_before_start :]
 
     def start(
         self, recover: bool = False, is_new: bool = False, invitation: Login | None = None, base: str = ""
@@ -131,9 +131,9 @@ class ServedMachine:
             paths, name=self.name, hints=self.hints, store="memory", metadata=metadata, peers=self.peers, base=base
         )
         options = evolve(options, index_memory=self.index_memory)
-        self._told_before_start = len(self.told)
+        self._messages_before_start = len(self.messages)
         runtime = evolve(self.host.runtime, threads=DriveThreads(self.host.runtime.threads, self.system))
-        self.state = state = Machine(options, runtime, self._tell, self.system)
+        self.state = state = Machine(options, runtime, self._log, self.system)
         serving = Deferred.fromCoroutine(self._serve(state, runtime, recover, is_new, invitation))
         serving.addBoth(self._ended, state)  # type: ignore[unused-awaitable]
 
@@ -143,7 +143,7 @@ class ServedMachine:
         is_there = await state.find_disks()
         if recover and not is_there:
             raise CommandFailed("none of these folders is a disk of a cluster")
-        peers = Peers(state, self.secret, runtime, self._tell) if self.peers else None
+        peers = Peers(state, self.secret, runtime, self._log) if self.peers else None
         if peers:
             peers.listen()
         if invitation is not None:
@@ -154,11 +154,11 @@ class ServedMachine:
         elif not is_there and is_new:
             state.found()
         elif not is_there:
-            await wait_for_disks(state, self._tell)
+            await wait_for_disks(state, self._log)
         await state.saved()
-        doors = GatewayAddresses(Address(self.host.ip, 9000), None)
-        self.servers = servers = Servers(state, doors, self.launcher, self.launcher, runtime, self._tell)
-        self.service = service = Service(state, servers, runtime, DEAD_AFTER, self._tell)
+        gateway_addresses = GatewayAddresses(Address(self.host.ip, 9000), None)
+        self.servers = servers = Servers(state, gateway_addresses, self.launcher, self.launcher, runtime, self._log)
+        self.service = service = Service(state, servers, runtime, DEAD_AFTER, self._log)
         await service.run((), is_new, recover, self, peers)
 
     def _ended(self, outcome: Failure | None, state: Machine) -> None:
@@ -170,10 +170,10 @@ class ServedMachine:
         if self.state is state:
             self.kill()
 
-    def _tell(self, sentence: str) -> None:
-        self.host.world.note(f"{self.name} says: {sentence}")
-        self.told.append(sentence)
-        self.on_message(sentence)
+    def _log(self, message: str) -> None:
+        self.host.world.note(f"{self.name} says: {message}")
+        self.messages.append(message)
+        self.on_message(message)
 
     def kill(self) -> None:
         """kill -9 of `dfs serve`, with which its servers end."""

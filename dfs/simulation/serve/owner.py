@@ -44,7 +44,7 @@ from dfs.simulation.world.host import SimulatedHost, World
 __all__ = ["SETTLED", "Image", "Owner", "Shelved", "record_of"]
 
 CLIENT_TIMEOUT = 5.0
-LOOK_TIMEOUT = 1.5
+INSPECT_TIMEOUT = 1.5
 SETTLED = 2.0
 """Seconds after which each member has recorded that a change is committed."""
 
@@ -73,8 +73,8 @@ class Shelved:
     drive: Drive
 
 
-def _is_outcome(sentence: str) -> bool:
-    return sentence.startswith(OUTCOMES) or "is made anew from its backup" in sentence
+def _is_outcome(message: str) -> bool:
+    return message.startswith(OUTCOMES) or "is made anew from its backup" in message
 
 
 def _last_operation(client: Client) -> bytes:
@@ -200,19 +200,19 @@ class Owner:
         has_key = {account.user.name: bool(account.keys) for account in accounts}
         return ServedState(names, has_key, epoch_of((await client.monitor.lineage()).term))
 
-    async def look_around(self) -> list[ServedMachine]:
+    async def inspect_machines(self) -> list[ServedMachine]:
         """Check what each machine serves.  Returns those that serve anything."""
         machines = [machine for machine in self.all_machines if machine.state and machine.state.in_use()]
-        looks = [Deferred.fromCoroutine(self._look_at(machine)) for machine in machines]
+        looks = [Deferred.fromCoroutine(self._inspect(machine)) for machine in machines]
         serves = await gatherResults(looks, consumeErrors=True)
         return [machine for machine, does in zip(machines, serves, strict=True) if does]
 
-    async def _look_at(self, machine: ServedMachine) -> bool:
+    async def _inspect(self, machine: ServedMachine) -> bool:
         """A state of an epoch that the machine does not follow is judged only if a second look shows it too."""
         for is_last in (False, True):
             changes = list(self.ledger.changes)
             try:
-                async with self.client(machine, LOOK_TIMEOUT) as client:
+                async with self.client(machine, INSPECT_TIMEOUT) as client:
                     state = await self.served_state(client)
             except DFSError:
                 return False
@@ -407,7 +407,7 @@ class Owner:
             lacking = {change for change in offered if not change.is_shown_by(state)}
         self.ledger.given_up |= dict.fromkeys(lacking, command)
 
-    async def recover_if_told(self, machine: ServedMachine) -> bool:
+    async def recover_if_advised(self, machine: ServedMachine) -> bool:
         """Type the `dfs serve --recover` that the log or status prints on a machine without a leader.  Returns whether
         there was one."""
         status = await self.status(machine) if machine.state and machine.state.in_use() else None
@@ -432,13 +432,13 @@ class Owner:
                 return machine
         return None
 
-    async def choose(self, other_side: bool, at: ServedMachine | None = None) -> bool:
+    async def choose(self, other_branch: bool, at: ServedMachine | None = None) -> bool:
         """Type one of the commands that the problem of a fork shows.  Returns whether there was such a command."""
         forks = await self.problems(ProblemKind.FORKED, at)
         steps = [step for fork in forks for step in fork.advice if step.commands and "--recover" in step.commands[0]]
         if not steps:
             return False
-        step = steps[-1 if other_side else 0]
+        step = steps[-1 if other_branch else 0]
         base = step.commands[0][step.commands[0].index("--from") + 1]
         machine = self._named_in(step.text) or at or self.machines[0]
         await self.recover(machine, base.replace(ROOT, machine.metadata))  # a member tells its path as it sees it
@@ -606,9 +606,9 @@ class Owner:
         end = self.world.clock.now + timeout
         async with self.client() as client:
             while leaving := [node for node in await client.operator.nodes() if node.name == name]:
-                seats = {disk_of(member.name) for member in (await client.membership.members()).members}
+                membership = {disk_of(member.name) for member in (await client.membership.members()).members}
                 for node in leaving:
-                    is_drained = node.state is NodeState.DRAINED and name not in seats
+                    is_drained = node.state is NodeState.DRAINED and name not in membership
                     if node.state is NodeState.ALIVE:
                         await client.operator.change(f"{name}/{node.node}", NodeChange.DRAIN)
                     elif not node.removing and (node.state is NodeState.DEAD or is_drained):

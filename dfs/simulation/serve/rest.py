@@ -23,7 +23,7 @@ LEAVING = (NodeState.DRAINING, NodeState.DRAINED)
 REST_TIMEOUT = 400.0
 """Virtual seconds from the end of the events until the cluster must be at rest."""
 
-LOOK_INTERVAL = 3.0
+POLL_INTERVAL = 3.0
 LEADER_TIMEOUT = 30.0
 """Seconds without any leader, after which the owner takes the missing members for lost."""
 
@@ -61,10 +61,10 @@ class Rest:
         self._has_trash_ended_early = has_trash_ended_early
         self._health: dict[ServedMachine, Health | None] = {}
 
-    async def reach(self, other_side: bool, work: Work | None) -> None:
+    async def reach(self, other_branch: bool, work: Work | None) -> None:
         """Raises AssertionError if the cluster does not come to rest.
 
-        :param other_side: the owner first chooses against the served side of a fork.
+        :param other_branch: the owner first chooses against the served side of a fork.
         :param work: what the clients of a machine do while it shows a fork.
         """
         owner = self._owner
@@ -86,8 +86,8 @@ class Rest:
             elif unrest is Unrest.FORKED:
                 if work is not None:
                     await work(self._showing(ProblemKind.FORKED)[0])
-                await self._choose(other_side)
-                other_side = has_rebuilt = False
+                await self._choose(other_branch)
+                other_branch = has_rebuilt = False
             elif unrest is Unrest.CLONES:
                 await self._unplug_clones()
             elif unrest is Unrest.UNKNOWN and has_rebuilt:
@@ -98,7 +98,7 @@ class Rest:
                     has_rebuilt = True
             elif not owner.ledger.is_whole and clock.now - begun > MEETING_TIMEOUT:
                 self._operations["split brain"] += await owner.reunite()
-            await owner.sleep(LOOK_INTERVAL)
+            await owner.sleep(POLL_INTERVAL)
 
     # ---- steps
 
@@ -109,16 +109,16 @@ class Rest:
             raise AssertionError("every disk is back, but there is no leader")
         for machine in owner.machines:
             refusals = len(machine.refusals)
-            if await owner.recover_if_told(machine) and len(machine.refusals) == refusals:
+            if await owner.recover_if_advised(machine) and len(machine.refusals) == refusals:
                 return
 
-    async def _choose(self, other_side: bool) -> None:
+    async def _choose(self, other_branch: bool) -> None:
         """The pause lets the product do what it must not do while a fork is open."""
         self._operations["fork"] += 1
         await self._owner.sleep(DEAD_AFTER)
-        await self._owner.look_around()
+        await self._owner.inspect_machines()
         for machine in self._showing(ProblemKind.FORKED):
-            if await self._owner.choose(other_side, machine):
+            if await self._owner.choose(other_branch, machine):
                 return
 
     async def _unplug_clones(self) -> None:
@@ -162,7 +162,7 @@ class Rest:
         for machine in owner.machines:
             if machine.state is None:  # as its service manager would
                 machine.start()
-        serving = await owner.look_around()
+        serving = await owner.inspect_machines()
         self._health = {each: await owner.health(each) if each in serving else None for each in owner.machines}
 
         if self._showing(ProblemKind.FORKED) and not owner.ledger.is_whole:
@@ -175,20 +175,20 @@ class Rest:
             return "replicas are unknown, although no drive was put back"
         try:
             for machine, health in self._health.items():
-                if health is not None and (complaint := await self._complaint(machine, health)):
-                    return complaint
+                if health is not None and (problem := await self._problem_at(machine, health)):
+                    return problem
         except DFSError as error:
             return error.message
         if paths := [path for machine in owner.machines for path in _failed_disks(machine)]:
             return f"{paths} are not served again"
         return Unrest.UNKNOWN if self._showing(ProblemKind.UNKNOWN_REPLICAS) else ""
 
-    async def _complaint(self, at: ServedMachine, health: Health) -> Unrest | str:
+    async def _problem_at(self, at: ServedMachine, health: Health) -> Unrest | str:
         """What is amiss as this machine sees the cluster, or "".  Raises DFSError."""
         owner = self._owner
         async with owner.client(at) as client:
             nodes = await client.operator.nodes()
-            seats = await client.membership.members()
+            membership = await client.membership.members()
             coding = await client.folders.coding()
         places = {record.name: machine for machine, _, drive in owner.drives() if (record := record_of(drive))}
         has_losses = not owner.ledger.is_whole and any(each.kind is ProblemKind.UNREADABLE for each in health.problems)
@@ -214,13 +214,13 @@ class Rest:
             return f"files are not stored as is set: {coding.obstacle}"
 
         drives = len(list(owner.drives()))
-        voters = [disk_of(member.name) for member in seats.members if member.voter and member.alive]
-        has_all_members = len(seats.members) == len(voters) == min(VOTERS, drives)
+        voters = [disk_of(member.name) for member in membership.members if member.voter and member.alive]
+        has_all_members = len(membership.members) == len(voters) == min(VOTERS, drives)
         is_spread = len({places.get(name) for name in voters}) == min(VOTERS, len(owner.machines))
         if not (has_all_members and is_spread):
-            return f"the members are {[member.name for member in seats.members]}"
-        if drives > len(nodes) and not is_metadata_disk(disk_of(seats.leader or "")):
-            return f"{seats.leader} leads, although there is a metadata disk"
+            return f"the members are {[member.name for member in membership.members]}"
+        if drives > len(nodes) and not is_metadata_disk(disk_of(membership.leader or "")):
+            return f"{membership.leader} leads, although there is a metadata disk"
         return ""
 
     async def _clear_removed_disks(self, nodes: list[NodeInfo], health: Health) -> None:
@@ -252,10 +252,10 @@ class Rest:
         return allowed
 
 
-def _advised(health: Health, *words: str) -> list[str]:
+def _advised(health: Health, *argv: str) -> list[str]:
     """The arguments of the commands that status prints, and that begin with these words."""
     commands = [command for problem in health.problems for step in problem.advice for command in step.commands]
-    return [name for command in commands if command[: len(words)] == words for name in command[len(words) :]]
+    return [name for command in commands if command[: len(argv)] == argv for name in command[len(argv) :]]
 
 
 def _unused_clones(machine: ServedMachine) -> list[str]:

@@ -72,8 +72,8 @@ class Changes:
                 await self.read(files, name)
             except DFSError as error:
                 self._violated(f"{name!r} could not be read after all was well again: {error}")
-        for sentence in self.history.violations():
-            self._violated(sentence)
+        for message in self.history.violations():
+            self._violated(message)
 
     async def read(self, files: Client, name: str) -> None:
         look = self.history.begin(name, "read", always)

@@ -50,7 +50,7 @@ def _plan_of(seed: int) -> Plan:
     settings = evolve(settings, shares_disks=Dice(World(seed).random("shared disks")).chance(0.5))
     settings = evolve(settings, has_holes=Dice(World(seed).random("holes")).chance(0.75))
     settings = evolve(settings, convert_above=Dice(World(seed).random("store growth")).pick([0] * 6 + [30, 100]))
-    settings = evolve(settings, short_ways=Dice(World(seed).random("short ways")).chance(0.4))
+    settings = evolve(settings, short_circuit=Dice(World(seed).random("short ways")).chance(0.4))
     settings = evolve(settings, fast_shards=Dice(World(seed).random("fast shards")).chance(0.6))
     if changers:
         settings = evolve(settings, keep_deleted=dice.pick([0.0, 3.0, 3.0]))
@@ -79,11 +79,11 @@ def coding_plan_of(seed: int) -> Plan:
     return evolve(plan, clients=1, think=0.3, past_changers=seed % 2)
 
 
-def short_ways_plan_of(seed: int) -> Plan:
+def short_circuit_plan_of(seed: int) -> Plan:
     """A short run of two clients that use shared memory and the files of chunk servers.  Every other seed codes."""
     plan = evolve(_short(_plan_of(seed)), clients=2, think=0.3, past_changers=0)
     plan = with_coding(plan, seed) if seed % 2 else plan
-    return evolve(plan, settings=evolve(plan.settings, short_ways=True), any_member=0.0)
+    return evolve(plan, settings=evolve(plan.settings, short_circuit=True), any_member=0.0)
 
 
 def health_plan_of(seed: int) -> Plan:
@@ -107,7 +107,7 @@ def _short(plan: Plan) -> Plan:
 FOCUS: dict[str, Callable[[int], Plan]] = {
     "history": history_plan_of,
     "coding": coding_plan_of,
-    "short-ways": short_ways_plan_of,
+    "short-ways": short_circuit_plan_of,
     "health": health_plan_of,
 }
 """The plans of ``dfs sim --focus``."""

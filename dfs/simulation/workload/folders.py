@@ -67,8 +67,8 @@ class FolderChanges:
                 self._violated("the rename of a large folder lost or doubled names")
         except DFSError as error:
             self._violated(f"the folders could not be used after all was well again: {error}")
-        for sentence in self._history.violations():
-            self._violated(sentence)
+        for message in self._history.violations():
+            self._violated(message)
 
     # ---- the acts
 

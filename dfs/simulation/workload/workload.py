@@ -116,7 +116,7 @@ class Workload:
             await work.finish(reader.files)
         await self.durability.settled(SETTLE)
         self.durability.stop()
-        self._judge_ends()
+        self._check_exits()
         metadata_history = cluster.metadata_history
         for violation in (*self.faults.context.violations, *self.history.violations(), *metadata_history.violations()):
             self.durability.violated(violation)
@@ -405,7 +405,7 @@ class Workload:
         if not any(operation.outcome is Outcome.DONE for operation in self.history.of("last/write")):
             self.durability.violated("a fresh write failed though all was well again")
 
-    def _judge_ends(self) -> None:
+    def _check_exits(self) -> None:
         """Check that no server ended by itself without a fault that explains it."""
         context = self.faults.context
         for name, node in self.cluster.nodes.items():
@@ -444,13 +444,13 @@ def run_plan(seed: int, plan: Plan, write_trace: Callable[[str], Any] | None = N
         workload = Workload(world, plan)
         durability = workload.durability
         try:
-            most = plan.seconds + plan.pace[1] + plan.think + GIVE_UP
-            world.run_until(Deferred.fromCoroutine(workload.run()), most)
+            limit = plan.seconds + plan.pace[1] + plan.think + GIVE_UP
+            world.run_until(Deferred.fromCoroutine(workload.run()), limit)
         except (TimedOut, AssertionError) as error:
             durability.violated(f"the run did not end well: {error}")
         durability.stop()
-    for sentence in logs.failures:
-        durability.violated(sentence)
+    for message in logs.failures:
+        durability.violated(message)
     faults = workload.faults.context
     return result_of(world, began, faults.counts, workload.counts, durability.violations, faults.schedule)
 

@@ -141,16 +141,16 @@ class SimulatedSocket:
     def send(self, content: bytes | memoryview) -> int:
         if self._error or self.state != "connected" or self._fin_sent:
             raise os_error(self._error or errno.EPIPE)
-        room = self.network.window - self.unread
-        if room <= len(content):  # the window is full now: wait to be told what was read
+        free = self.network.window - self.unread
+        if free <= len(content):  # the window is full now: wait to be told what was read
             self.blocked = True
             if self.peer is not None:
                 self.peer.give_credit()
-        if room <= 0:
+        if free <= 0:
             raise os_error(errno.EWOULDBLOCK)
         if not content:  # Twisted asks for this when it closes
             return 0
-        accepted = bytes(content if len(content) <= room else content[:room])
+        accepted = bytes(content if len(content) <= free else content[:free])
         self.unread += len(accepted)
         if self._sent == self._arrived:
             self._busy_since = self.network.clock.now

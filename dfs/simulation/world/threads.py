@@ -76,7 +76,7 @@ class SimulatedWorkers:
         waiter: Deferred[None] = Deferred()
         self._waiters.append(waiter)
         if self.ended:
-            self._threads.later(0.0, self._tell_ended)
+            self._threads.later(0.0, self._notify_ended)
         return waiter
 
     def _start(self) -> None:
@@ -110,9 +110,9 @@ class SimulatedWorkers:
         self._start()
         done.callback(result)  # a Failure makes it an errback
         if self.ended:
-            self._tell_ended()
+            self._notify_ended()
 
-    def _tell_ended(self) -> None:
+    def _notify_ended(self) -> None:
         waiters = self._waiters
         self._waiters = []
         for waiter in waiters:

@@ -217,7 +217,7 @@ class OutcomeTests(ChangeCase):
 
 
 class SharedMemoryTests(ChangeCase):
-    settings = ClusterSettings(short_ways=True)
+    settings = ClusterSettings(short_circuit=True)
     test_uploads = OutcomeTests.test_uploads
 
 

@@ -53,51 +53,51 @@ class RaftCheckTests(SynchronousTestCase):
 
     def test_all_is_well(self) -> None:
         """Leaders of different terms with the same committed prefix are as they should be."""
-        self.watch.look("a", committed(leading(core(1, 1)), 2))
-        self.watch.look("b", committed(core(1, 1), 1))
-        self.watch.look("b", leading(core(1, 1, 2, term=2)))
+        self.watch.check("a", committed(leading(core(1, 1)), 2))
+        self.watch.check("b", committed(core(1, 1), 1))
+        self.watch.check("b", leading(core(1, 1, 2, term=2)))
         self.assertEqual(self.violations, [])
 
     def test_two_leaders(self) -> None:
         """Two leaders of one term are a violation."""
-        self.watch.look("a", leading(core()))
-        self.watch.look("b", leading(core()))
+        self.watch.check("a", leading(core()))
+        self.watch.check("b", leading(core()))
         self.found("election safety")
 
     def test_vote_changes(self) -> None:
         """R01: a vote that was on the disk changes in its term, over a restart."""
-        self.watch.look("a", core(vote="b"))
+        self.watch.check("a", core(vote="b"))
         self.watch.gone("a")
-        self.watch.look("a", core(vote="c"))
+        self.watch.check("a", core(vote="c"))
         self.found("one vote")
 
     def test_term_goes_back(self) -> None:
         """R03: a term that was on the disk goes back."""
-        self.watch.look("a", core(term=2))
-        self.watch.look("a", core(term=1))
+        self.watch.check("a", core(term=2))
+        self.watch.check("a", core(term=1))
         self.found("one vote")
 
     def test_logs_differ(self) -> None:
         """Entries of one index and term with other bytes before them are a violation."""
-        self.watch.look("a", core(1, 1))
-        self.watch.look("b", core(1, 1, salt=1))
+        self.watch.check("a", core(1, 1))
+        self.watch.check("b", core(1, 1, salt=1))
         self.found("log matching")
 
     def test_leader_lacks_an_entry(self) -> None:
         """A leader of a later term without what was committed is a violation."""
-        self.watch.look("a", committed(core(1, 1), 2))
-        self.watch.look("b", leading(core(1, term=2)))
+        self.watch.check("a", committed(core(1, 1), 2))
+        self.watch.check("b", leading(core(1, term=2)))
         self.found("leader completeness")
 
     def test_committed_twice(self) -> None:
         """An index that is committed with entries of two terms is a violation."""
-        self.watch.look("a", committed(core(1, 1), 2))
-        self.watch.look("b", committed(core(1, 2, term=2), 2))
+        self.watch.check("a", committed(core(1, 1), 2))
+        self.watch.check("b", committed(core(1, 2, term=2), 2))
         self.found("has committed entry 2 of term 2, not 1")
 
     def test_commit_goes_back(self) -> None:
         """R18: the commit index of one process goes back."""
         member = core(1, 1)
-        self.watch.look("a", committed(member, 2))
-        self.watch.look("a", committed(member, 1))
+        self.watch.check("a", committed(member, 2))
+        self.watch.check("a", committed(member, 1))
         self.found("had committed entry 2")

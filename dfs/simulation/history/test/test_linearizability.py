@@ -13,15 +13,15 @@ from dfs.simulation.history.linearizability import Verdict, explain
 
 @frozen
 class Write:
-    """Or, with ``is_look``, a read of that value."""
+    """Or, with ``is_read``, a read of that value."""
 
     began: int
     ended: int | None
     value: int
-    is_look: bool
+    is_read: bool
 
     def after(self, state: int) -> tuple[bool, int]:
-        return (state == self.value, state) if self.is_look else (True, self.value)
+        return (state == self.value, state) if self.is_read else (True, self.value)
 
 
 def by_hand(operations: list[Write]) -> bool:

@@ -54,7 +54,7 @@ def rename(name: str, target: str, replace: bool = False) -> RenameFile:
 
 
 DELETE = DeleteFile(OPERATION, "n", None)
-LOOK = GetFile("n", None)
+GET_FILE = GetFile("n", None)
 
 
 class MetadataHistoryTests(SynchronousTestCase):
@@ -73,7 +73,7 @@ class MetadataHistoryTests(SynchronousTestCase):
 
     def test_errors_keep_no_frames(self) -> None:
         """A refusal is kept without the frames that it was raised through: a long run's memory stays flat."""
-        asked = self.begin(LOOK)
+        asked = self.begin(GET_FILE)
         try:
             raise FileNotFound("no such file")
         except FileNotFound as error:
@@ -90,14 +90,14 @@ class MetadataHistoryTests(SynchronousTestCase):
 
     def test_plain_life(self) -> None:
         """Created, committed, seen, deleted, gone, created again."""
-        self.did(LOOK, FileNotFound(""))
+        self.did(GET_FILE, FileNotFound(""))
         self.uploaded(1)
         self.did(create(), FileExists(""))
-        self.did(LOOK, info(1))
+        self.did(GET_FILE, info(1))
         self.did(DELETE, info(1))
-        self.did(LOOK, FileNotFound(""))
+        self.did(GET_FILE, FileNotFound(""))
         self.uploaded(2)
-        self.did(LOOK, info(2))
+        self.did(GET_FILE, info(2))
         self.assertTrue(self.right())
 
     def test_commit_resurrects(self) -> None:
@@ -112,7 +112,7 @@ class MetadataHistoryTests(SynchronousTestCase):
         self.uploaded(1)
         self.did(DELETE, info(1))
         self.uploaded(2)
-        self.did(LOOK, info(1))
+        self.did(GET_FILE, info(1))
         self.assertFalse(self.right())
 
     def test_renamed(self) -> None:
@@ -120,17 +120,17 @@ class MetadataHistoryTests(SynchronousTestCase):
         self.uploaded(1)
         self.did(rename("n", "m"), info(1, "m"))
         self.did(GetFile("m", None), info(1, "m"))
-        self.did(LOOK, FileNotFound(""))
+        self.did(GET_FILE, FileNotFound(""))
         self.did(commit(1), info(1, "m"))  # said again
         self.did(rename("m", "n"), info(1))
-        self.did(LOOK, info(1))
+        self.did(GET_FILE, info(1))
         self.assertTrue(self.right())
 
     def test_renamed_and_still_there(self) -> None:
         """S25: an answer of before the rename, after it."""
         self.uploaded(1)
         self.did(rename("n", "m"), info(1, "m"))
-        self.did(LOOK, info(1))
+        self.did(GET_FILE, info(1))
         self.assertFalse(self.right())
 
     def test_renamed_and_lost(self) -> None:
@@ -171,10 +171,10 @@ class MetadataHistoryTests(SynchronousTestCase):
         cannot be explained."""
         self.uploaded(1)
         self.begin(DELETE)
-        self.did(LOOK, FileNotFound(""))
+        self.did(GET_FILE, FileNotFound(""))
         self.uploaded(2)
         self.assertTrue(self.right())
-        self.did(LOOK, FileNotFound(""))
+        self.did(GET_FILE, FileNotFound(""))
         self.assertFalse(self.right())
 
     def test_pages(self) -> None:
@@ -192,7 +192,7 @@ class MetadataHistoryTests(SynchronousTestCase):
     def test_a_file_never_changes(self) -> None:
         """Two answers about one id that differ are a violation."""
         self.uploaded(1)
-        self.did(LOOK, info(1, size=7))
+        self.did(GET_FILE, info(1, size=7))
         self.assertFalse(self.right())
 
     def test_what_was_committed_is_told(self) -> None:
@@ -200,7 +200,7 @@ class MetadataHistoryTests(SynchronousTestCase):
         self.did(create(), granted(1))
         told = FileInfo("n", FileId(1), 999, b"d" * 32, 3, 65536, 0, 0)
         self.did(CommitFile(OPERATION, FileId(1), 1, 10, 1, b"d" * 32), told)
-        self.did(LOOK, told)
+        self.did(GET_FILE, told)
         self.assertFalse(self.right())
 
     def test_impossible_pages(self) -> None:
@@ -225,7 +225,7 @@ class MetadataHistoryTests(SynchronousTestCase):
     def test_overlapping(self) -> None:
         """Two that overlap may be in either order."""
         self.uploaded(1)
-        delete, look = self.begin(DELETE), self.begin(LOOK)
+        delete, look = self.begin(DELETE), self.begin(GET_FILE)
         self.metadata_history.end(look, FileNotFound(""))
         self.metadata_history.end(delete, info(1))
         self.assertTrue(self.right())
@@ -245,7 +245,7 @@ class BatchTests(SynchronousTestCase):
         self.successResultOf(
             RecordedCaller(caller, metadata_history, "c", lambda: 0.0).call(request).addErrback(lambda _: None)
         )
-        metadata_history.end(_begun(metadata_history, LOOK), info(1))
+        metadata_history.end(_begun(metadata_history, GET_FILE), info(1))
         return metadata_history.violations()
 
     def test_parts(self) -> None:
@@ -259,7 +259,7 @@ class BatchTests(SynchronousTestCase):
         """A file that could not be opened says that nobody had the name."""
         metadata_history = MetadataHistory()
         missing = FilesOpened((OpenedFile(None, None),))
-        for asked, answered in (STORE, FilesStored((1,), 3)), (OpenFiles((LOOK,)), missing):
+        for asked, answered in (STORE, FilesStored((1,), 3)), (OpenFiles((GET_FILE,)), missing):
             caller: Any = FixedCaller(answered)
             self.successResultOf(RecordedCaller(caller, metadata_history, "c", lambda: 0.0).call(asked))
         self.assertNotEqual(metadata_history.violations(), [])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.simulation.runs.report import TOLD, Totals, lines
+from dfs.simulation.runs.report import MAX_REPORTED_VIOLATIONS, Totals, lines
 from dfs.simulation.runs.run import Run, check_scenario, parse_keep, parse_seeds
 from dfs.simulation.workload.draw import calm_plan_of, plan_of
 from dfs.simulation.workload.plan import Result
@@ -64,9 +64,9 @@ class ReportTests(SynchronousTestCase):
 
     def test_a_failing_run_prints_what_repeats_it(self) -> None:
         """A violation is told with the one command that repeats it."""
-        told = lines(Run(4, "S24"), result(4, "two leaders"))
-        self.assertIn("  VIOLATION two leaders", told)
-        self.assertEqual(told[-1], "  repeat it: dfs sim --seed 4 --scenario S24")
+        reported = lines(Run(4, "S24"), result(4, "two leaders"))
+        self.assertIn("  VIOLATION two leaders", reported)
+        self.assertEqual(reported[-1], "  repeat it: dfs sim --seed 4 --scenario S24")
 
     def test_a_good_run(self) -> None:
         """A run without a violation is one line, and the last lines sum up."""
@@ -102,7 +102,7 @@ class ReportTests(SynchronousTestCase):
     def test_violations_are_bounded(self) -> None:
         """A long run full of violations counts all and keeps the first."""
         totals = Totals()
-        for seed in range(TOLD):
+        for seed in range(MAX_REPORTED_VIOLATIONS):
             totals.add(result(seed, "one", "two"), "")
-        self.assertEqual(totals.violated, 2 * TOLD)
-        self.assertEqual(len(totals.document()["violations"]), TOLD)
+        self.assertEqual(totals.violated, 2 * MAX_REPORTED_VIOLATIONS)
+        self.assertEqual(len(totals.document()["violations"]), MAX_REPORTED_VIOLATIONS)

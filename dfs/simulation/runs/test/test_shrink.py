@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.simulation.faults import Decision
 from dfs.simulation.runs.run import Run
-from dfs.simulation.runs.shrink import TRIES, Shrinker, ddmin, kind_of, told
+from dfs.simulation.runs.shrink import TRIES, Shrinker, ddmin, kind_of, summary_lines
 from dfs.simulation.workload.plan import Result
 
 
@@ -65,7 +65,7 @@ class ShrinkerTests(SynchronousTestCase):
         run = Run(2, clients=3, seconds=20.0)
         shrinker = self.shrink(Life(), run)
         self.assertEqual(shrinker.best, Run(2, keep=frozenset({3, 17}), clients=1, seconds=6.1))
-        listing = told(shrinker)
+        listing = summary_lines(shrinker)
         self.assertIn("  fault 3: 0.900 kill meta-1", listing)
         self.assertEqual(listing[-1], "  repeat it: dfs sim --seed 2 --keep 3,17 --clients 1 --phase 6.1")
 

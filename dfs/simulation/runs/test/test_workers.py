@@ -40,7 +40,7 @@ class FakeRun(Run):
 class WorkersTests(SynchronousTestCase):
     """run_in_order"""
 
-    def told(self, runs: Iterable[Run], jobs: int = 2) -> list[Result]:
+    def results(self, runs: Iterable[Run], jobs: int = 2) -> list[Result]:
         return [result for _, results in run_in_order(runs, jobs) for result in results]
 
     def tearDown(self) -> None:
@@ -53,22 +53,22 @@ class WorkersTests(SynchronousTestCase):
         os.mkfifo(path)
         met = [FakeRun(0, path=path, kind="waits"), FakeRun(1), FakeRun(2), FakeRun(3, path=path, kind="wakes")]
         with closing(run_in_order(chain(met, (FakeRun(seed) for seed in count(4))), 2)) as results:
-            told = [result for _, (result,) in islice(results, 20)]
-        self.assertEqual([result.seed for result in told], list(range(20)))
-        self.assertEqual(len({result.trace for result in told}), 2)
+            reported = [result for _, (result,) in islice(results, 20)]
+        self.assertEqual([result.seed for result in reported], list(range(20)))
+        self.assertEqual(len({result.trace for result in reported}), 2)
 
     def test_one_job_is_this_process(self) -> None:
         """With one job there is no other process."""
-        results = self.told([FakeRun(0), FakeRun(1)], jobs=1)
+        results = self.results([FakeRun(0), FakeRun(1)], jobs=1)
         self.assertEqual({result.trace for result in results}, {str(os.getpid())})
 
     def test_a_run_that_breaks(self) -> None:
         """An error of the simulator itself is raised here, with its place and the run's command."""
-        error = self.assertRaises(WorkerFailed, self.told, [FakeRun(0), FakeRun(1, kind="breaks")])
+        error = self.assertRaises(WorkerFailed, self.results, [FakeRun(0), FakeRun(1, kind="breaks")])
         self.assertIn("dfs sim --seed 1", str(error))
         self.assertIn("deep inside", str(error))
 
     def test_a_worker_that_dies(self) -> None:
         """A worker that is gone is an error, not a run that is waited for."""
-        error = self.assertRaises(WorkerFailed, self.told, [FakeRun(0), FakeRun(1, kind="dies")])
+        error = self.assertRaises(WorkerFailed, self.results, [FakeRun(0), FakeRun(1, kind="dies")])
         self.assertIn("dfs sim --seed 1", str(error))

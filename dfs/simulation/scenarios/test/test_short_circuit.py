@@ -38,7 +38,7 @@ class ShortCircuitScenarios(ScenarioCase):
             "the leader is killed under a batch of shards",
             "a rebuild from a batch of shards",
         ):
-            self.play("S68", name, short_ways=True)
+            self.play("S68", name, short_circuit=True)
 
     def test_memory_changes_after_the_proof(self):
         """A byte that changes once its shard is proven fails its CRC at the server (S83)."""
@@ -95,7 +95,7 @@ class ShortCircuitScenarios(ScenarioCase):
         self.run_script(script)
 
     def run_script(self, script):
-        self.assertEqual(run_scenario(Scenario("S83", "", script, short_circuit.BESIDE), SEED).violations, ())
+        self.assertEqual(run_scenario(Scenario("S83", "", script, short_circuit.ONE_MACHINE), SEED).violations, ())
 
     def test_asked_again(self):
         """A request whose answer was lost gets its first answer, even if the memory cannot be read any more (S26)."""

@@ -90,14 +90,14 @@ def as_served(alarm: m.Alarm) -> m.Alarm:
         number = int(found[2])
         return f"nas{'abcd'[number - 1]}-{number}{'.m1' if found[1] == 'meta' else ''}"
 
-    subject, sentence = (re.sub(r"(chunk|meta)-(\d)", rename, text) for text in (alarm.subject, alarm.sentence))
-    subject, sentence = (re.sub(r"\.m\d", ".m1", text) for text in (subject, sentence))
+    subject, message = (re.sub(r"(chunk|meta)-(\d)", rename, text) for text in (alarm.subject, alarm.sentence))
+    subject, message = (re.sub(r"\.m\d", ".m1", text) for text in (subject, message))
     if member := re.match(r"nas.-(\d)\.m1", subject):
-        sentence = re.sub(r"/data\b(?!\.)|/drive/metadata", f"/mnt/{member[1]}/metadata", sentence)
+        message = re.sub(r"/data\b(?!\.)|/drive/metadata", f"/mnt/{member[1]}/metadata", message)
     if alarm.kind == m.ProblemKind.SPLIT_BRAIN:
-        sentence = re.sub(r"[\d.]+$", HOSTS["a"], sentence.replace(subject, HOSTS["d"]))
+        message = re.sub(r"[\d.]+$", HOSTS["a"], message.replace(subject, HOSTS["d"]))
         subject = HOSTS["d"]
-    return evolve(alarm, subject=subject, sentence=sentence)
+    return evolve(alarm, subject=subject, sentence=message)
 
 
 def from_tests() -> list[Problem]:
@@ -110,9 +110,9 @@ def from_tests() -> list[Problem]:
         found.append(shown(*arguments))
         return found[-1]
 
-    def note_alarm(alarms: Alarms, kind: m.ProblemKind, subject: str, sentence: str, *more: Any, **named: Any) -> None:
-        raised.setdefault(kind, m.Alarm(kind.value, subject, sentence))
-        set_alarm(alarms, kind, subject, sentence, *more, **named)
+    def note_alarm(alarms: Alarms, kind: m.ProblemKind, subject: str, message: str, *more: Any, **named: Any) -> None:
+        raised.setdefault(kind, m.Alarm(kind.value, subject, message))
+        set_alarm(alarms, kind, subject, message, *more, **named)
 
     others = test_advice.ELSEWHERE
     kinds = [kind for kind, name in others.items() if isinstance(kind, m.ProblemKind) and ".functional." not in name]

@@ -71,7 +71,7 @@ class AdviceCase(ForkCase):
     def tearDown(self):
         self.assertEqual(self.ended, set(getattr(self, self._testMethodName).troubles))
 
-    def look(self, is_enough):
+    def poll_health(self, is_enough):
         """The first status of the first machine for which this holds."""
         end = self.world.clock.now + TIMEOUT
         while True:
@@ -91,7 +91,7 @@ class AdviceCase(ForkCase):
                 return []
             return [each for each in health.problems if each.kind is kind and words in each.message]
 
-        problem = found(self.look(found))[0]
+        problem = found(self.poll_health(found))[0]
         for step in problem.advice:
             for line in step.lines():
                 parse(shlex.split(line)[1:])
@@ -101,7 +101,7 @@ class AdviceCase(ForkCase):
     def assert_ends(self):
         """The problem that was last shown goes, and no other one hides it."""
         trouble, kind = self.seen
-        self.look(lambda health: health.is_serving and health.is_complete and kind not in kinds_of(health))
+        self.poll_health(lambda health: health.is_serving and health.is_complete and kind not in kinds_of(health))
         self.ended.add(trouble)
 
     def type(self, step):
@@ -151,7 +151,7 @@ class OutageTests(AdviceCase):
             self.do(nas.state.last_served.write())
             self.put_back(image, nas, *nas.drives, with_memory=False)
             problem = self.shown(Cause.OLD_STATE)
-            self.assertEqual(nas.told[-1], problem.message)
+            self.assertEqual(nas.messages[-1], problem.message)
             self.assertNotIn("Bring back", problem.message)
             self.type(problem.advice[-1])
             self.assert_ends()
@@ -411,7 +411,7 @@ class MachineTests(AdviceCase):
         self.assertIn(odd.config.node, command)
         self.assertEqual(self.type(Advice("", commands=(tuple(command.split()),))), 0)
         self.assert_ends()
-        health = self.look(lambda health: sum(member.is_voter for member in health.layout.members) == 3)
+        health = self.poll_health(lambda health: sum(member.is_voter for member in health.layout.members) == 3)
         self.assertNotIn(odd.config.node, [member.name for member in health.layout.members])
 
     @ends(Kind.READ_ONLY)

@@ -88,7 +88,7 @@ class RecoveredElsewhereTests(BranchCase):
         first.start()
         self.wait(4 * DEAD_AFTER)
         self.assertEqual((first.state.config.epoch, self.do(self.owner.health(first))), (0, None))
-        self.assertIn(f"were used separately, and {self.third.host.ip} lacks changes", first.told[-1])
+        self.assertIn(f"were used separately, and {self.third.host.ip} lacks changes", first.messages[-1])
         return first
 
     def test_minority_waits_until_the_recovery_is_kept(self):
@@ -101,7 +101,7 @@ class RecoveredElsewhereTests(BranchCase):
     def test_minority_is_chosen(self):
         """The command in its log is enough: the recovery follows, and its file is added (S86)."""
         first = self.first_returns_alone()
-        self.do(self.owner.recover(first, re.findall(r"--from (\S+)", first.told[-1])[0]))
+        self.do(self.owner.recover(first, re.findall(r"--from (\S+)", first.messages[-1])[0]))
         self.wait()
         self.assert_one_branch([first, self.third])
         self.assertEqual(self.names_at(self.third)[0], self.name)

@@ -128,7 +128,7 @@ class ServedTests(CheckCase):
     def test_step_back(self):
         """A machine that holds an upload must not serve a state without it."""
         nas = self.machine(1)
-        self.do(self.owner.look_around())
+        self.do(self.owner.inspect_machines())
         older = evolve(self.ask(self.owner.served_state), names=())
         self.owner.served.observe(nas, older, [])
         (violation,) = self.hunt.violations
@@ -153,7 +153,7 @@ class RestTests(CheckCase):
             self.wait(0.05)
         nas.mount(disk.path)
 
-        self.do(Rest(self.owner, Counter(), lambda: False).reach(other_side=False, work=None))
+        self.do(Rest(self.owner, Counter(), lambda: False).reach(other_branch=False, work=None))
         self.assertEqual(disk.problem, "")
 
 

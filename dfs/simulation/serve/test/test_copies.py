@@ -5,7 +5,7 @@ from dfs.protocol.values import CHUNK_SIZE
 from dfs.simulation.serve.test.test_recovery import ONE, ServeCase
 
 
-class RoomTests(ServeCase):
+class FreeSpaceTests(ServeCase):
     def copies_after_growth(self, nas, name):
         """The file fills nine tenths of the only disk's room.  Then a large disk is added, and uploads must work."""
         self.write(name, bytes(10 * CHUNK_SIZE))
@@ -22,7 +22,7 @@ class RoomTests(ServeCase):
         """Each new file would need a copy on the disk that is nearly full."""
         nas = self.machine(1)
         self.assertEqual(self.copies_after_growth(nas, "large"), 1)
-        self.assertIn("too little free space for 2 copies", "".join(nas.told))
+        self.assertIn("too little free space for 2 copies", "".join(nas.messages))
 
     def test_folder_with_its_own_redundancy(self):
         """Its files get no further copy, so they need no room for one."""

@@ -42,7 +42,7 @@ class ForkEvidenceTests(DataDiskCase):
         self.put_back(image, nas, *members)
         self.assertEqual(len(self.forks()), 1)
         self.wait(120.0)
-        self.assertTrue(self.do(self.owner.choose(other_side=False)))
+        self.assertTrue(self.do(self.owner.choose(other_branch=False)))
         self.wait()
         found = self.ask(self.owner.read_all)
         self.assertEqual(([found.get(name) for name in names], self.forks()), ([name.encode() for name in names], []))

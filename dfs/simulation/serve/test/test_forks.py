@@ -99,14 +99,14 @@ class PutBackTests(ForkCase):
         self.assertEqual((len(self.forks()), name in self.names()), (1, False))
         self.assertNotIn("has every change", "".join(nas.log))
 
-        self.assertTrue(self.do(self.owner.choose(other_side=True)))
+        self.assertTrue(self.do(self.owner.choose(other_branch=True)))
         self.wait()
         self.assertEqual((self.forks(), self.names()), ([], [name, "files/01"]))
 
     def test_choice_is_changed(self):
         """Each time the side that is chosen keeps its names, and gets the files of the other (S85)."""
         nas, files = self.two_of_three_put_back(), ["files/01", "files/02"]
-        self.assertTrue(self.do(self.owner.choose(other_side=True)))
+        self.assertTrue(self.do(self.owner.choose(other_branch=True)))
         self.wait()
         self.assertEqual((self.names(), self.forks()), ([f"files/00{RENAMED}", *files], []))
         self.do(self.owner.recover(nas, f"{ONE}/{SET_ASIDE}"))
@@ -119,11 +119,11 @@ class PutBackTests(ForkCase):
         nas = self.two_of_three_put_back()
         nas.pull(THREE)
         self.wait(1.0)
-        self.do(self.owner.choose(other_side=False))
+        self.do(self.owner.choose(other_branch=False))
         self.assertRegex(nas.refusals[-1], "the fork is still open: the chunk server at .*:7103 does not answer")
         nas.mount(THREE)
         self.wait()
-        self.assertTrue(self.do(self.owner.choose(other_side=False)))
+        self.assertTrue(self.do(self.owner.choose(other_branch=False)))
         self.assertEqual(self.names(), ["files/00", "files/01", "files/02"])
 
     def test_choice_names_a_dead_disk(self):
@@ -131,15 +131,15 @@ class PutBackTests(ForkCase):
         nas = self.two_of_three_put_back()
         nas.pull(THREE)
         self.wait()
-        self.do(self.owner.choose(other_side=False))
-        self.assertRegex("".join(nas.told), "the fork has ended.* These disks were not asked: nasa-3")
+        self.do(self.owner.choose(other_branch=False))
+        self.assertRegex("".join(nas.messages), "the fork has ended.* These disks were not asked: nasa-3")
 
     def test_choice_asks_a_full_disk(self):
         """The file that only this disk has comes back (S85)."""
         nas = self.two_of_three_put_back()
         nas.drives[THREE].files.fill(0)
         self.wait(1.0)
-        self.do(self.owner.choose(other_side=False))
+        self.do(self.owner.choose(other_branch=False))
         self.assertEqual(self.names(), ["files/00", "files/01", "files/02"])
 
     def test_same_name_on_both_sides(self):
@@ -152,7 +152,7 @@ class PutBackTests(ForkCase):
         self.write("files/both", b"ours")
         nas.mount(THREE)
         self.wait()
-        self.do(self.owner.choose(other_side=False))
+        self.do(self.owner.choose(other_branch=False))
         self.wait()
         found = self.ask(self.owner.read_all)
         self.assertEqual([found[name] for name in found if "both" in name], [b"ours", b"theirs"])
@@ -163,7 +163,7 @@ class PutBackTests(ForkCase):
         self.ask(lambda client: client.delete("files/00"))
         self.ask(lambda client: client.history.empty_trash())
         self.wait(120.0)
-        self.do(self.owner.choose(other_side=True))
+        self.do(self.owner.choose(other_branch=True))
         self.wait()
         self.assertEqual(self.ask(self.owner.read_all)[f"files/00{RENAMED}"], b"content")
 
@@ -185,7 +185,7 @@ class PutBackTests(ForkCase):
         self.wait(60.0)
         self.put_back(image, nas, ONE, with_memory=False)
         self.assertFalse(self.is_serving())
-        self.assertIn("The disks hold an older state", nas.told[-1])
+        self.assertIn("The disks hold an older state", nas.messages[-1])
         self.recover(nas)
         self.assertEqual((self.names(), self.forks()), (["files/00"], []))
 
@@ -223,7 +223,7 @@ class PutBackTests(ForkCase):
         lost.cut_power()
         self.put_back(image, founder, ONE)
         self.assertEqual((len(other.state.config.members), self.kept(other)), (3, []))
-        self.assertIn("Some disks were restored to an older state", other.told[-1])
+        self.assertIn("Some disks were restored to an older state", other.messages[-1])
         self.recover(other)
         self.assertEqual({*founder.state.config.members}, {*other.state.config.members})
         self.assertEqual((self.names()[0], self.forks()), (name, []))
@@ -426,7 +426,7 @@ class PutBackTests(ForkCase):
         self.wait()
         new.start()
         self.wait()
-        self.assertIn("Some disks were restored to an older state", new.told[-1])
+        self.assertIn("Some disks were restored to an older state", new.messages[-1])
         return old, new
 
     def test_parted_members_are_no_majority(self):
@@ -579,7 +579,7 @@ class CopyTests(ForkCase):
         nas = self.with_copy()
         self.boot(nas, TWO, ONE, is_reinstalled=True)
         self.assertEqual((self.names(), self.forks()), ([f"files/00{RENAMED}"], []))
-        self.assertIn("/mnt/2 is a clone or a second mount of /mnt/1 and is not used", nas.told)
+        self.assertIn("/mnt/2 is a clone or a second mount of /mnt/1 and is not used", nas.messages)
 
     def test_original_is_mounted_late(self):
         """The copy waits, and then makes way (S86)."""
@@ -618,7 +618,7 @@ class CopyTests(ForkCase):
         self.boot(nas, TWO, ONE)
         self.assertEqual((self.names(), len(self.forks())), ([f"files/00{RENAMED}"], 1))
         self.assertIn("files that only the clone has are not added", self.forks()[0].message)
-        self.do(self.owner.choose(other_side=True))
+        self.do(self.owner.choose(other_branch=True))
         self.boot(nas, TWO, ONE)
         self.assertEqual((self.names(), self.forks()), (["files/00", "files/01"], []))
         (unused,) = self.do(self.owner.problems(ProblemKind.UNUSED_FOLDER))
@@ -649,5 +649,5 @@ class BaseTests(ForkCase):
         clone(image, files, f"{ROOT}/{METADATA}")
         self.boot(nas, THREE, is_reinstalled=True)
         self.recover(nas)
-        self.assertIn("restored from its backup", "".join(nas.told))
+        self.assertIn("restored from its backup", "".join(nas.messages))
         self.assertEqual((self.names(), self.kept(nas)), ([name], []))

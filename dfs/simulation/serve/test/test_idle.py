@@ -8,7 +8,7 @@ from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import disk_of
 from dfs.serve.idle import MAX_ROUND_INTERVAL
 from dfs.simulation.serve import launcher
-from dfs.simulation.serve.launcher import TICK
+from dfs.simulation.serve.launcher import RAFT_TICK
 from dfs.simulation.serve.owner import record_of
 from dfs.simulation.serve.test.test_recovery import ServeCase
 
@@ -89,7 +89,7 @@ class IdleTests(ServeCase):
         elected = self.seconds_until(lambda: self.leader() not in (None, former))
         restarted = elected + self.seconds_until(lambda: len(self.nas.launcher.members()) == 3)
         found = restarted + self.seconds_until(lambda: self.has_heard_all(self.leader()))
-        self.assertLess(elected, 3 * TICK)
+        self.assertLess(elected, 3 * RAFT_TICK)
         self.assertLess(restarted, 0.6)
         self.assertLess(found, HEARTBEAT + 0.1)
 
@@ -116,13 +116,13 @@ class IdleTests(ServeCase):
         roster = former.services.roster
         (number,) = (each for each in roster.numbers() if roster.name(each) == name)
 
-        self.nas.told.clear()
+        self.nas.messages.clear()
         self.nas.pull(path)
-        told = self.seconds_until(lambda: any(path in message for message in self.nas.told))
+        told = self.seconds_until(lambda: any(path in message for message in self.nas.messages))
         moved = told + self.seconds_until(lambda: self.leader() not in (None, former))
         suspect = self.seconds_until(lambda: self.leader().state(number) is NodeState.SUSPECT)
         dead = suspect + self.seconds_until(lambda: self.leader().state(number) is NodeState.DEAD)
         self.assertLess(told, 2.0)
-        self.assertLess(moved, 5.0 + 3 * TICK)
-        self.assertLess(moved + suspect, 5.0 + 3 * TICK)
+        self.assertLess(moved, 5.0 + 3 * RAFT_TICK)
+        self.assertLess(moved + suspect, 5.0 + 3 * RAFT_TICK)
         self.assertLess(moved + dead, 5.0 + DEAD_AFTER + 1.0)

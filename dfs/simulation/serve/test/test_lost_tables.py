@@ -50,8 +50,8 @@ class LostTablesTests(ServeCase):
                 if start.name in machine.state.config.members and node.up:
                     fail_a_check(node)
 
-    def told(self, words):
-        return sum(words in sentence for sentence in self.nas.told)
+    def count_messages(self, words):
+        return sum(words in message for message in self.nas.messages)
 
     def segments(self):
         return sum(name.startswith("log-") for name in self.nas.drives[ONE].files.list_folder(f"{FOLDER}/raft"))
@@ -68,7 +68,7 @@ class LostTablesTests(ServeCase):
         self.assertIn(ProblemKind.METADATA_DAMAGED, [each.kind for each in self.do(self.owner.health()).problems])
         self.wait(70.0)
         self.assertFalse(any(drive.files.exists(f"{FOLDER}/{ASIDE}") for drive in nas.drives.values()))
-        self.assertEqual((self.told("No change is missing"), self.told("--recover /")), (1, 0))
+        self.assertEqual((self.count_messages("No change is missing"), self.count_messages("--recover /")), (1, 0))
         self.assertEqual(nas.state.config.epoch, 0)
         self.store()
 
@@ -100,7 +100,7 @@ class LostTablesTests(ServeCase):
         self.damage()
         self.boot(nas, THREE)
         self.wait(100.0)
-        self.assertEqual((self.told("made anew"), self.told("Bring back")), (0, 1))
+        self.assertEqual((self.count_messages("made anew"), self.count_messages("Bring back")), (0, 1))
         nas.mount(ONE)
         self.wait()
         self.check_whole()
@@ -149,7 +149,9 @@ class LostTablesTests(ServeCase):
         self.patch(restore, "MAX_REPLAYS", 0)
         nas = self.with_stale_third()
         self.wait(100.0)
-        self.assertEqual((self.told("cannot repair it by itself"), self.told("looking for")), (1, 1))
+        self.assertEqual(
+            (self.count_messages("cannot repair it by itself"), self.count_messages("looking for")), (1, 1)
+        )
         self.recover(nas)
         self.check_whole()
 
@@ -162,7 +164,7 @@ class LostTablesTests(ServeCase):
         for _ in range(1500):  # it also takes the ballast that the member gives back
             files.fill(0)
             self.wait(0.01)
-        self.assertEqual(self.told("dfs then goes on by itself"), 1)
+        self.assertEqual(self.count_messages("dfs then goes on by itself"), 1)
         files.fill(files.capacity)
         self.wait()
         self.check_whole()
@@ -175,13 +177,13 @@ class LostTablesTests(ServeCase):
         self.damage()
         self.wait(200.0)
         self.assertFalse(self.is_serving())
-        self.assertRegex(nas.told[-1], "does not reach back .* `dfs serve --recover /mnt/1")
-        self.assertEqual((self.told("does not reach back"), self.told("looking for")), (1, 1))
+        self.assertRegex(nas.messages[-1], "does not reach back .* `dfs serve --recover /mnt/1")
+        self.assertEqual((self.count_messages("does not reach back"), self.count_messages("looking for")), (1, 1))
         files = nas.drives[ONE].files
         self.assertTrue(files.exists(f"{FOLDER}/tables/{DAMAGED}"))
         self.assertFalse(files.exists(f"{FOLDER}.restoring"))
         self.recover(nas)
-        self.assertEqual(self.told("restored from its backup"), 1)
+        self.assertEqual(self.count_messages("restored from its backup"), 1)
         self.assertTrue(self.is_serving())
 
     def test_again_and_again(self):
@@ -192,7 +194,7 @@ class LostTablesTests(ServeCase):
             self.damage(f"damage {number}")
             self.boot(nas, ONE)
         self.assertFalse(self.is_serving())
-        self.assertIn("3 times in a week", nas.told[-1])
+        self.assertIn("3 times in a week", nas.messages[-1])
         self.assertEqual(peek(nas.drives[ONE].files, f"{FOLDER}/{ASIDE}/{DAMAGED}"), b"damage 0")
         nas.host.wall_offset = WEEK
         self.boot(nas, ONE)

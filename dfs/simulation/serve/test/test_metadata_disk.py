@@ -43,8 +43,8 @@ class MetadataDiskTests(ServeCase):
         nas.leaves_out = True
         self.boot(nas, *nas.drives)
         self.assertEqual((self.seats()[0], self.problems()), (["nasa-1", "nasa-2", "nasa-3"], ""))
-        self.assertIn("--metadata /mnt/4 is left out", "".join(nas.told))
-        self.assertIn("the metadata has moved from /mnt/4", nas.told[-1])
+        self.assertIn("--metadata /mnt/4 is left out", "".join(nas.messages))
+        self.assertIn("the metadata has moved from /mnt/4", nas.messages[-1])
         self.finish()
 
     def test_dies(self):
@@ -75,9 +75,11 @@ class MetadataDiskTests(ServeCase):
         nas.leaves_out = True
         self.boot(nas, ONE, TWO)
         self.assertFalse(self.is_serving())
-        self.assertRegex(nas.told[-1], "with `--metadata /mnt/2` added.* lost for good.*`dfs serve --recover /mnt/1`")
+        self.assertRegex(
+            nas.messages[-1], "with `--metadata /mnt/2` added.* lost for good.*`dfs serve --recover /mnt/1`"
+        )
         self.recover(nas)
-        self.assertIn("It has every change", "".join(nas.told))
+        self.assertIn("It has every change", "".join(nas.messages))
         self.store()
         self.finish()
 
@@ -101,7 +103,7 @@ class MetadataDiskTests(ServeCase):
         self.assertIn("/mnt/4 has metadata too", nas.refusals[-1])
         nas.leaves_out = False
         self.recover(nas)
-        self.assertIn("goes on from the metadata on /mnt/4", "".join(nas.told))
+        self.assertIn("goes on from the metadata on /mnt/4", "".join(nas.messages))
         self.finish()
 
     def test_too_small(self):

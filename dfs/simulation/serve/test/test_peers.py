@@ -99,7 +99,7 @@ class PeerTests(SynchronousTestCase):
         self.assertTrue(self.do(self.owner.store(first, b"ours")))
         third.start()
         self.world.run(30)
-        self.assertTrue(self.do(self.owner.choose(other_side=True)))
+        self.assertTrue(self.do(self.owner.choose(other_branch=True)))
         self.world.run(30)
         self.assertEqual(self.do(self.owner.problems(ProblemKind.FORKED)), [])
         self.assertEqual(self.do(self.owner.names()), ["files/00", "files/01"])
@@ -156,9 +156,9 @@ class PeerTests(SynchronousTestCase):
         self.start(*self.pods)
         self.world.run(15)
         self.assertEqual((friend.state.cluster, stranger.state.key), (first.state.cluster, b""))
-        self.assertIn(f"{first.host.ip} has another DFS_PEER_SECRET", stranger.told[-1])
-        self.assertEqual(friend.told.count(f"the peer {stranger.host.ip} has another DFS_PEER_SECRET"), 1)
-        self.assertIn(f"the peer {first.host.ip} has other --peers", "".join(friend.told))
+        self.assertIn(f"{first.host.ip} has another DFS_PEER_SECRET", stranger.messages[-1])
+        self.assertEqual(friend.messages.count(f"the peer {stranger.host.ip} has another DFS_PEER_SECRET"), 1)
+        self.assertIn(f"the peer {first.host.ip} has other --peers", "".join(friend.messages))
 
     def test_no_secret(self):
         """A guest gets no invitation, and a client at the wrong port is told so."""
@@ -180,7 +180,7 @@ class PeerTests(SynchronousTestCase):
         self.start(first, second)
         self.world.run(15)
         self.assertEqual((first.is_announced, second.state.key), (True, b""))
-        self.assertIn("this one too", second.told[-1])
+        self.assertIn("this one too", second.messages[-1])
 
     def test_two_clusters(self):
         """A machine does not become ready while a peer has another cluster, also if a silent one delays the answers."""

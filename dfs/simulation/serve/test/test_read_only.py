@@ -13,7 +13,7 @@ from dfs.simulation.world.disk import SimulatedDisk
 class ReadOnlyTests(ServeCase):
     def disks(self, nas, *named, base=""):
         runtime, options = nas.host.runtime, ServeOptions(named, base=base)
-        cluster = read_only.ReadOnlyCluster(options, nas.system, nas.launcher, runtime, (), nas.told.append)
+        cluster = read_only.ReadOnlyCluster(options, nas.system, nas.launcher, runtime, (), nas.messages.append)
         self.do(cluster.find_disks())
         return cluster.disks
 
@@ -65,4 +65,4 @@ class ReadOnlyTests(ServeCase):
         """A start without a majority advises it before --recover."""
         nas = self.machine(3)
         self.boot(nas, ONE)
-        self.assertRegex(nas.told[-1], "`dfs serve --read-only .* /mnt/1 .* `dfs serve --recover /mnt/1")
+        self.assertRegex(nas.messages[-1], "`dfs serve --read-only .* /mnt/1 .* `dfs serve --recover /mnt/1")

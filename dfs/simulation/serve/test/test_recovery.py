@@ -133,7 +133,7 @@ class RecoveryTests(ServeCase):
         nas.pull(ONE)
         self.wait()
         self.store()
-        self.assertIn("goes on from that on /mnt/2, which has every change", "".join(nas.told))
+        self.assertIn("goes on from that on /mnt/2, which has every change", "".join(nas.messages))
         nas.plug(ONE)
         self.finish()
 
@@ -190,8 +190,8 @@ class RecoveryTests(ServeCase):
         self.boot(nas, ONE, TWO, THREE)
         self.wait()
         patch.restore()
-        self.assertIn("The metadata on /mnt/1, /mnt/2 and /mnt/3 is still being opened", nas.told[-1])
-        self.assertNotIn("--recover", "".join(nas.told))
+        self.assertIn("The metadata on /mnt/1, /mnt/2 and /mnt/3 is still being opened", nas.messages[-1])
+        self.assertNotIn("--recover", "".join(nas.messages))
 
         for member in nas.launcher.members():
             member.startService()
@@ -206,7 +206,7 @@ class RecoveryTests(ServeCase):
         self.store()
         self.boot(nas, ONE, is_reinstalled=True)
         self.assertFalse(self.is_serving())
-        self.assertIn("dfs serve --recover /mnt/1 /mnt/2", nas.told[-1])
+        self.assertIn("dfs serve --recover /mnt/1 /mnt/2", nas.messages[-1])
         self.finish()
         self.assertEqual(self.kept(nas), [])
 
@@ -236,7 +236,7 @@ class RecoveryTests(ServeCase):
         for _ in range(400):
             nas.drives[ONE].files.fill(0)
             self.wait(0.05)
-        self.assertIn("cannot go on with one metadata server", "".join(nas.told))
+        self.assertIn("cannot go on with one metadata server", "".join(nas.messages))
         nas.cut_power()
         self.finish()
 
@@ -290,7 +290,7 @@ class RecoveryTests(ServeCase):
         nas = self.recovered_on_the_third()
         self.boot(nas, ONE, TWO)
         self.assertFalse(self.is_serving())
-        self.assertRegex(nas.told[-1], "hold an older state .* Bring back /mnt/3 on nasa.*--read-only.*--recover")
+        self.assertRegex(nas.messages[-1], "hold an older state .* Bring back /mnt/3 on nasa.*--read-only.*--recover")
         self.finish()
         self.assertEqual(self.kept(nas), [])
 
@@ -299,7 +299,7 @@ class RecoveryTests(ServeCase):
         nas = self.recovered_on_the_third()
         self.boot(nas, ONE, TWO)
         self.recover(nas)
-        self.assertIn("Other changes from then on may be missing", "".join(nas.told))
+        self.assertIn("Other changes from then on may be missing", "".join(nas.messages))
         self.store()
         self.finish()
         self.assertIn(THREE, self.kept(nas))
@@ -353,7 +353,7 @@ class RecoveryTests(ServeCase):
         self.wait()
         self.boot(nas, THREE)
         self.recover(nas)
-        said = datetime.fromisoformat(re.search(r"last wrote there at ([-\d]+ [:\d]+)", "".join(nas.told))[1])
+        said = datetime.fromisoformat(re.search(r"last wrote there at ([-\d]+ [:\d]+)", "".join(nas.messages))[1])
         self.assertApproximates(said.timestamp(), pulled, 2.0)
 
     def test_two_recoveries(self):
@@ -403,7 +403,7 @@ class RecoveryTests(ServeCase):
         nas = self.failed_on_the_third("install")
         self.assertFalse(self.is_serving())
         self.recover(nas)
-        self.assertIn(f"goes on from the metadata on /mnt/3/{SET_ASIDE}", "".join(nas.told))
+        self.assertIn(f"goes on from the metadata on /mnt/3/{SET_ASIDE}", "".join(nas.messages))
         self.assertEqual((self.ask(self.owner.read_all), self.kept(nas)), ({"files/00": b"content"}, []))
 
     def test_second_recovery_beside_the_majority(self):
@@ -461,11 +461,11 @@ class RecoveryTests(ServeCase):
         self.boot(nas, ONE, TWO, THREE)
         self.wait()
         patch.restore()
-        self.assertIn("is still being opened", nas.told[-1])
+        self.assertIn("is still being opened", nas.messages[-1])
         for server in slow:
             server.startService()
         self.wait()
-        self.assertIn("Every copy of the metadata is damaged", nas.told[-1])
+        self.assertIn("Every copy of the metadata is damaged", nas.messages[-1])
 
     def check_replay(self, *paths):
         nas = self.machine(len(paths))
@@ -475,7 +475,7 @@ class RecoveryTests(ServeCase):
         self.assertFalse(self.is_serving())
         self.recover(nas)
         self.assertEqual((self.ask(self.owner.read_all), self.kept(nas)), (files, []))
-        self.assertIn("No change is missing", "".join(nas.told))
+        self.assertIn("No change is missing", "".join(nas.messages))
         self.store()
 
     def test_log_of_the_only_member_is_replayed(self):
@@ -493,7 +493,7 @@ class RecoveryTests(ServeCase):
         nas.drives = {ONE: nas.drives[ONE]}
         self.boot(nas, ONE)
         self.recover(nas)
-        self.assertIn("restored from its backup", "".join(nas.told))
+        self.assertIn("restored from its backup", "".join(nas.messages))
 
     def test_power_cut_before_the_replay(self):
         """The damaged tables are aside, and the new ones are not in place.  The next recovery loses nothing (S82)."""
@@ -551,7 +551,7 @@ class RecoveryTests(ServeCase):
         self.wait(60.0)
         nas.mount(THREE)
         self.wait()
-        self.do(recover.go_on(nas.state, nas.servers, nas.host.runtime, nas.told.append))
+        self.do(recover.go_on(nas.state, nas.servers, nas.host.runtime, nas.messages.append))
         self.wait()
         self.assertEqual(held(), before)
 

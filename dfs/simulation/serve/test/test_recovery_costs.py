@@ -93,7 +93,7 @@ class CostTests(ServeCase):
         self.files |= self.damaged_behind_a_backup(self.nas, *self.nas.drives)
         self.footers.clear()
         self.boot(self.nas, *self.nas.drives)
-        self.assertIn("made anew from its backup", "".join(self.nas.told))
+        self.assertIn("made anew from its backup", "".join(self.nas.messages))
         self.assert_files(self.footers.copy(), old)
 
     def test_after_a_rebuild(self):
@@ -103,7 +103,7 @@ class CostTests(ServeCase):
         self.patch(replica_lists, "REPLICAS_PER_TURN", 16)
         self.lose_members()
         self.recover(self.nas)
-        self.assertRegex("\n".join(self.nas.told), r"files recorded: \d+ of \d+ \(100 %\)")
+        self.assertRegex("\n".join(self.nas.messages), r"files recorded: \d+ of \d+ \(100 %\)")
         self.back_up()
         self.put("newer")
         self.lose_members()

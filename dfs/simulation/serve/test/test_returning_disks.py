@@ -110,7 +110,7 @@ class ReturningDiskTests(ReturningCase):
         self.write("files/later", b"the bytes of a later file")
         self.assertFalse(old.holds(CHUNKS, [b"the bytes of a later file"]))
 
-        self.do(self.owner.choose(other_side=False))
+        self.do(self.owner.choose(other_branch=False))
         self.wait()
         self.assertTrue(self.has_key(old))  # its member's folder has changes that were not added
         (problem,) = self.problems()

@@ -21,7 +21,7 @@ class SmallFilesTests(ServeCase):
                 damage(files, path)
                 nas.start()
                 self.wait(6.0)
-                self.assertEqual((path, len(nas.launcher.nodes())), (path, 2), nas.told)
+                self.assertEqual((path, len(nas.launcher.nodes())), (path, 2), nas.messages)
                 self.assertEqual(self.ask(self.owner.read_all), stored)
         for name in TWICE:
             self.assertEqual(peek(files, f"{ROOT}/{name}"), peek(files, f"{ROOT}/{name}.copy") or "missing")

@@ -28,7 +28,7 @@ from dfs.simulation.world.host import World
 LOG = f"{DATA}/raft"
 
 
-class Twin:
+class ClusterClone:
     """:ivar nodes: the servers by name.  None runs before :meth:`start`."""
 
     def __init__(self, cluster: SimulatedCluster, seed: int) -> None:

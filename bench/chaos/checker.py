@@ -43,7 +43,7 @@ class KeyOperation:
     ended: int | None
 
     @property
-    def is_look(self) -> bool:
+    def is_read(self) -> bool:
         return self.entry.act not in CHANGES or self.entry.outcome is Outcome.REFUSED
 
     def after(self, state: Versions) -> tuple[bool, Versions]:
@@ -65,7 +65,7 @@ class KeyOperation:
         return found == (state[-1] if state and state[-1] != MARKER else None), state
 
 
-def judge(entries: Sequence[Entry]) -> list[str]:
+def find_violations(entries: Sequence[Entry]) -> list[str]:
     """A sentence for each violation."""
     unread = [each for each in entries if each.client == READ_BACK and each.outcome is Outcome.UNKNOWN]
     found = [f"{each.name!r} cannot be read back ({each.act.value}): {each.answer}" for each in unread]
@@ -149,5 +149,5 @@ def _of_file(entry: Entry, began: int, ended: int | None) -> Operation:
 
 def _shown(entry: Entry) -> str:
     answer = " ".join(word[:12] for word in entry.answer.split())
-    told = f"{entry.act.value} {entry.subject[:12]}: {entry.outcome.value} {answer}"
-    return f"\n    {entry.began:.3f} to {entry.ended:.3f} {entry.client} {told}"
+    reported = f"{entry.act.value} {entry.subject[:12]}: {entry.outcome.value} {answer}"
+    return f"\n    {entry.began:.3f} to {entry.ended:.3f} {entry.client} {reported}"
