@@ -19,7 +19,7 @@ from bench.chaos.journal import BUCKET, COPY
 from bench.lab.case import CLIENT, Laboratory
 from bench.lab.disks import LoopDisk
 from bench.lab.network import HOSTS, address
-from dfs.serve.launching import STOP_LIMIT
+from dfs.serve.launching import EXIT_TIMEOUT
 from dfs.test.harness.processes import Process, end, kill_all, pause, require
 from dfs.test.pieces import ROOT
 
@@ -164,7 +164,7 @@ class Cluster(Laboratory):
         served = machine.served
         machine.served = None
         assert served is not None
-        self.until(lambda: served.process.poll() is not None, f"the end of {machine.name}", STOP_LIMIT + 10)
+        self.until(lambda: served.process.poll() is not None, f"the end of {machine.name}", EXIT_TIMEOUT + 10)
         require(served.process.returncode == 0, f"{machine.name} ended badly: {served.errors[-2000:]}")
 
     # ---- clients

@@ -16,7 +16,7 @@ from bench.lab.case import CLIENT, LabCase
 from bench.lab.disks import LoopDisk
 from bench.lab.network import address
 from dfs.gateway.notify.test.receiver import Receiver
-from dfs.serve.launching import STOP_LIMIT
+from dfs.serve.launching import EXIT_TIMEOUT
 from dfs.test.functional.served import Served, Traffic
 
 
@@ -216,7 +216,7 @@ class StoryTests(LabCase):
             hanging = self.start(words, self.on(1))  # each start writes the record
             self.until(lambda: "does not answer" in hanging.errors, "the write that hangs", 60)
             hanging.process.terminate()
-            self.assertEqual(hanging.process.wait(STOP_LIMIT), 0)
+            self.assertEqual(hanging.process.wait(EXIT_TIMEOUT), 0)
             served = self.start(words, self.on(1))
             self.until(lambda: "still locked" in served.errors or served.process.poll(), "the word of the lock", 30)
             self.assertIsNone(served.process.poll(), served.errors)

@@ -44,7 +44,7 @@ from dfs.runtime.options import META, REPLICATION
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size
 
-MAX_TOLD = 10_000
+MAX_REPORTED = 10_000
 AGAIN = "run the same command again to continue"
 MAX_KEY_FILE = 4096  # bytes
 REFUSALS = (BadRequest, FileExists, FileNotFound, Forbidden, UnknownRequest, VersionMismatch)
@@ -76,7 +76,7 @@ class Journal(Printer):
 
     def failed(self, name: str, error: DFSError) -> None:
         if name not in self._told:
-            if len(self._told) == MAX_TOLD:
+            if len(self._told) == MAX_REPORTED:
                 self._told.clear()
             self._told.add(name)
             self.warn(f"{name}: {error.message}", "", error.exit_code)

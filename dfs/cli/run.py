@@ -30,8 +30,8 @@ from dfs.runtime.errors import SettingError
 INTERRUPTED = 130
 OUTPUT_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.EBADF)
 """With these a standard stream refuses what is printed; errors of other files have classes of their own."""
-ECHO = 0.1  # seconds in which a second signal is the first again, passed on by a parent that got it too
-GRACE = 0.7  # seconds that a cancelled command has to let go
+SIGNAL_ECHO_SECONDS = 0.1  # seconds in which a second signal is the first again, passed on by a parent that got it too
+CANCEL_TIMEOUT = 0.7  # seconds that a cancelled command has to let go
 
 
 def _tell(code: int, message: str, hint: str, as_json: bool) -> None:
@@ -110,9 +110,9 @@ def run_command(
     def give_up() -> None:
         if not interrupted:
             interrupted.append(reactor.seconds())
-            reactor.callLater(GRACE, leave, INTERRUPTED)
+            reactor.callLater(CANCEL_TIMEOUT, leave, INTERRUPTED)
             command.cancel()
-        elif reactor.seconds() > interrupted[0] + ECHO:
+        elif reactor.seconds() > interrupted[0] + SIGNAL_ECHO_SECONDS:
             leave(INTERRUPTED)
 
     def leave(code: int) -> None:

@@ -11,7 +11,7 @@ from twisted.internet.task import LoopingCall
 
 from dfs.cli.output import printable
 
-PATIENT = 2.0
+QUIET_SECONDS = 2.0
 """Seconds that nothing is said."""
 
 
@@ -29,7 +29,7 @@ def explained(
 
     def look() -> None:
         nonlocal told
-        found = obstacle(PATIENT)
+        found = obstacle(QUIET_SECONDS)
         if found and not told:
             at_first()
             sys.stderr.write(f"dfs: still waiting, for at most {patience:g} s: {printable(found)}\n")
@@ -38,7 +38,7 @@ def explained(
 
     looking = LoopingCall(look)
     looking.clock = reactor
-    ended = looking.start(PATIENT / 4, now=False)
+    ended = looking.start(QUIET_SECONDS / 4, now=False)
     ended.addErrback(lambda failure: failure.trap(OSError))  # type: ignore[unused-awaitable]  # nobody reads stderr
     try:
         yield

@@ -21,7 +21,7 @@ from dfs.serve.members import Promote, Remove
 from dfs.serve.metadata_disk import MetadataDisks
 from dfs.serve.servers import Servers
 
-BALANCE = 50
+REBALANCE_THRESHOLD = 50
 """Per mille by which a disk may be fuller than the mean before its data spreads to a new one."""
 
 REPORT_REFUSAL_EVERY = 10
@@ -194,5 +194,5 @@ class Actor:
         """Rebalancing yields to clients and to healing."""
         state = await client.operator.rebalance(RebalanceAction.LOOK)
         if not (state.running or state.paused) and any(node.chunks for node in nodes):
-            await client.operator.rebalance(RebalanceAction.START, BALANCE)
+            await client.operator.rebalance(RebalanceAction.START, REBALANCE_THRESHOLD)
         self.has_grown = False

@@ -40,7 +40,7 @@ DISCARD_FILE = "discard.requested"
 SET_ASIDE = f"{METADATA}.before-recovery"
 _OWN_NAME = re.compile(rf"{re.escape(SET_ASIDE)}(\.[2-9])?")  # the parts of a split archive have longer numbers
 
-LOOKED_AT = (*RECORD_FILES, *KEY_FILES, CHUNKS, METADATA)
+WATCHED_ENTRIES = (*RECORD_FILES, *KEY_FILES, CHUNKS, METADATA)
 """The entries of a disk that :func:`look` reads.  What it reads in the two folders is replaced as a whole."""
 
 

@@ -27,11 +27,11 @@ from dfs.metaserver.lineage_file import NOTHING, MemberLineage
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve import record as records
-from dfs.serve.contents import LOOKED_AT, SET_ASIDE, FolderContents, look
+from dfs.serve.contents import SET_ASIDE, WATCHED_ENTRIES, FolderContents, look
 from dfs.serve.record import RECORD_FILES, DiskRecord
 from dfs.serve.system import ISystem, LockedFolder
 
-LOOK_INTERVAL = 1.0
+READ_INTERVAL = 1.0
 CHECK_INTERVAL = 1.4  # every third calm poll, as for a look, whose interval counts from its end
 HANGS_AFTER = 10.0  # seconds without an answer
 IN_USE = "is in use by another `dfs serve`"
@@ -202,7 +202,7 @@ class Disk:
             checking.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
     async def _check(self) -> None:
-        fingerprint = await self.executor.run(self._system.fingerprint, self.path, LOOKED_AT)
+        fingerprint = await self.executor.run(self._system.fingerprint, self.path, WATCHED_ENTRIES)
         if fingerprint is None or fingerprint != self._fingerprint:
             await self._poll(is_unsaved=False)
             self._fingerprint = fingerprint
@@ -228,7 +228,7 @@ class Disk:
                 self.changes += 1
         finally:
             self._busy_since = None
-            self._next_look = self._runtime.reactor.seconds() + LOOK_INTERVAL
+            self._next_look = self._runtime.reactor.seconds() + READ_INTERVAL
         if failure is not None and before is not None and self.record is not None:
             self.failure = failure
             if not failure:

@@ -15,7 +15,7 @@ FURTHER_GATEWAY = "gateway."
 STOP_TIMEOUT = 15.0
 """Seconds that a server gets to stop in order."""
 
-STOP_LIMIT = 50.0
+EXIT_TIMEOUT = 50.0
 """Seconds after SIGTERM or Ctrl-C by which `dfs serve` has ended, whatever hangs. Its systemd unit waits 60."""
 
 

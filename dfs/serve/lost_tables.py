@@ -23,7 +23,7 @@ STALE_AFTER = 30.0
 """Seconds in which a member that answers with tables must lead or catch up.  After them its tables may be too old."""
 
 FIRST_DELAY = 30.0
-LONGEST_DELAY = 86_400.0
+MAX_DELAY = 86_400.0
 """Seconds until the next try.  They double, because each try may search all files for a backup."""
 
 
@@ -98,7 +98,7 @@ class LostTables:
         self._servers.is_terse = True
         self._servers.restarts.clear()
         self._not_before = clock.seconds() + self._delay
-        self._delay = min(LONGEST_DELAY, 2 * self._delay)
+        self._delay = min(MAX_DELAY, 2 * self._delay)
         return True
 
     def _may_lead(self, applied: dict[str, int]) -> bool:

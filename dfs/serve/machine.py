@@ -44,18 +44,18 @@ from dfs.serve.last_served import LastServed
 from dfs.serve.record import KEY_FILES, UNKNOWN_EPOCH, DiskRecord, KnownDisk, MachineConfig
 from dfs.serve.system import ISystem, RealSystem
 
-POLL = 0.02
-SLOW_START = 3.0
+POLL_INTERVAL = 0.02
+SLOW_DISK_TIMEOUT = 3.0
 """Seconds that a start waits for a slow disk once another one has answered. It is taken up when it does answer."""
 
-ENDING = 3.5
+LOCK_TIMEOUT = 3.5
 """Seconds that a start waits for a locked disk. The supervisor of a `dfs serve` that has just ended may still run."""
 
 RELEASE_AFTER = 45.0
 """Seconds for which the servers of a failed disk keep running, so that they can report what happened."""
 
 MAX_NAME = 16
-SKIPPED = range(10, 900)
+SKIPPED_NUMBERS = range(10, 900)
 """How many numbers the first new disk skips after a recovery, because another history may give the next ones too."""
 
 SSD_NUMBERS = range(1000, 10_000)
@@ -256,7 +256,7 @@ class Machine:
         seconds = self._runtime.reactor.seconds
         begun = self._runtime.reactor.seconds()
         while any(disk.contents is None for disk in self.disks) and seconds() - begun <= HANGS_AFTER + 1:
-            if seconds() - begun > SLOW_START and self._with_keys():
+            if seconds() - begun > SLOW_DISK_TIMEOUT and self._with_keys():
                 break
             await self.poll_once()
         found = self._with_keys()
@@ -317,16 +317,19 @@ class Machine:
     async def poll_once(self) -> None:
         for disk in self.disks:
             disk.poll()
-        await pause(self._runtime.reactor, POLL)
+        await pause(self._runtime.reactor, POLL_INTERVAL)
 
     async def saved(self) -> None:
         """Wait a little until the records are on the disks. Raises CommandFailed if no disk can be used."""
         begun = self._runtime.reactor.seconds()
         while waiting := [disk for disk, record in self.in_use() if disk.saved != record and not disk.problem]:
-            if self._runtime.reactor.seconds() - begun > SLOW_START and len(waiting) < len(self.in_use()):
+            if self._runtime.reactor.seconds() - begun > SLOW_DISK_TIMEOUT and len(waiting) < len(self.in_use()):
                 break
             await self.poll_once()
-        while any(disk.failure == IN_USE for disk in self.disks) and self._runtime.reactor.seconds() - begun < ENDING:
+        while (
+            any(disk.failure == IN_USE for disk in self.disks)
+            and self._runtime.reactor.seconds() - begun < LOCK_TIMEOUT
+        ):
             await self.poll_once()
         for disk in self.disks:
             if disk.failure == IN_USE:
@@ -339,8 +342,11 @@ class Machine:
         for disk in self.disks:
             disk.release()
         begun = self._runtime.reactor.seconds()
-        while any(disk.executor.depth for disk in self.disks) and self._runtime.reactor.seconds() - begun < SLOW_START:
-            await pause(self._runtime.reactor, POLL)
+        while (
+            any(disk.executor.depth for disk in self.disks)
+            and self._runtime.reactor.seconds() - begun < SLOW_DISK_TIMEOUT
+        ):
+            await pause(self._runtime.reactor, POLL_INTERVAL)
 
     def first_disk(self) -> Disk:
         """The folder for the first disk of a new machine. Raises CommandFailed if a cluster may be there already."""
@@ -395,7 +401,7 @@ class Machine:
     def _data_name(self, names: Collection[str]) -> str:
         number = 1 + self._highest_number((*names, *self.config.disks))
         if self.config.disks and self.config.named_in != self.config.epoch:
-            number += SKIPPED[self.config.epoch % len(SKIPPED)]
+            number += SKIPPED_NUMBERS[self.config.epoch % len(SKIPPED_NUMBERS)]
         self.update_config(named_in=self.config.epoch)
         return f"{self.name}-{number}"
 

@@ -23,7 +23,7 @@ from dfs.runtime.local_cluster import disk_of
 
 VOTERS = 3
 
-MACHINE_WAIT = 3600.0
+MACHINE_TIMEOUT = 3600.0
 """Seconds for which the member of a silent machine keeps its vote, if its successor would share a machine. Each
 replacement uses up a name for good, so a reboot should not cause one."""
 
@@ -230,7 +230,7 @@ def _is_given_up(voter: MemberView, placement: Placement) -> bool:
     One of two may go on alone by itself.  One of three may not, because the other two could return without it and be a
     majority."""
     is_one_machine = len({placement.disk(each).machine for each in placement.voters}) == 1
-    is_away = voter.is_silent_beyond(MACHINE_WAIT) and not placement.disk(voter).is_excused
+    is_away = voter.is_silent_beyond(MACHINE_TIMEOUT) and not placement.disk(voter).is_excused
     return is_one_machine and is_away
 
 
@@ -242,7 +242,7 @@ def _replace_unwanted_voter(placement: Placement) -> Step:
     running = {disk.machine for disk in placement.disks.values() if disk.is_alive}
     for voter in placement.unwanted:
         disk = placement.disk(voter)
-        is_due = disk.is_leaving or disk.machine in running or voter.is_silent_beyond(MACHINE_WAIT)
+        is_due = disk.is_leaving or disk.machine in running or voter.is_silent_beyond(MACHINE_TIMEOUT)
         if is_due or not placement.neighbours(placement.best):
             return Add(placement.best)
     return None

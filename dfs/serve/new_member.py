@@ -21,7 +21,7 @@ from dfs.runtime.local_cluster import METADATA, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve import restore
 from dfs.serve.disk import HANGS_AFTER, Disk
-from dfs.serve.machine import POLL, Machine
+from dfs.serve.machine import POLL_INTERVAL, Machine
 from dfs.serve.record import DiskRecord
 from dfs.serve.servers import Servers
 
@@ -124,7 +124,7 @@ async def _unless_one_hangs(work: Deferred[T], disks: Sequence[Disk], runtime: R
     while not ended:
         if hanging := next((disk for disk in disks if disk.hangs), None):
             raise CommandFailed(f"the recovery failed: {hanging.path} does not answer", restore.AGAIN)
-        await pause(runtime.reactor, POLL)
+        await pause(runtime.reactor, POLL_INTERVAL)
     if isinstance(ended[0], Failure):
         ended[0].raiseException()
     return ended[0]

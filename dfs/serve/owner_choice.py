@@ -31,9 +31,9 @@ from dfs.serve.machine import Machine
 from dfs.serve.plan import host_of
 from dfs.serve.restore import REQUEST_TIMEOUT, Bases
 from dfs.serve.servers import Servers
-from dfs.serve.survivors import POLL
+from dfs.serve.survivors import POLL_INTERVAL
 
-LEADER_WAIT = 20.0  # seconds for the served branch to elect its leader
+LEADER_TIMEOUT = 20.0  # seconds for the served branch to elect its leader
 ASK_INTERVAL = 0.5
 
 
@@ -74,7 +74,7 @@ async def _folder_at(machine: Machine, runtime: Runtime, path: str) -> tuple[Dis
     machine.chosen = path
     end = runtime.reactor.seconds() + HANGS_AFTER
     while not disk.is_present and runtime.reactor.seconds() < end:
-        await pause(runtime.reactor, POLL)
+        await pause(runtime.reactor, POLL_INTERVAL)
     if not disk.is_present:
         trouble = machine.trouble(disk)
         raise CommandFailed(trouble.message(root) if trouble else f"{root} is not served", "nothing was changed", 2)
@@ -96,7 +96,7 @@ async def _check_usable(machine: Machine, runtime: Runtime, disk: Disk, name: st
 
 async def _our_leader(machine: Machine, servers: Servers, runtime: Runtime) -> LineageReport | None:
     """None if the branch that this machine follows elects none."""
-    end = runtime.reactor.seconds() + LEADER_WAIT
+    end = runtime.reactor.seconds() + LEADER_TIMEOUT
     while runtime.reactor.seconds() < end and len(servers.held_back) < len(machine.config.members):
         reports = await ask_widely(machine, runtime)
         decision = leaders.decide(local_branches.observe(machine, reports, is_overdue=False))

@@ -42,7 +42,7 @@ from dfs.serve.network import PEER_PORT
 
 MIN_SECRET = 24  # characters
 MAX_CONNECTIONS = 128
-INTERVAL = 2.0
+ASK_INTERVAL = 2.0
 CONNECT_TIMEOUT = 3.0
 CALL_TIMEOUT = 10.0
 OTHER_LIST = "has other --peers: give all machines the same list"
@@ -95,7 +95,7 @@ class Peers:
             if reason != logged:
                 self._log(f"waiting for the peers: {reason}")
             logged = reason
-            await pause(self._runtime.reactor, INTERVAL)
+            await pause(self._runtime.reactor, ASK_INTERVAL)
 
     async def watch(self) -> None:
         """Keep the machine's ``peer_members`` and ``has_foreign_peer`` up to date, until this is cancelled."""
@@ -118,7 +118,7 @@ class Peers:
                 if fault not in logged:
                     self._log(f"the peer {fault}")
             logged = faults
-            await pause(self._runtime.reactor, INTERVAL)
+            await pause(self._runtime.reactor, ASK_INTERVAL)
 
     async def _try_to_enter(self) -> str:
         """Returns why it has to be tried again, or ""."""

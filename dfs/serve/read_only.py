@@ -45,9 +45,9 @@ from dfs.serve.record import DiskRecord
 from dfs.serve.servers import GATEWAY, GatewayAddresses
 from dfs.serve.system import Folder, ISystem
 
-POLL = 0.1
-PIECE = 1 << 20
-TRIES = 20
+POLL_INTERVAL = 0.1
+COPY_LENGTH = 1 << 20
+MAX_TRIES = 20
 """To copy a member that runs."""
 
 COUNT_TIMEOUT = 30.0
@@ -90,7 +90,7 @@ def newest_first(members: Sequence[Member]) -> list[Member]:
 
 def inspect(disk: NamedDisk) -> Member:
     """Blocks.  Raises RaftError, DiskError."""
-    for _ in range(TRIES - 1):
+    for _ in range(MAX_TRIES - 1):
         with suppress(StorageCorrupt, NotFound):  # a log that is being written may look so
             return _inspect(disk)
     return _inspect(disk)
@@ -120,12 +120,12 @@ def copy_member(disk: NamedDisk, scratch: IDisk, target: str, name: str, is_stop
         with closing(files.open(f"{source}/{path}", writable=False)) as old:
             with closing(scratch.open(f"{target}/{path}", create=True)) as new:
                 new.truncate(0)
-                while not is_stopping() and (piece := old.pread(PIECE, offset := new.size())):
+                while not is_stopping() and (piece := old.pread(COPY_LENGTH, offset := new.size())):
                     new.pwrite([piece], offset)
 
     scratch.remove_tree(target)
     copied: dict[str, tuple[int, float, int]] = {}
-    for _ in range(TRIES):
+    for _ in range(MAX_TRIES):
         with suppress(NotFound):
             if (found := dict(_versions(files, source, "tables"))) == copied:
                 break
@@ -137,7 +137,7 @@ def copy_member(disk: NamedDisk, scratch: IDisk, target: str, name: str, is_stop
                 copied[path] = found[path]
     else:
         raise DiskError(f"{source}/tables", "they are missing, or change faster than they can be copied")
-    for left in reversed(range(TRIES)):
+    for left in reversed(range(MAX_TRIES)):
         try:
             scratch.remove_tree(f"{target}/raft")
             for path in sorted(dict(_versions(files, source, "raft")), key=lambda path: ("/log-" in path, path)):
@@ -309,7 +309,7 @@ class ReadOnlyCluster:
         if not self._signals and health is not None:
             announce(health)
         while not self._signals:
-            await self._watch(5 * POLL)
+            await self._watch(5 * POLL_INTERVAL)
 
     def _is_counted(self, health: Health | None) -> bool:
         if health is None or health.census is None or health.counted_ago:
@@ -330,11 +330,11 @@ class ReadOnlyCluster:
                 return bool(await client.monitor.gateways())
         return False
 
-    async def _pause(self, seconds: float = POLL) -> None:
+    async def _pause(self, seconds: float = POLL_INTERVAL) -> None:
         await pause(self._runtime.reactor, seconds)
         self._launcher.poll()
 
-    async def _watch(self, seconds: float = POLL) -> None:
+    async def _watch(self, seconds: float = POLL_INTERVAL) -> None:
         """Raises CommandFailed."""
         await self._pause(seconds)
         for start in [each for each in self._starts if each.has_ended and not self._signals]:
@@ -350,4 +350,4 @@ class ReadOnlyCluster:
             if not start.has_ended:
                 self._launcher.stop(start)
             while not start.has_ended and self._runtime.reactor.seconds() < end:
-                await self._pause(POLL / 5)
+                await self._pause(POLL_INTERVAL / 5)

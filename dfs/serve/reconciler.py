@@ -46,7 +46,7 @@ CONFIRM_TIMEOUT = 0.5  # after which a round asks all members
 MAX_UNAPPLIED = 2000
 """Entries of its log that a learner may still have to apply when it is promoted."""
 
-REMOVAL_WAIT = 5.0
+REMOVAL_TIMEOUT = 5.0
 """Seconds in which a removed member may apply its removal and end by itself.  Only then can its folder be deleted."""
 
 
@@ -197,7 +197,7 @@ class Reconciler:
         for disk, record in machine.in_use():
             is_on_our_branch = machine.is_on_our_branch(record)
             if is_on_our_branch:
-                may_drop = servers.has_ended(record.member) or unlisted_for.get(record.member, 0.0) > REMOVAL_WAIT
+                may_drop = servers.has_ended(record.member) or unlisted_for.get(record.member, 0.0) > REMOVAL_TIMEOUT
             else:
                 may_drop = self.branches.may_drop(disk, record.member)
             disks.append(

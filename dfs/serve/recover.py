@@ -33,7 +33,7 @@ from dfs.serve.machine import Machine
 from dfs.serve.restore import Base, Bases
 from dfs.serve.rollback import held_back, is_behind, lacks
 from dfs.serve.servers import Servers
-from dfs.serve.survivors import POLL, Survivor
+from dfs.serve.survivors import POLL_INTERVAL, Survivor
 
 NOT_NEEDED = "nothing was changed; leave out --recover"
 
@@ -69,7 +69,7 @@ async def _read_stopped_members(machine: Machine, servers: Servers, runtime: Run
     """Wait until their lineages are known to the ends of their logs."""
     for disk, record in local_branches.our_members(machine):
         while servers.has_ended(record.member) and not disk.read_log():
-            await pause(runtime.reactor, POLL)
+            await pause(runtime.reactor, POLL_INTERVAL)
 
 
 async def _views_unless_served(

@@ -21,11 +21,11 @@ from dfs.runtime.local_cluster import DISK_FILE
 from dfs.runtime.timeout import deadline
 from dfs.serve.contents import DISCARD_FILE, RECOVER_FILE, SET_ASIDE
 from dfs.serve.disk import Disk
-from dfs.serve.machine import ENDING, Machine
+from dfs.serve.machine import LOCK_TIMEOUT, Machine
 from dfs.serve.system import Folder, RealSystem
 
-TIMEOUT = 60.0
-POLL = 0.1
+REQUEST_TIMEOUT = 60.0
+POLL_INTERVAL = 0.1
 LEADER_TIMEOUT = 15.0  # seconds for which a discard is asked for again, because the leader may just be changing
 UNAVAILABLE = 5  # the exit code for a cluster that does not answer
 STOP = "stop the running `dfs serve`, then run this command again"
@@ -47,7 +47,7 @@ async def send_recover(machine: Machine, runtime: Runtime) -> str:
         raise CommandFailed("none of these folders is a disk of a cluster", "name the disks that are left", 3)
     if await _served_disk(machine) is None:
         return ""
-    await pause(runtime.reactor, ENDING)
+    await pause(runtime.reactor, LOCK_TIMEOUT)
     if (served := await _served_disk(machine)) is None:
         return ""
 
@@ -92,7 +92,7 @@ async def send_discard(folder: str, runtime: Runtime) -> str:
         except CommandFailed as failure:
             if failure.exit_code != UNAVAILABLE or runtime.reactor.seconds() > end:
                 raise
-        await pause(runtime.reactor, POLL)
+        await pause(runtime.reactor, POLL_INTERVAL)
 
 
 def _is_locked(disk: Path) -> bool:
@@ -118,7 +118,7 @@ async def _send(
     :param if_silent: the hint for a `dfs serve` that does not take the request.
     """
     answer = _answer_to(asking)
-    end = runtime.reactor.seconds() + TIMEOUT
+    end = runtime.reactor.seconds() + REQUEST_TIMEOUT
     try:
         answer.unlink(missing_ok=True)
         _leave_request(asking, argument)
@@ -130,7 +130,7 @@ async def _send(
                 raise CommandFailed("the running `dfs serve` does not answer", if_silent, 5)
             if is_late and not await is_running():
                 raise CommandFailed("the running `dfs serve` has ended before it answered", AGAIN, 5)
-            await pause(runtime.reactor, POLL)
+            await pause(runtime.reactor, POLL_INTERVAL)
         message, hint, exit_code = json.loads(answer.read_bytes())
         answer.unlink()
     except OSError as error:
@@ -174,7 +174,7 @@ async def answer(machine: Machine, runtime: Runtime, handlers: Mapping[str, Hand
 
 
 async def _answer(disk: Disk, asking: Path, handler: Handler, runtime: Runtime) -> None:
-    argument = await deadline(disk.executor.run(_take, asking), TIMEOUT, runtime.reactor)
+    argument = await deadline(disk.executor.run(_take, asking), REQUEST_TIMEOUT, runtime.reactor)
     if argument is None:
         return
     try:
@@ -182,7 +182,7 @@ async def _answer(disk: Disk, asking: Path, handler: Handler, runtime: Runtime) 
     except CommandFailed as failure:
         outcome = (failure.message, failure.hint, failure.exit_code)
     await deadline(
-        disk.executor.run(_replace, _answer_to(asking), json.dumps(outcome).encode()), TIMEOUT, runtime.reactor
+        disk.executor.run(_replace, _answer_to(asking), json.dumps(outcome).encode()), REQUEST_TIMEOUT, runtime.reactor
     )
 
 
@@ -190,7 +190,7 @@ def _take(asking: Path) -> str | None:
     """What the request says, or None if nobody waits for it any more."""
     age = time.time() - asking.stat().st_mtime
     argument = os.fsdecode(asking.read_bytes())
-    if abs(age) >= TIMEOUT:
+    if abs(age) >= REQUEST_TIMEOUT:
         asking.unlink()
         return None
     asking.rename(_draft(_answer_to(asking)))  # it shows that an answer will come

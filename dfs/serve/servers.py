@@ -16,13 +16,13 @@ from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA
 from dfs.runtime.supervisor import REMOVED, Ending, Supervisor
 from dfs.serve import network
 from dfs.serve.disk import Disk
-from dfs.serve.launching import FURTHER_GATEWAY, MIRROR, STOP_LIMIT, STOP_TIMEOUT, IKeyFile, ILauncher, Start
+from dfs.serve.launching import EXIT_TIMEOUT, FURTHER_GATEWAY, MIRROR, STOP_TIMEOUT, IKeyFile, ILauncher, Start
 from dfs.serve.machine import Machine
 from dfs.serve.record import DiskRecord
 
 KILL_TIMEOUT = 2.0  # a server that waits for a hanging disk never ends
-STOP_ALL = STOP_LIMIT - 10.0  # seconds for all servers; the rest is for unlocking the disks
-POLL = 0.02
+STOP_ALL_TIMEOUT = EXIT_TIMEOUT - 10.0  # seconds for all servers; the rest is for unlocking the disks
+POLL_INTERVAL = 0.02
 GATEWAY = "gateway"
 SHORTAGE_LASTS = 86400.0  # seconds for which a kill for lack of memory is a problem
 
@@ -237,14 +237,14 @@ class Servers:
 
     async def stop(self) -> None:
         """Stop the mirrors and the gateway, then the chunk servers, then the members."""
-        latest = self._reactor.seconds() + STOP_ALL
+        latest = self._reactor.seconds() + STOP_ALL_TIMEOUT
         for plugin in (MIRROR, "dfs-s3", "dfs-chunk", "dfs-meta"):
             end = min(latest, self._reactor.seconds() + STOP_TIMEOUT + KILL_TIMEOUT)
             while self.runs(plugin) and self._reactor.seconds() < end:
                 for running in self._running.values():
                     if running.wanted.plugin == plugin:
                         running.stop(self._reactor.seconds())
-                await pause(self._reactor, POLL)
+                await pause(self._reactor, POLL_INTERVAL)
                 self._launcher.poll()
 
     def _wanted(self) -> Iterator[Wanted]:

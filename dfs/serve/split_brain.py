@@ -25,7 +25,7 @@ from dfs.serve.machine import Machine
 from dfs.serve.network import LIKELY_MEMBER_PORTS
 from dfs.serve.plan import host_of
 
-INTERVAL = 30.0
+SEARCH_INTERVAL = 30.0
 
 
 class SplitBrainSearch:
@@ -46,7 +46,7 @@ class SplitBrainSearch:
         hosts = sorted(dead)[:MAX_META_MEMBERS]
 
         if hosts and reactor.seconds() >= self._next_search:
-            self._next_search = reactor.seconds() + INTERVAL
+            self._next_search = reactor.seconds() + SEARCH_INTERVAL
             await self._search([str(Address(host, port)) for host in hosts for port in LIKELY_MEMBER_PORTS])
         if self._found not in hosts:
             self._found = ""

@@ -28,8 +28,8 @@ from dfs.serve.rollback import lacks
 from dfs.serve.servers import Servers
 from dfs.serve.system import Folder
 
-TIMEOUT = 60.0
-POLL = 0.1
+DISK_TIMEOUT = 60.0
+POLL_INTERVAL = 0.1
 AGAIN = "check the disk, then run this command again"
 
 
@@ -38,9 +38,9 @@ async def members_stopped(servers: Servers, runtime: Runtime) -> AsyncIterator[N
     """One that hangs on its disk is not waited for longer.  Its folder stays locked, so it is no survivor."""
     servers.has_members = False
     try:
-        end = runtime.reactor.seconds() + TIMEOUT / 2
+        end = runtime.reactor.seconds() + DISK_TIMEOUT / 2
         while servers.runs("dfs-meta") and runtime.reactor.seconds() < end:
-            await pause(runtime.reactor, POLL)
+            await pause(runtime.reactor, POLL_INTERVAL)
         yield
     finally:
         servers.has_members = True
@@ -66,7 +66,9 @@ async def find(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list
         folder = disk.contents.folder if disk.contents and disk.is_present and not disk.problem else None
         if record.member and only in ("", record.member) and folder is not None:
             try:
-                end, lineage, is_whole = await deadline(disk.executor.run(_inspect, folder), TIMEOUT, runtime.reactor)
+                end, lineage, is_whole = await deadline(
+                    disk.executor.run(_inspect, folder), DISK_TIMEOUT, runtime.reactor
+                )
                 disk.lineages[METADATA] = lineage
                 survivors.append(Survivor(record.member, disk, folder, end, lineage, is_whole))
             except (RaftError, DiskError, DeadlineExceeded) as error:
@@ -128,7 +130,7 @@ async def _carry_out(machine: Machine, disk: Disk, folder: Folder, recovery: Rec
     log = f"{folder.root}/{METADATA}/raft"
     try:
         work = disk.executor.run(go_on_alone, folder.files, log, name, b"", recovery.epoch)
-        epoch = await deadline(work, TIMEOUT, runtime.reactor)
+        epoch = await deadline(work, DISK_TIMEOUT, runtime.reactor)
     except DeadlineExceeded as error:
         raise CommandFailed(f"the recovery failed: {disk.path} does not answer", AGAIN) from error
     except (RaftError, DiskError) as error:

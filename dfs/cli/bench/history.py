@@ -11,8 +11,8 @@ from typing import Any
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 
-KEPT = 20
-LONGEST = 1 << 20  # bytes of a history that is read
+MAX_RUNS = 20
+MAX_LENGTH = 1 << 20  # bytes of a history that is read
 
 
 def read(disk: IDisk, path: str) -> list[dict[str, Any]]:
@@ -22,7 +22,7 @@ def read(disk: IDisk, path: str) -> list[dict[str, Any]]:
     except NotFound:
         return []
     try:
-        lines = file.pread(LONGEST, 0).decode("utf-8", "replace").splitlines()
+        lines = file.pread(MAX_LENGTH, 0).decode("utf-8", "replace").splitlines()
     finally:
         file.close()
     found = []
@@ -33,13 +33,13 @@ def read(disk: IDisk, path: str) -> list[dict[str, Any]]:
             continue
         if isinstance(document, dict):
             found.append(document)
-    return found[-KEPT:]
+    return found[-MAX_RUNS:]
 
 
 def add(disk: IDisk, path: str, run: dict[str, Any]) -> str:
     """Keep a run with those before it; what went wrong, "" if nothing did.  Blocks."""
     try:
-        runs = [*read(disk, path), run][-KEPT:]
+        runs = [*read(disk, path), run][-MAX_RUNS:]
         disk.make_folders(path.rpartition("/")[0])
         fresh = f"{path}.new"
         file = disk.open(fresh, create=True)

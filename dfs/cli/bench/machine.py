@@ -18,10 +18,10 @@ from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 
 MIB = 1 << 20
-SECONDS = 0.3
+MEASURE_SECONDS = 0.3
 """For each figure."""
 
-DISK = 64 * MIB
+MAX_WRITTEN = 64 * MIB
 """Bytes written at most."""
 
 
@@ -50,7 +50,7 @@ def repeated(work: Callable[[], object], length: int) -> float:
     """Bytes a second of ``work``, which handles ``length`` of them each time."""
     count = 0
     began = time.perf_counter()
-    while (spent := time.perf_counter() - began) < SECONDS:
+    while (spent := time.perf_counter() - began) < MEASURE_SECONDS:
         work()
         count += 1
     return count * length / spent
@@ -61,7 +61,7 @@ def disk_rate(disk: IDisk, path: str, block: bytes) -> tuple[float, float]:
     file = disk.open(path, create=True, exclusive=True)
     try:
         at, began = 0, time.perf_counter()
-        while at < DISK and time.perf_counter() - began < SECONDS:
+        while at < MAX_WRITTEN and time.perf_counter() - began < MEASURE_SECONDS:
             at += file.pwrite([block], at)
             file.sync()
         rate = at / (time.perf_counter() - began)

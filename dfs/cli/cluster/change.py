@@ -31,7 +31,7 @@ from dfs.runtime.interfaces import Runtime
 END_TIMEOUT = 10.0
 """Seconds in which a removed member ends by itself."""
 
-POLL = 0.1
+POLL_INTERVAL = 0.1
 
 
 async def add_node(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
@@ -98,5 +98,5 @@ async def _ended(node: Node, runtime: Runtime) -> None:
     """It hears that it was removed and stops; if it does not, it is stopped."""
     end = runtime.reactor.seconds() + END_TIMEOUT
     while running_pid(node) is not None and runtime.reactor.seconds() < end:
-        await pause(runtime.reactor, POLL)
+        await pause(runtime.reactor, POLL_INTERVAL)
     await runtime.threads.run(stop, [node], STOP_TIMEOUT)

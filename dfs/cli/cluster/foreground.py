@@ -19,7 +19,7 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.supervisor import Ending, Supervisor, stop_signals
 
-INTERVAL = 1.0  # seconds between two looks at the processes
+POLL_INTERVAL = 1.0  # seconds between two looks at the processes
 
 
 async def run(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
@@ -44,7 +44,7 @@ async def run(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     supervisor = Supervisor(time.monotonic, _complain)
     while not signals and await runtime.threads.run(_supervise, folder, supervisor):
         await provide()
-        await pause(runtime.reactor, INTERVAL)
+        await pause(runtime.reactor, POLL_INTERVAL)
     return await down(options, runtime, say)
 
 

@@ -43,7 +43,7 @@ from dfs.runtime.owners import check_owner, open_key
 START_TIMEOUT = 30.0
 SERVE_TIMEOUT = 60.0
 STOP_TIMEOUT = 20.0
-POLL = 0.1
+POLL_INTERVAL = 0.1
 SERVING = ("alive", "maintenance", "draining", "drained")
 """States of chunk servers that are not missed."""
 S3_LINES = """
@@ -275,7 +275,7 @@ async def wait_serving(
                 raise died(layout.named(name))
             failures[name] = died(layout.named(name))
             check_majority(layout, failures)
-        await pause(runtime.reactor, POLL)
+        await pause(runtime.reactor, POLL_INTERVAL)
     raise CommandFailed(
         f"the cluster does not serve after {SERVE_TIMEOUT:.0f} s: waiting for {', '.join(missing) or 'a leader'}",
         f"see the logs: dfs cluster logs --dir {layout.folder}",
@@ -377,7 +377,7 @@ async def wait_answering(runtime: Runtime, node: Node) -> None:
         else:
             connection.close()
             return
-        await pause(runtime.reactor, POLL)
+        await pause(runtime.reactor, POLL_INTERVAL)
 
 
 async def logs(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:

@@ -23,7 +23,7 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.owners import copy_access
 
-REPORT_WAIT = 15.0  # seconds
+REPORT_TIMEOUT = 15.0  # seconds
 
 
 async def create(options: argparse.Namespace, runtime: Runtime, say: Callable[[str], None]) -> int:
@@ -62,7 +62,7 @@ async def retire(client: Client, options: argparse.Namespace, runtime: Runtime, 
 
 async def _reported(client: Client, runtime: Runtime) -> Sequence[ChunkServerInfo]:
     """The chunk servers.  After a restart they take some seconds to report their disks, and this waits for that."""
-    end = runtime.reactor.seconds() + REPORT_WAIT
+    end = runtime.reactor.seconds() + REPORT_TIMEOUT
     while True:
         servers = (await client.status()).chunk_servers
         if runtime.reactor.seconds() > end or all(each.disk or each.state is NodeState.DEAD for each in servers):

@@ -28,8 +28,8 @@ from dfs.runtime.local_cluster import gateway_url
 from dfs.runtime.options import META
 from dfs.runtime.settings import Settings, pasted, text_of
 
-PEEK = 32
-STDIN_WAIT = 5.0
+PEEK_LENGTH = 32
+STDIN_TIMEOUT = 5.0
 """Seconds that --s3 and --show wait for a login on a silent pipe.  Under ssh or docker it stays silent for ever."""
 
 
@@ -54,13 +54,13 @@ def peek_stdin() -> bytes:
     mode = os.fstat(stdin).st_mode
     with suppress(OSError):  # stdin is not open for reading
         if stat.S_ISREG(mode):
-            return os.pread(stdin, PEEK, os.lseek(stdin, 0, os.SEEK_CUR))
-        if stat.S_ISSOCK(mode) and select.select([stdin], [], [], STDIN_WAIT)[0]:
+            return os.pread(stdin, PEEK_LENGTH, os.lseek(stdin, 0, os.SEEK_CUR))
+        if stat.S_ISSOCK(mode) and select.select([stdin], [], [], STDIN_TIMEOUT)[0]:
             with socket.socket(fileno=os.dup(stdin)) as stream:
-                return stream.recv(PEEK, socket.MSG_PEEK)
-        if stat.S_ISFIFO(mode) and select.select([stdin], [], [], STDIN_WAIT)[0]:
+                return stream.recv(PEEK_LENGTH, socket.MSG_PEEK)
+        if stat.S_ISFIFO(mode) and select.select([stdin], [], [], STDIN_TIMEOUT)[0]:
             reading, writing = os.pipe()
-            ctypes.CDLL(None).tee(stdin, writing, ctypes.c_size_t(PEEK), 0)  # see tee(2)
+            ctypes.CDLL(None).tee(stdin, writing, ctypes.c_size_t(PEEK_LENGTH), 0)  # see tee(2)
             os.close(writing)
             with open(reading, "rb") as copy:
                 return copy.read()

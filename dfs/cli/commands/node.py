@@ -21,7 +21,7 @@ from dfs.protocol.messages import NodeAnswer, NodeChange, NodeInfo, ProblemKind
 from dfs.protocol.values import NodeState
 from dfs.runtime.units import format_duration, format_size
 
-LOOK_AGAIN = 2.0  # seconds between two looks at a drain's progress
+POLL_INTERVAL = 2.0  # seconds between two looks at a drain's progress
 CHANGES = {
     "drain": NodeChange.DRAIN,
     "undrain": NodeChange.UNDRAIN,
@@ -88,7 +88,7 @@ async def _wait(client: Client, number: int, options: argparse.Namespace, clock:
             if options.json:
                 print_json({"node": document(info)})
             return
-        await deferLater(clock, LOOK_AGAIN)
+        await deferLater(clock, POLL_INTERVAL)
 
 
 def progress(info: NodeInfo) -> str:

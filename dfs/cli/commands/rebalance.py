@@ -19,7 +19,7 @@ from dfs.protocol.messages import Event, EventKind, RebalanceAction, Rebalanced,
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size
 
-LOOK_AGAIN = 1.0  # seconds between two looks for new events
+POLL_INTERVAL = 1.0  # seconds between two looks for new events
 ACTIONS = {
     None: RebalanceAction.START,
     "pause": RebalanceAction.PAUSE,
@@ -105,7 +105,7 @@ async def events(client: Client, options: argparse.Namespace, runtime: Runtime) 
 
         if not options.follow:
             return 0
-        await deferLater(runtime.reactor, LOOK_AGAIN)
+        await deferLater(runtime.reactor, POLL_INTERVAL)
         limit = 1_000_000
 
 

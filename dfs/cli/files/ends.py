@@ -20,7 +20,7 @@ from dfs.protocol.values import PIECE
 from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 
-POLL = 0.5  # seconds between two looks at a file that is followed
+POLL_INTERVAL = 0.5  # seconds between two looks at a file that is followed
 OVERLAP = 1024  # bytes by which a new version is taken for the old one with more behind it
 
 Write = Callable[[bytearray], Awaitable[None]]
@@ -80,7 +80,7 @@ async def follow(client: Client, file: RemoteFile, write: Write, runtime: Runtim
         start = max(0, file.size - OVERLAP)
         last = await file.read_range(start)
         while file.info.file_id == shown.file_id:
-            await pause(runtime.reactor, POLL)
+            await pause(runtime.reactor, POLL_INTERVAL)
             try:
                 file = await client.open(shown.name)
             except FileNotFound:

@@ -21,14 +21,14 @@ class Move(NamedTuple):
     target: str | None
 
 
-LONGEST = 8
+MAX_SHOWN_WORDS = 8
 """Words of a line that is shown."""
 
 
 def line(command: str, *words: str) -> str:
     """A command line as it is typed; of many words the first and the last."""
-    if len(words) > LONGEST:
-        words = (*words[: LONGEST - 2], "...", words[-1])
+    if len(words) > MAX_SHOWN_WORDS:
+        words = (*words[: MAX_SHOWN_WORDS - 2], "...", words[-1])
     return f"`{shlex.join(['dfs', command, *words])}`"
 
 

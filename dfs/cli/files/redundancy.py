@@ -36,8 +36,8 @@ from dfs.runtime.interfaces import IThreads
 from dfs.runtime.units import format_size
 
 USUAL = Scheme.copies(DEFAULT_COPIES)
-POLL = 0.5  # seconds between two looks while it waits
-STUCK = 60.0  # seconds with an obstacle and without progress after which it stops waiting
+POLL_INTERVAL = 0.5  # seconds between two looks while it waits
+STUCK_TIMEOUT = 60.0  # seconds with an obstacle and without progress after which it stops waiting
 
 
 async def redundancy(client: Client, options: argparse.Namespace, reactor: IReactorTime, threads: IThreads) -> int:
@@ -204,7 +204,8 @@ def _left(coding: Coding) -> tuple[int, int]:
 
 
 async def _wait(client: Client, reactor: IReactorTime) -> Coding:
-    """Until every file is stored as it is set, or until an obstacle has kept everything still for STUCK seconds."""
+    """Until every file is stored as it is set, or until an obstacle has kept everything still for STUCK_TIMEOUT
+    seconds."""
     left = (-1, -1)
     since = 0.0
     while True:
@@ -213,9 +214,9 @@ async def _wait(client: Client, reactor: IReactorTime) -> Coding:
             left = _left(coding)
             since = reactor.seconds()
         is_done = not (any(left) or coding.is_counting or coding.healing.is_counting)
-        if is_done or ((coding.obstacle or coding.healing.obstacle) and reactor.seconds() - since > STUCK):
+        if is_done or ((coding.obstacle or coding.healing.obstacle) and reactor.seconds() - since > STUCK_TIMEOUT):
             return coding
-        await pause(reactor, POLL)
+        await pause(reactor, POLL_INTERVAL)
 
 
 def _scheme_word(text: str) -> str:

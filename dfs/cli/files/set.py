@@ -15,7 +15,7 @@ from dfs.client.api import Client
 from dfs.client.errors import PreconditionFailed
 from dfs.protocol.values import OwnProperty, Properties
 
-TRIES = 10  # where others change the same file
+MAX_TRIES = 10  # where others change the same file
 
 
 async def set_properties(client: Client, options: argparse.Namespace) -> int:
@@ -25,7 +25,7 @@ async def set_properties(client: Client, options: argparse.Namespace) -> int:
         if not word.partition("=")[0] or "=" not in word:
             raise UsageError(f"{word!r} is not a property", "write KEY=VALUE, or KEY= to remove it")
     given = dict(word.split("=", 1) for word in words)
-    for tries in range(1, TRIES + 1):
+    for tries in range(1, MAX_TRIES + 1):
         before = (await client.stat(name)).properties or Properties()
         own = {**{each.key: each.value for each in before.own}, **given}
         after = evolve(
@@ -37,7 +37,7 @@ async def set_properties(client: Client, options: argparse.Namespace) -> int:
             info = await client.set_properties(name, after, former=before)
             break
         except PreconditionFailed:
-            if tries == TRIES:
+            if tries == MAX_TRIES:
                 raise
     for key in FIELDS:
         if given.get(key):

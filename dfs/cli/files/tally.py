@@ -21,7 +21,7 @@ from dfs.runtime.units import format_size
 AT_ONCE = 16
 """Files in flight where neither flag nor setting says more."""
 
-MANY = 100
+MIN_FILES_FOR_RATE = 100
 """Files from which on it is told how many a second were moved."""
 
 EMPTY = "empty_folders"
@@ -103,7 +103,11 @@ class Tally:
             more |= {"undo": self.undo} if self.undo else {}
             print_json({**sums, "bytes": self.bytes, "seconds": seconds, **more})
         else:
-            rate = f", {sums['files'] / seconds:.0f} files/s" if sums["files"] >= MANY and seconds > 0 else ""
+            rate = (
+                f", {sums['files'] / seconds:.0f} files/s"
+                if sums["files"] >= MIN_FILES_FOR_RATE and seconds > 0
+                else ""
+            )
             print(f"{what}: {count(sums['files'], 'file')}, {format_size(self._moved)}{rate}")
             named = (("skipped", "were there already"), ("failed", "failed"), ("passed_over", "were passed over"))
             for key, text in (*named, (DELETED, "deleted")):

@@ -52,9 +52,9 @@ RARE_PLUGINS = {MIRROR: "dfs.cli.serve.mirror"}
 """They are imported only by a host that runs one."""
 
 MAX_DATAGRAM = 64 << 10
-MAX_WORDS = 2000
+MAX_MESSAGE = 2000
 REPEAT_AFTER = 60.0
-LAST_WAIT = 1.0
+RELEASE_TIMEOUT = 1.0
 """Seconds that a host without `dfs serve` waits for the threads of its servers."""
 FROZEN_AFTER = 120.0
 """Seconds of the processor that a host may use without a turn of its loop. Waiting for a disk does not count."""
@@ -181,7 +181,7 @@ class HostedServer:
 
     def stop(self, words: str) -> None:
         if not self.words:
-            self.words = words[:MAX_WORDS]
+            self.words = words[:MAX_MESSAGE]
             self.reactor.callLater(STOP_TIMEOUT, self._give_up)
             self.reactor.callLater(0, self._stop)
 
@@ -288,7 +288,7 @@ class Host:
         for guest in others:
             guest.reactor.callFromThread(guest.stop, "another server of its process hangs")
         if others and time.monotonic() < latest:
-            self._reactor.callLater(LAST_WAIT / 10, self._leave_when_alone, latest)
+            self._reactor.callLater(RELEASE_TIMEOUT / 10, self._leave_when_alone, latest)
             return
         for guest in self._guests.values():
             self._report(server=guest.number, reason=guest.words)
@@ -322,7 +322,7 @@ class Host:
         """
         for guest in list(self._guests.values()):
             self._evict(guest)
-        end = time.monotonic() + LAST_WAIT
+        end = time.monotonic() + RELEASE_TIMEOUT
         for thread in self._releases.values():
             thread.join(max(0.0, end - time.monotonic()))
         os._exit(1 if self._guests else 0)

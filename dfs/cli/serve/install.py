@@ -38,7 +38,7 @@ from dfs.serve.record import KEY_FILES, RECORD_FILES
 SERVICE = "dfs.service"
 UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
 START_TIMEOUT = 120.0
-POLL = 0.25
+POLL_INTERVAL = 0.25
 MAX_UNIT_NAME = 255
 USER = "dfs"
 ADD_USER = ("useradd", "--system", "--create-home", "--home-dir=/var/lib/dfs", "--shell=/usr/sbin/nologin", USER)
@@ -316,7 +316,7 @@ async def _first_start(invocation: str, runtime: Runtime) -> str:
         has_ended = not invocation or await run(_invocation) != invocation
         if has_started or has_ended or runtime.reactor.seconds() > end:
             break
-        await pause(runtime.reactor, POLL)
+        await pause(runtime.reactor, POLL_INTERVAL)
     output: str = await run(_output, invocation, True)
     last = output[max(output.rfind("\ndfs: "), 0) :].strip().removeprefix("dfs: ")  # with the lines of its hint
     said = ": " + "; ".join(map(str.strip, last.splitlines())) if last else ""

@@ -29,11 +29,11 @@ from typing import Any, NoReturn
 
 from attrs import define, field
 
-from dfs.cli.serve.host import LAST_WAIT, MAX_DATAGRAM, PLUGINS, Host, Log
+from dfs.cli.serve.host import MAX_DATAGRAM, PLUGINS, RELEASE_TIMEOUT, Host, Log
 from dfs.cli.serve.ports import MAX_DESCRIPTORS, GatewayPorts
 from dfs.runtime.capacity import memory_kills, usable_cores, usable_memory
 from dfs.runtime.units import format_size
-from dfs.serve.launching import FURTHER_GATEWAY, MIRROR, STOP_LIMIT, Start
+from dfs.serve.launching import EXIT_TIMEOUT, FURTHER_GATEWAY, MIRROR, Start
 from dfs.serve.members import VOTERS
 
 SHARED_MODULES = (*PLUGINS.values(), "Crypto.Hash.SHA256", "Crypto.Protocol.KDF", "dfs.kv.semidbm_store")
@@ -258,7 +258,7 @@ def _end_with(parent: int, name: str, how: signal.Signals) -> None:
 
 
 def _end_soon(*_: object) -> None:
-    signal.setitimer(signal.ITIMER_REAL, 2 * LAST_WAIT)
+    signal.setitimer(signal.ITIMER_REAL, 2 * RELEASE_TIMEOUT)
 
 
 @define
@@ -270,13 +270,13 @@ class _Supervisor:
     code: int | None = None
 
     def pass_on(self, number: int, _: object) -> None:
-        self._end_within(STOP_LIMIT)
+        self._end_within(EXIT_TIMEOUT)
         with suppress(ProcessLookupError):
             os.kill(self.pid, number)
 
     def announces(self, code: int) -> None:
         self.code = code
-        self._end_within(2 * LAST_WAIT)
+        self._end_within(2 * RELEASE_TIMEOUT)
 
     def _end_within(self, seconds: float) -> None:
         self.deadline = min(self.deadline or float("inf"), time.monotonic() + seconds)
@@ -289,7 +289,7 @@ class _Supervisor:
             return left
         if self.code is not None:
             os._exit(self.code)
-        _fail(f"the servers did not stop within {STOP_LIMIT:.0f} s, so they are killed; check the disks")
+        _fail(f"the servers did not stop within {EXIT_TIMEOUT:.0f} s, so they are killed; check the disks")
 
     def has_ended(self, code: int, words: str) -> NoReturn:
         if code >= 0:
@@ -300,7 +300,7 @@ class _Supervisor:
 class _Kills:
     """Tells the kernel's kills for lack of memory from other ends, by its count of them."""
 
-    LOOK_EVERY = 60.0  # seconds; the count may be that of other programs too
+    POLL_INTERVAL = 60.0  # seconds; the count may be that of other programs too
 
     def __init__(self) -> None:
         self._explained = memory_kills()
@@ -332,7 +332,7 @@ def _serve_orders(orders: socket.socket, log: Log, supervisor: _Supervisor) -> N
     kills = _Kills()
     os.write(wake, b"\0")  # the supervisor may have ended before there was a handler
     while True:
-        ready = select.select(watched, [], [], supervisor.time_left() or _Kills.LOOK_EVERY)[0]
+        ready = select.select(watched, [], [], supervisor.time_left() or _Kills.POLL_INTERVAL)[0]
         if not ready:
             kills = _Kills()
         if woken in ready:

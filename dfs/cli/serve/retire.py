@@ -35,12 +35,12 @@ from dfs.serve import network
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.record import KEY_FILES
 
-POLL = 0.5
-LONGEST_REFUSAL = 60.0
+POLL_INTERVAL = 0.5
+REFUSAL_TIMEOUT = 60.0
 """Seconds for which a removal may be refused in every round.  A change of the disk's state is listed much sooner."""
-TELL_EVERY = 10.0
-REPORTS = 15.0  # seconds that the first heartbeats of the disks are waited for
-LETTING_GO = 60.0  # seconds that `dfs serve` gets to delete the keys from a disk that the cluster has forgotten
+PROGRESS_INTERVAL = 10.0
+REPORT_TIMEOUT = 15.0  # seconds that the first heartbeats of the disks are waited for
+KEY_TIMEOUT = 60.0  # seconds that `dfs serve` gets to delete the keys from a disk that the cluster has forgotten
 MAY_HOLD_KEY = "may still hold the cluster's key"
 ELSEWHERE = "unplug it once `dfs serve` on its machine says that it was removed from the cluster"
 OUT_OF_REACH = "erase it before you give it away, or run `dfs key rotate`"
@@ -133,16 +133,16 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
                 refusal = await _remove(client, node, options.discard_unknown) or refusal
         if refusal is None:
             unrefused = reactor.seconds()
-        elif reactor.seconds() - unrefused > LONGEST_REFUSAL:
+        elif reactor.seconds() - unrefused > REFUSAL_TIMEOUT:
             raise refusal
-        if reactor.seconds() - told > TELL_EVERY and not options.json:
+        if reactor.seconds() - told > PROGRESS_INTERVAL and not options.json:
             told = reactor.seconds()
             left = sum(node.left_bytes for node in leaving)
             why = "`dfs status` shows what the move waits for"
             if refusal is not None:
                 why = f"{refusal.message}; {refusal.hint}" if refusal.hint else refusal.message
             print(f"{format_size(left)} left; {why}", file=sys.stderr)
-        await pause(reactor, POLL)
+        await pause(reactor, POLL_INTERVAL)
         leaving = [node for node in await client.operator.nodes() if node.name in names]
     document = {"disks": sorted(names), "bytes": size, "retired": not options.dry_run}
     if options.dry_run:
@@ -172,12 +172,12 @@ def _is_here(server: Mapping[str, Any]) -> bool:
 
 async def _wait_for_keys(paths: Sequence[str], reactor: Any) -> None:
     """Until `dfs serve` has deleted the keys from these disks and has unlocked them.  Raises CommandFailed."""
-    end = reactor.seconds() + LETTING_GO
+    end = reactor.seconds() + KEY_TIMEOUT
     while paths := [path for path in paths if not _is_let_go(path)]:
         if reactor.seconds() > end:
             message = f"{', '.join(paths)}: no longer part of the cluster, but it {MAY_HOLD_KEY}"
             raise CommandFailed(message, _advice_for_kept_keys(paths))
-        await pause(reactor, POLL)
+        await pause(reactor, POLL_INTERVAL)
 
 
 def _advice_for_kept_keys(paths: Sequence[str]) -> str:
@@ -237,13 +237,13 @@ async def _remove(client: Client, node: NodeInfo, discard_unknown: bool) -> BadR
 async def _reported_nodes(client: Client, reactor: Any) -> Sequence[NodeInfo]:
     """A new leader knows the free space of a disk only from its first heartbeat.  Until then the disk may
     count as suspect."""
-    end = reactor.seconds() + REPORTS
+    end = reactor.seconds() + REPORT_TIMEOUT
     while True:
         nodes = await client.operator.nodes()
         silent = [node.name for node in nodes if node.state in (NodeState.ALIVE, NodeState.SUSPECT) and not node.total]
         if not silent or reactor.seconds() > end:
             return nodes
-        await pause(reactor, POLL)
+        await pause(reactor, POLL_INTERVAL)
 
 
 async def _check_rest(client: Client, leaving: list[NodeInfo], staying: list[NodeInfo]) -> None:

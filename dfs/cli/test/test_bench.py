@@ -123,12 +123,12 @@ class HistoryTests(SynchronousTestCase):
         path = os.path.abspath(os.path.join(self.mktemp(), "state", "bench.jsonl"))
         disk = RealDisk()
         self.assertEqual(history.read(disk, path), [])
-        for number in range(history.KEPT + 5):
+        for number in range(history.MAX_RUNS + 5):
             self.assertEqual(history.add(disk, path, {"number": number}), "")
         with open(path, "ab") as file:
             file.write(b"{broken\n[1]\n")
         found = [run["number"] for run in history.read(disk, path)]
-        self.assertEqual(found, list(range(5, history.KEPT + 5)))
+        self.assertEqual(found, list(range(5, history.MAX_RUNS + 5)))
 
     def test_no_place(self) -> None:
         """A history that cannot be kept is told in a sentence."""

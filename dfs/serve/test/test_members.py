@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.disk.watermarks import Fullness
 from dfs.runtime.local_cluster import disk_of
 from dfs.serve.member_addresses import host_of_member
-from dfs.serve.members import MACHINE_WAIT, Add, DiskView, MemberView, Promote, Remove, Wait, next_step
+from dfs.serve.members import MACHINE_TIMEOUT, Add, DiskView, MemberView, Promote, Remove, Wait, next_step
 
 DEAD_AFTER = 30.0
 
@@ -92,7 +92,7 @@ class PlanTests(SynchronousTestCase):
 
     def test_three_become_two(self):
         """On one machine a member that stays away is removed, so that the next loss leaves one of two."""
-        dead, lost = DiskView("a", is_alive=False), {"a2": MACHINE_WAIT + 1}
+        dead, lost = DiskView("a", is_alive=False), {"a2": MACHINE_TIMEOUT + 1}
         self.assertEqual(settle(disks(a=3) | {"a-2": dead}, seats("a-1", "a-2", "a-3", **lost))[0], ["a-1", "a-3"])
         self.assertIsNone(next_step(disks(a=2, b=1) | {"a-2": dead}, seats("a-1", "a-2", "b-1", **lost), DEAD_AFTER))
 
@@ -100,9 +100,9 @@ class PlanTests(SynchronousTestCase):
         """The member of a machine that is away does not move onto another member's machine for an hour."""
         places = disks(a=2, b=2) | {"c-1": DiskView("c", is_alive=False)}
         self.assertIsNone(next_step(places, seats("a-1", "b-1", "c-1", c1=600.0), DEAD_AFTER))
-        self.assertEqual(next_step(places, seats("a-1", "b-1", "c-1", c1=MACHINE_WAIT + 1), DEAD_AFTER), Add("a-2"))
+        self.assertEqual(next_step(places, seats("a-1", "b-1", "c-1", c1=MACHINE_TIMEOUT + 1), DEAD_AFTER), Add("a-2"))
         places["c-1"] = DiskView("c", is_alive=False, is_excused=True)
-        self.assertIsNone(next_step(places, seats("a-1", "b-1", "c-1", c1=MACHINE_WAIT + 1), DEAD_AFTER))
+        self.assertIsNone(next_step(places, seats("a-1", "b-1", "c-1", c1=MACHINE_TIMEOUT + 1), DEAD_AFTER))
 
     def test_broken_member(self):
         """A member that stays silent on a sound disk is made anew there if there is no other place."""
@@ -173,7 +173,7 @@ class RuleTests(SynchronousTestCase):
             # Without a free disk, the member of a forgotten one goes if it is one of three.
             (disks(a=2), seats(*three, a3=99.0), Remove("a-3.m1")),
             (disks(a=1), seats("a-1", "a-2", a2=99.0), None),
-            (disks(a=3) | {"a-2": evolve(dead, is_excused=True)}, seats(*three, a2=MACHINE_WAIT + 1), None),
+            (disks(a=3) | {"a-2": evolve(dead, is_excused=True)}, seats(*three, a2=MACHINE_TIMEOUT + 1), None),
             # The member of a silent machine moves at once if that machine leaves, or if no other is crowded by it.
             (disks(a=2, b=1), seats(*apart, c1=99.0), Add("a-2")),
             (disks(a=1, b=1, d=1) | c_is_dead, seats(*apart, c1=99.0), Add("d-1")),

@@ -15,7 +15,7 @@ from dfs.runtime.errors import CommandFailed, SettingError
 from dfs.runtime.local_cluster import DISK_FILE
 from dfs.serve import requests
 from dfs.serve.contents import DISCARD_FILE, RECOVER_FILE, SET_ASIDE
-from dfs.serve.machine import ENDING, Machine, ServeOptions
+from dfs.serve.machine import LOCK_TIMEOUT, Machine, ServeOptions
 from dfs.serve.test.test_machine import MachineCase
 
 SERVICE_USER = 65534 if os.getuid() == 0 else os.getuid()
@@ -43,24 +43,24 @@ class RequestTests(MachineCase):
         self.assertEqual(Path(self.a, DISCARD_FILE).stat().st_uid, SERVICE_USER)
 
         Path(self.a, "discard.answer").write_text(json.dumps(["erased", "", 0]))
-        self.clock.advance(requests.POLL)
+        self.clock.advance(requests.POLL_INTERVAL)
         self.assertEqual(self.successResultOf(asking), "erased")
 
     def test_discard_outlasts_an_election(self):
         """It is asked for again while the cluster does not answer, but not for ever."""
         Path(self.a, SET_ASIDE).mkdir()
         asking = Deferred.fromCoroutine(requests.send_discard(f"{self.a}/{SET_ASIDE}", self.runtime))
-        for seconds in requests.POLL, requests.LEADER_TIMEOUT:
+        for seconds in requests.POLL_INTERVAL, requests.LEADER_TIMEOUT:
             self.assertNoResult(asking)
             self.assertTrue(Path(self.a, DISCARD_FILE).exists())
             Path(self.a, "discard.answer").write_text(json.dumps(["kept", "", requests.UNAVAILABLE]))
-            self.clock.pump([seconds, requests.POLL])
+            self.clock.pump([seconds, requests.POLL_INTERVAL])
         self.assertEqual(self.failureResultOf(asking, CommandFailed).value.message, "kept")
 
     def test_asking_takes_no_disk(self):
         """So root may ask the service to recover, and leaves no file on any disk that the service could not use."""
         self.ask_to_recover()
-        self.clock.pump([0.5] * int(4 * ENDING))
+        self.clock.pump([0.5] * int(4 * LOCK_TIMEOUT))
         self.assertTrue(Path(self.a, RECOVER_FILE).exists())
         self.assertEqual([disk.saved for disk in self.machine.disks], [None, None])
 
@@ -82,5 +82,5 @@ class RequestTests(MachineCase):
         """It is not asked, and the command goes on to recover by itself."""
         asking = self.ask_to_recover()
         fcntl.flock(self.lock, fcntl.LOCK_UN)
-        self.clock.pump([0.5] * int(4 * ENDING))
+        self.clock.pump([0.5] * int(4 * LOCK_TIMEOUT))
         self.assertEqual(self.successResultOf(asking), "")

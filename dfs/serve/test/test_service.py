@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import CommandFailed
 from dfs.serve.machine import ServeOptions
-from dfs.serve.service import CALM, Service
+from dfs.serve.service import CALM_INTERVAL, Service
 
 OPTIONS = ServeOptions(())
 
@@ -31,18 +31,18 @@ class EndTests(SynchronousTestCase):
     def test_failure_caused_by_the_stop(self):
         """Work that fails because the stop cancels it does not change the exit code."""
         self.signals.append(15)
-        self.clock.advance(CALM)
+        self.clock.advance(CALM_INTERVAL)
         self.assertEqual(self.successResultOf(self.running), 0)
 
     def test_servers_got_the_signal_too(self):
         """A gateway that ended by the same SIGTERM is not one that cannot start."""
         self.signals.append(15)
         self.work.errback(CommandFailed("the gateway cannot start: its process got SIGTERM"))
-        self.clock.advance(CALM)
+        self.clock.advance(CALM_INTERVAL)
         self.assertEqual(self.successResultOf(self.running), 0)
 
     def test_failure_without_a_signal(self):
         """It ends the command with its message."""
         self.work.errback(CommandFailed("the gateway cannot start"))
-        self.clock.advance(CALM)
+        self.clock.advance(CALM_INTERVAL)
         self.assertEqual(self.failureResultOf(self.running, CommandFailed).value.message, "the gateway cannot start")

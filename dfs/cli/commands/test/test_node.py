@@ -109,9 +109,9 @@ class WaitTests(SynchronousTestCase):
         with redirect_stdout(printed):
             options = parse(["node", "drain", "chunk-3", "--wait"])
             waiting = Deferred.fromCoroutine(node.node(cast(Client, client), options, clock))
-            clock.pump([node.LOOK_AGAIN] * 3)
+            clock.pump([node.POLL_INTERVAL] * 3)
             client.info, client.typed_alarms = evolve(INFO, state=NodeState.DRAINED), ()
-            clock.advance(node.LOOK_AGAIN)
+            clock.advance(node.POLL_INTERVAL)
         self.assertEqual(self.successResultOf(waiting), 0)
         told = [line for line in printed.getvalue().splitlines() if "is stuck" in line]
         self.assertEqual(told, ["the drain of chunk-3 is stuck; `dfs status` says what to do"])

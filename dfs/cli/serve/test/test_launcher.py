@@ -10,7 +10,7 @@ from dfs.cli.serve import launcher
 PROGRAM = """
 import os, signal, sys
 from dfs.cli.serve import launcher
-launcher.STOP_LIMIT, launcher.LAST_WAIT, launcher.SHARED_MODULES = float(sys.argv[1]), 0.05, ()
+launcher.EXIT_TIMEOUT, launcher.RELEASE_TIMEOUT, launcher.SHARED_MODULES = float(sys.argv[1]), 0.05, ()
 link = launcher.Launcher(1, 1, None)
 signal.signal(signal.SIGTERM, lambda *_: exec(sys.argv[2]))
 print(flush=True)

@@ -51,7 +51,7 @@ class HeartbeatTests(SynchronousTestCase):
     def report(self, *nodes):
         for node in nodes:
             node.total, node.free = 100, 4
-        self.clock.advance(retire.POLL)
+        self.clock.advance(retire.POLL_INTERVAL)
 
     def test_waits_for_live_disks(self):
         """It judges the room once every live disk has reported its own, and does not wait for a dead one."""
@@ -64,9 +64,9 @@ class HeartbeatTests(SynchronousTestCase):
     def test_wait_ends(self):
         """A disk that never reports is named after a while, and is not said to be full."""
         self.report(*self.nodes[:3])
-        self.clock.advance(retire.REPORTS - 2 * retire.POLL)
+        self.clock.advance(retire.REPORT_TIMEOUT - 2 * retire.POLL_INTERVAL)
         self.assertNoResult(self.retiring)
-        self.clock.advance(2 * retire.POLL)
+        self.clock.advance(2 * retire.POLL_INTERVAL)
         error = self.failureResultOf(self.retiring, CommandFailed).value
         self.assertEqual(error.message, "the free space of nas-4 is not known yet")
 
@@ -99,7 +99,7 @@ class RemovalTests(SynchronousTestCase):
         )
         options = SimpleNamespace(names=["nas-1"], dry_run=False, json=False, discard_unknown=False)
         retiring = Deferred.fromCoroutine(retire.retire(client, options, clock))
-        clock.pump([retire.POLL] * 200)
+        clock.pump([retire.POLL_INTERVAL] * 200)
         return retiring
 
     def test_refused_again_and_again(self):
@@ -182,7 +182,7 @@ class KeyTests(SynchronousTestCase):
         )
         options = SimpleNamespace(names=["nas-1"], dry_run=False, json=False, discard_unknown=False)
         retiring = Deferred.fromCoroutine(retire.retire(client, options, self.clock))
-        self.clock.advance(retire.POLL)
+        self.clock.advance(retire.POLL_INTERVAL)
         return retiring
 
     def test_waits(self):
@@ -191,7 +191,7 @@ class KeyTests(SynchronousTestCase):
         for step in ((self.path / "cluster.key").unlink, lambda: fcntl.flock(self.lock, fcntl.LOCK_UN)):
             self.assertNoResult(retiring)
             step()
-            self.clock.advance(retire.POLL)
+            self.clock.advance(retire.POLL_INTERVAL)
         self.assertEqual(self.successResultOf(retiring), 0)
         self.assertIn("safe to unplug", sys.stdout.getvalue())
 

@@ -157,7 +157,7 @@ class LostTablesTests(ServeCase):
 
     def test_room_is_made(self):
         """The next try does not wait for the delay, which may have grown to a day (S82)."""
-        self.patch(lost_tables, "FIRST_DELAY", lost_tables.LONGEST_DELAY)
+        self.patch(lost_tables, "FIRST_DELAY", lost_tables.MAX_DELAY)
         files = self.backed_up(1).drives[ONE].files
         self.damage()
         self.wait(2.0)

@@ -21,7 +21,7 @@ from dfs.runtime.local_cluster import METADATA
 from dfs.serve import reconciler, recover, restore, survivors
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.disk import HANGS_AFTER
-from dfs.serve.service import CALM
+from dfs.serve.service import CALM_INTERVAL
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.drives import ROOT
@@ -282,7 +282,7 @@ class RecoveryTests(ServeCase):
         self.boot(nas, THREE)
         self.recover(nas)
         self.store()
-        self.wait(2 * CALM)  # the machine learns of a change in its next round
+        self.wait(2 * CALM_INTERVAL)  # the machine learns of a change in its next round
         return nas
 
     def test_old_majority_starts_first(self):
@@ -527,7 +527,7 @@ class RecoveryTests(ServeCase):
             await never()
 
         self.patch(restore, "prepare", hang)
-        self.wait(survivors.TIMEOUT + HANGS_AFTER)
+        self.wait(survivors.DISK_TIMEOUT + HANGS_AFTER)
         self.assertEqual(nas.refusals, ["the recovery failed: /mnt/3 does not answer"])
 
     def test_lost_delete(self):
