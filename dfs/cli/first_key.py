@@ -53,7 +53,7 @@ class FirstKey:
     def __bool__(self) -> bool:
         return bool(self.keys or self.buckets or self.new_buckets or self.webhooks)
 
-    async def provide(self, admin: Login, runtime: Runtime, complain: Callable[[str], None]) -> bool:
+    async def provide(self, admin: Login, runtime: Runtime, warn: Callable[[str], None]) -> bool:
         """Give the keys to admin, and create buckets and targets.  Returns False if it should be tried again."""
         try:
             if self.keys is not None:
@@ -63,7 +63,7 @@ class FirstKey:
                     await self._provide_buckets(client)
                     await self._provide_webhooks(client)
         except DFSError as error:
-            complain(f"cannot apply {', '.join(self.variables)}: {error.message}")
+            warn(f"cannot apply {', '.join(self.variables)}: {error.message}")
             return error.advice is Advice.FAIL and not isinstance(error, Unavailable)
         return True
 

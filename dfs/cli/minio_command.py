@@ -17,7 +17,7 @@ from dfs.protocol.messages.safety import MAX_LABELS
 from dfs.runtime.local_cluster import BESIDE_MINIO
 
 RANGE = re.compile(r"\{(\d+)\.\.\.(\d+)\}")
-DOORS = {"--address": "--gateway", "--console-address": "--console"}
+ADDRESS_FLAGS = {"--address": "--gateway", "--console-address": "--console"}
 NEEDLESS = ("--quiet", "--anonymous")  # dfs logs little, and no secret
 CERTIFICATES = "for HTTPS, use `dfs serve --cert FILE --cert-key FILE --https PORT` as the command"
 HINTS = {"--certs-dir": CERTIFICATES, "-S": CERTIFICATES, "--json": "set DFS_LOG_FORMAT=json instead"}
@@ -45,12 +45,12 @@ def translate(words: Sequence[str], volumes: str = "", base: str = "/") -> Trans
     patterns = []
     for word in rest:
         flag, has_value, value = word.partition("=")
-        if flag in DOORS:
-            address = door(value if has_value else next(rest, ""))
+        if flag in ADDRESS_FLAGS:
+            address = listen_address(value if has_value else next(rest, ""))
             if flag == "--console-address" and address in ("", "0"):  # MinIO would draw a port
                 found.dropped.append(flag)
             else:
-                found.flags.append(f"{DOORS[flag]}={address}")
+                found.flags.append(f"{ADDRESS_FLAGS[flag]}={address}")
         elif word in NEEDLESS:
             found.dropped.append(word)
         elif word.startswith("-"):
@@ -67,7 +67,7 @@ def translate(words: Sequence[str], volumes: str = "", base: str = "/") -> Trans
     return found
 
 
-def door(address: str) -> str:
+def listen_address(address: str) -> str:
     """MinIO's ``[HOST]:PORT`` for a flag of `dfs serve`, which takes no host name.  Blocks."""
     host, _, port = address.strip("\"'").rpartition(":")
     if host in ("", "0.0.0.0", "[::]"):

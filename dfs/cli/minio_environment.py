@@ -22,15 +22,15 @@ PASSWORD = "MINIO_ROOT_PASSWORD"
 BUCKETS = "MINIO_DEFAULT_BUCKETS"
 OLDER_USER = "MINIO_ACCESS_KEY"
 OLDER_PASSWORD = "MINIO_SECRET_KEY"
-DOORS = {
+ADDRESS_FLAGS = {
     "MINIO_ADDRESS": "gateway",
     "MINIO_CONSOLE_ADDRESS": "console",
     "MINIO_API_PORT_NUMBER": "gateway",  # these two are Bitnami's
     "MINIO_CONSOLE_PORT_NUMBER": "console",
 }
 FLAGS = {"MINIO_DOMAIN": "domain", "MINIO_SERVER_URL": "external_url", "MINIO_PROMETHEUS_AUTH_TYPE": "minio_metrics"}
-"""Variables that stand for flags of `dfs serve`.  Those of DOORS do so only in a container: on a machine, the MinIO
-that has these ports may still run."""
+"""Variables that stand for flags of `dfs serve`.  Those of ADDRESS_FLAGS do so only in a container: on a machine, the
+MinIO that has these ports may still run."""
 ORIGINS = "MINIO_API_CORS_ALLOW_ORIGIN"
 WEBHOOK = "MINIO_NOTIFY_WEBHOOK_"
 VOLUMES = "MINIO_VOLUMES"

@@ -65,20 +65,20 @@ EXAMPLES = """examples:
 class Journal(Printer):
     """What a running mirror prints: a line for each round that did something, and each problem once.
 
-    :param tells_all: also the rounds in which nothing changed.
+    :param reports_all: also the rounds in which nothing changed.
     """
 
-    def __init__(self, as_json: bool, bar: Bar, tells_all: bool) -> None:
+    def __init__(self, as_json: bool, bar: Bar, reports_all: bool) -> None:
         super().__init__(as_json, bar)
-        self._tells_all = tells_all
+        self._reports_all = reports_all
         self._problem = ""
-        self._told: set[str] = set()
+        self._reported: set[str] = set()
 
     def failed(self, name: str, error: DFSError) -> None:
-        if name not in self._told:
-            if len(self._told) == MAX_REPORTED:
-                self._told.clear()
-            self._told.add(name)
+        if name not in self._reported:
+            if len(self._reported) == MAX_REPORTED:
+                self._reported.clear()
+            self._reported.add(name)
             self.warn(f"{name}: {error.message}", "", error.exit_code)
 
     def problem(self, error: DFSError, hint: str) -> None:
@@ -89,7 +89,7 @@ class Journal(Printer):
     def round_ended(self, result: RoundResult) -> None:
         if result.finished:
             self._problem = ""
-        if self._tells_all or result.compared_all or result.files or result.deleted:
+        if self._reports_all or result.compared_all or result.files or result.deleted:
             parts = [f"copied {count(result.files, 'file')} ({format_size(result.bytes)})"]
             parts += [f"{result.deleted} deleted"] * bool(result.deleted)
             parts += [f"{result.refused} refused"] * bool(result.refused) + ["not finished"] * (not result.finished)
@@ -409,7 +409,7 @@ def _restore_flags(parser: Parser) -> None:
     _transfer_flags(parser, "the cluster that has the copy")
 
 
-def _check_sides(options: argparse.Namespace) -> None:
+def _check_clusters(options: argparse.Namespace) -> None:
     folder, copy = _logins(options)
     if options.action == "restore":
         _check_scope(options, f"{SCHEME}photos")
@@ -425,7 +425,7 @@ def parse_run(words: Sequence[str]) -> argparse.Namespace:
     parser = Parser(prog="dfs mirror run", parents=[flags.common(None)])
     _run_flags(parser)
     options = parser.parse_args(words, argparse.Namespace(action="run", needs_cluster=False))
-    _check_sides(options)
+    _check_clusters(options)
     return options
 
 
@@ -435,17 +435,17 @@ MIRROR = (
     Action("remove", "Remove a mirror. Its target keeps its files.", Command(remove, _name_flag), "rm"),
     Action(
         "run", "Copy the folder to a target, and keep it current.",
-        Command(run, _run_flags, _check_sides, progress="mirror", if_interrupted=AGAIN, needs_cluster=False),
+        Command(run, _run_flags, _check_clusters, progress="mirror", if_interrupted=AGAIN, needs_cluster=False),
     ),
     Action(
         "check", "Read the folder and its copy, and list what differs.",
-        Command(check, _check_flags, _check_sides, progress="check"),
+        Command(check, _check_flags, _check_clusters, progress="check"),
     ),
     Action("confirm", "Let a mirror carry out the deletes that it holds back.", Command(confirm, _confirm_flags)),
     Action("exempt", "Mark a bucket as needing no backup.", Command(exempt, _exempt_flags)),
     Action("promote", "Use a copy in this cluster in place of its source.", Command(promote, _promote_flags)),
     Action(
         "restore", "Fetch a copy into this cluster: everything, or one bucket.",
-        Command(restore, _restore_flags, _check_sides, progress="restore", if_interrupted=AGAIN),
+        Command(restore, _restore_flags, _check_clusters, progress="restore", if_interrupted=AGAIN),
     ),
 )  # fmt: skip

@@ -34,7 +34,7 @@ SIGNAL_ECHO_SECONDS = 0.1  # seconds in which a second signal is the first again
 CANCEL_TIMEOUT = 0.7  # seconds that a cancelled command has to let go
 
 
-def _tell(code: int, message: str, hint: str, as_json: bool) -> None:
+def _report(code: int, message: str, hint: str, as_json: bool) -> None:
     with suppress(OSError):  # nobody reads stderr any more, but the command must still end
         print_error(code, message, hint, as_json)
 
@@ -42,26 +42,28 @@ def _tell(code: int, message: str, hint: str, as_json: bool) -> None:
 def exit_code_of(error: BaseException, as_json: bool, if_interrupted: str = "") -> int:
     """Print what the user should know; the code to exit with.  ``if_interrupted`` is the hint after Ctrl-C."""
     if isinstance(error, KeyboardInterrupt | CancelledError):
-        _tell(INTERRUPTED, "interrupted", if_interrupted, as_json)
+        _report(INTERRUPTED, "interrupted", if_interrupted, as_json)
         return INTERRUPTED
     if isinstance(error, DFSError | CommandFailed):
-        _tell(error.exit_code, error.message, error.hint, as_json)
+        _report(error.exit_code, error.message, error.hint, as_json)
         return error.exit_code
     if isinstance(error, SettingError | UsageError):
-        _tell(2, str(error), getattr(error, "hint", "see dfs --help"), as_json)
+        _report(2, str(error), getattr(error, "hint", "see dfs --help"), as_json)
         return 2
     if isinstance(error, BrokenPipeError):
         return 1
     if isinstance(error, OSError) and error.errno in OUTPUT_ERRORS:
-        _tell(1, f"cannot write the output: {error.strerror}", "", as_json)
+        _report(1, f"cannot write the output: {error.strerror}", "", as_json)
         return 1
     if isinstance(error, FileNotFoundError) and error.filename is None:
-        _tell(1, "the current folder does not exist any more", "change to another folder", as_json)
+        _report(1, "the current folder does not exist any more", "change to another folder", as_json)
         return 1
     if os.environ.get("DFS_DEBUG"):
         traceback.print_exception(error)
     name = type(error).__name__
-    _tell(1, f"unexpected failure: {name}: {error}", "please report this bug; DFS_DEBUG=1 prints a traceback", as_json)
+    _report(
+        1, f"unexpected failure: {name}: {error}", "please report this bug; DFS_DEBUG=1 prints a traceback", as_json
+    )
     return 1
 
 

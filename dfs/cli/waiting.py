@@ -17,31 +17,31 @@ QUIET_SECONDS = 2.0
 
 @contextmanager
 def explained(
-    reactor: Any, obstacle: Callable[[float], str], patience: float, at_first: Callable[[], None]
+    reactor: Any, obstacle: Callable[[float], str], timeout: float, at_first: Callable[[], None]
 ) -> Iterator[None]:
     """Within it each new obstacle is told of.
 
     :param obstacle: see dfs.client.api.Client.obstacle.
-    :param patience: seconds after which the command gives up.
+    :param timeout: seconds after which the command gives up.
     :param at_first: called before anything is printed (it ends a progress line).
     """
-    told = ""
+    reported = ""
 
-    def look() -> None:
-        nonlocal told
+    def poll() -> None:
+        nonlocal reported
         found = obstacle(QUIET_SECONDS)
-        if found and not told:
+        if found and not reported:
             at_first()
-            sys.stderr.write(f"dfs: still waiting, for at most {patience:g} s: {printable(found)}\n")
+            sys.stderr.write(f"dfs: still waiting, for at most {timeout:g} s: {printable(found)}\n")
             sys.stderr.flush()
-        told = found
+        reported = found
 
-    looking = LoopingCall(look)
-    looking.clock = reactor
-    ended = looking.start(QUIET_SECONDS / 4, now=False)
+    polling = LoopingCall(poll)
+    polling.clock = reactor
+    ended = polling.start(QUIET_SECONDS / 4, now=False)
     ended.addErrback(lambda failure: failure.trap(OSError))  # type: ignore[unused-awaitable]  # nobody reads stderr
     try:
         yield
     finally:
-        if looking.running:
-            looking.stop()
+        if polling.running:
+            polling.stop()

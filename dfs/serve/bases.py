@@ -53,7 +53,7 @@ def first_id_after_backup(position: Lineage | None, file_id: int) -> int:
     return min([file_id, *(run.first_id for run in idle_runs[:1])])
 
 
-def first_id_of_rivals(lineage: Lineage | None, first_later_id: int, served: Lineage) -> int:
+def first_id_of_better_backups(lineage: Lineage | None, first_later_id: int, served: Lineage) -> int:
     """The lowest file id of a backup that :func:`choose_base` could prefer to a base.  The search for backups reads a
     footer of each file from there on.
 

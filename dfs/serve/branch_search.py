@@ -44,7 +44,7 @@ class BranchSearch:
         """Of the present and former members on other machines, and of those that other branches have named."""
         return list(self._named_at)
 
-    def add_leads(self, addresses: Iterable[str]) -> None:
+    def add_addresses(self, addresses: Iterable[str]) -> None:
         """Members of another branch may answer at these addresses."""
         own = self._machine.config.members.values()
         if self._remember(address for address in addresses if address not in own):

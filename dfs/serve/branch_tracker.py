@@ -113,8 +113,8 @@ class BranchTracker:
         has_our_epoch = status.epoch == epoch
         claimed = await client.monitor.lineage() if has_our_epoch and status.leader else None
 
-        self.search.add_leads(machine.take_former_members())
-        self.search.add_leads(claimed.rivals if claimed else ())
+        self.search.add_addresses(machine.take_former_members())
+        self.search.add_addresses(claimed.rivals if claimed else ())
         is_as_expected = has_our_epoch and (claimed is None or self._is_as_known(claimed, status))
         is_search = not is_as_expected or self.search.is_due(claimed)
         reports = {}
@@ -127,7 +127,7 @@ class BranchTracker:
 
         is_overdue = self._now() - self._led_at > self._dead_after
         decision = leaders.decide(local_branches.observe(machine, reports, is_overdue))
-        self.search.add_leads(decision.to_ask)
+        self.search.add_addresses(decision.to_ask)
         if decision.is_new and not self._knows_own_state():
             return False
         self._act(decision)

@@ -41,7 +41,7 @@ SET_ASIDE = f"{METADATA}.before-recovery"
 _OWN_NAME = re.compile(rf"{re.escape(SET_ASIDE)}(\.[2-9])?")  # the parts of a split archive have longer numbers
 
 WATCHED_ENTRIES = (*RECORD_FILES, *KEY_FILES, CHUNKS, METADATA)
-"""The entries of a disk that :func:`look` reads.  What it reads in the two folders is replaced as a whole."""
+"""The entries of a disk that :func:`read_folder` reads.  What it reads in the two folders is replaced as a whole."""
 
 
 @frozen
@@ -100,7 +100,7 @@ class FolderContents:
         return is_same_place and evolve(self, folder=other.folder, space=other.space) == other
 
 
-def look(system: ISystem, path: str, runtime: Runtime, keys: DiskKeys | None = None) -> FolderContents:
+def read_folder(system: ISystem, path: str, runtime: Runtime, keys: DiskKeys | None = None) -> FolderContents:
     try:
         folder = system.find(path)
         path = folder.path
@@ -110,7 +110,7 @@ def look(system: ISystem, path: str, runtime: Runtime, keys: DiskKeys | None = N
         if names.isdisjoint(RECORD_FILES):
             is_unwritable = not names and not folder.is_writable
             return FolderContents(path, folder, problem=_why_unusable(folder, names), is_unwritable=is_unwritable)
-        return _look_at_disk(system, folder, names, runtime, keys)
+        return _read_disk(system, folder, names, runtime, keys)
     except WrongKey as error:
         return FolderContents(path, problem=f"cannot be opened: {error}", is_sealed=True)
     except DiskError as error:
@@ -120,7 +120,7 @@ def look(system: ISystem, path: str, runtime: Runtime, keys: DiskKeys | None = N
         return FolderContents(path, problem=f"has a {DISK_FILE} that {error}")
 
 
-def _look_at_disk(
+def _read_disk(
     system: ISystem, folder: Folder, names: set[str], runtime: Runtime, keys: DiskKeys | None
 ) -> FolderContents:
     files = folder.files

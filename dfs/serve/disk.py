@@ -27,7 +27,7 @@ from dfs.metaserver.lineage_file import NOTHING, MemberLineage
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve import record as records
-from dfs.serve.contents import SET_ASIDE, WATCHED_ENTRIES, FolderContents, look
+from dfs.serve.contents import SET_ASIDE, WATCHED_ENTRIES, FolderContents, read_folder
 from dfs.serve.record import RECORD_FILES, DiskRecord
 from dfs.serve.system import ISystem, LockedFolder
 
@@ -97,7 +97,7 @@ class Disk:
         self._folder: LockedFolder | None = None  # while the disk is in use; only the executor uses it
         self._inode: tuple[int, int] | None = None
         self._busy_since: float | None = None
-        self._next_look = 0.0
+        self._next_read = 0.0
         self._next_check = 0.0
         self._fingerprint: object = None  # taken before a look
         self._last_seen = 0.0
@@ -150,7 +150,7 @@ class Disk:
         :param prove: gets the folder's lineage, which is read anew, in the disk's thread.
         """
         verdict: Verdict = await self.executor.run(self._erase, name, prove)
-        self._next_look = 0.0
+        self._next_read = 0.0
         return verdict
 
     def _erase(self, name: str, prove: Callable[[MemberLineage | None], DiscardedFolder]) -> Verdict:
@@ -186,7 +186,7 @@ class Disk:
         now = self._runtime.reactor.seconds()
         is_unsaved = self.record is not None and (self.record, self._secrets()) != (self.saved, self._saved_secrets)
         is_asked = (self._wants_log and self.is_present) or self._unwanted or (is_unsaved and not self.failure)
-        if self._busy_since is None and (now >= self._next_look or is_asked):
+        if self._busy_since is None and (now >= self._next_read or is_asked):
             self._busy_since = now
             is_damaged = self.is_present and self.contents is not None and bool(self.contents.damaged)
             polling = Deferred.fromCoroutine(self._poll(is_unsaved or is_damaged))
@@ -221,14 +221,14 @@ class Disk:
             while self._unwanted:
                 name, proof = self._unwanted.popitem()
                 await self.executor.run(self._delete, name, self.lineages.pop(name, None), proof)
-            seen = await self.executor.run(look, self._system, self.path, self._runtime, self._keys)
+            seen = await self.executor.run(read_folder, self._system, self.path, self._runtime, self._keys)
             await self._read_lineages(seen, is_new=before is None or before.inode != seen.inode or not before.record)
             self.contents = seen
             if before is None or not seen.is_like(before):
                 self.changes += 1
         finally:
             self._busy_since = None
-            self._next_look = self._runtime.reactor.seconds() + READ_INTERVAL
+            self._next_read = self._runtime.reactor.seconds() + READ_INTERVAL
         if failure is not None and before is not None and self.record is not None:
             self.failure = failure
             if not failure:

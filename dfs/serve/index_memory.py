@@ -31,7 +31,7 @@ class IndexMemory:
     def __init__(self, available: int | None) -> None:
         self._available = available
         self._message = ""
-        self._told = 0  # the bytes that it names
+        self._reported = 0  # the bytes that it names
 
     def warning(self, machine_name: str, nodes: Iterable[NodeInfo]) -> str:
         """The message for `dfs status`, or "" while there is enough.
@@ -50,8 +50,8 @@ class IndexMemory:
         share = WARN_UNTIL if self._message else WARN_FROM
         if taken < max(MIN_WORTH_A_WARNING, share * self._available):
             self._message = ""
-        elif not self._message or abs(taken - self._told) > REWORD_AFTER * self._told:
-            self._told = taken
+        elif not self._message or abs(taken - self._reported) > REWORD_AFTER * self._reported:
+            self._reported = taken
             self._message = (
                 f"{machine_name} is running out of memory: the list of its {pieces / 1e6:.1f} million copies and "
                 f"shards takes about {format_size(taken)}, and dfs has {format_size(self._available)} for that"

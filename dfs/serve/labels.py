@@ -82,9 +82,9 @@ def outage(machine: Machine, cause: OutageCause, places: Iterable[str] = (), not
         disk_key_file=text(options.disk_keys.path) if options.disk_keys else "",
         platform=platform(),
     )
-    looked_at = (disk for disk in machine.disks if (disk.contents or disk.problem) and not machine.is_unplugged(disk))
-    troubles = [_why_unused(disk.path, trouble, False) for disk in looked_at if (trouble := machine.trouble(disk))]
-    return ServeOutage(cause.value, machine.shown_host, line, texts(places), notes=sentences([*troubles, *notes]))
+    inspected = (disk for disk in machine.disks if (disk.contents or disk.problem) and not machine.is_unplugged(disk))
+    troubles = [_why_unused(disk.path, trouble, False) for disk in inspected if (trouble := machine.trouble(disk))]
+    return ServeOutage(cause.value, machine.shown_host, line, texts(places), notes=messages([*troubles, *notes]))
 
 
 def texts(places: Iterable[str]) -> tuple[str, ...]:
@@ -92,7 +92,7 @@ def texts(places: Iterable[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(map(text, places)))[:MAX_PLACES]
 
 
-def sentences(notes: Iterable[str]) -> tuple[str, ...]:
+def messages(notes: Iterable[str]) -> tuple[str, ...]:
     """Cut to fit a ServeOutage."""
     return tuple(text(note, MAX_SENTENCE) for note in notes)[:MAX_PLACES]
 
@@ -121,8 +121,8 @@ def _unused_folders(machine: Machine, kept: Collection[KeptFolder]) -> Iterator[
         if seen is None or trouble is None or (seen.record and seen.record.is_retired) or machine.is_unplugged(disk):
             continue
         is_kept = seen.path in kept_clones
-        how_to_look = ", which `dfs serve --read-only` shows" if is_kept and seen.has_metadata else ""
-        yield _folder(seen.path, _why_unused(seen.path, trouble, is_kept) + how_to_look)
+        how_to_inspect = ", which `dfs serve --read-only` shows" if is_kept and seen.has_metadata else ""
+        yield _folder(seen.path, _why_unused(seen.path, trouble, is_kept) + how_to_inspect)
 
 
 def _why_unused(path: str, trouble: Trouble, is_kept: bool) -> str:
@@ -173,6 +173,6 @@ def _label(name: str, seen: FolderContents, drive: str, machine: str) -> DiskLab
     return DiskLabel(name, path, text(drive), text(model), text(serial), text(machine), is_rotational)
 
 
-def text(words: str, limit: int = MAX_LABEL) -> str:
+def text(value: str, limit: int = MAX_LABEL) -> str:
     """Cut to fit a message.  Bytes of a path that are not UTF-8 are escaped."""
-    return words.encode(errors="backslashreplace")[:limit].decode(errors="ignore")
+    return value.encode(errors="backslashreplace")[:limit].decode(errors="ignore")

@@ -21,7 +21,7 @@ EXIT_TIMEOUT = 50.0
 
 @define
 class Start:
-    """One start of a server. ``words`` is the reason for its end.
+    """One start of a server. ``exit_message`` is the reason for its end.
 
     :ivar host: the name of the process that runs it.
     :ivar is_stopping: its host has received the order to stop it.
@@ -33,7 +33,7 @@ class Start:
     host: str
     is_stopping: bool = False
     has_ended: bool = False
-    words: str = ""
+    exit_message: str = ""
     lacked_memory: bool = False
 
 

@@ -45,7 +45,7 @@ class LostTables:
         self._not_before: float | None = None
         self._delay = FIRST_DELAY
         self._may_help = True
-        self._room: dict[str, int] = {}  # by member, the free bytes before the last try
+        self._free_before: dict[str, int] = {}  # by member, the free bytes before the last try
         self._applied: dict[str, int] = {}  # by member that has tables
         self._applied_at = 0.0
 
@@ -83,12 +83,14 @@ class LostTables:
             self._not_before = clock.seconds() + ANSWER_TIMEOUT
             self._tried_with = self._tried_with | there
         free = self._free()
-        has_more_room = any(free.get(name, 0) > 2 * before for name, before in self._room.items())
-        if clock.seconds() < self._not_before and not has_more_room:
+        has_more_space = any(free.get(name, 0) > 2 * before for name, before in self._free_before.items())
+        if clock.seconds() < self._not_before and not has_more_space:
             return False
-        self._room = free
+        self._free_before = free
         try:
-            done = await recover.replay_by_itself(machine, self._servers, self._runtime, self._elsewhere, self._once)
+            done = await recover.replay_by_itself(
+                machine, self._servers, self._runtime, self._elsewhere, self._log_once
+            )
             self.obstacle = ""
             self._may_help = bool(done)
             if done:
@@ -127,7 +129,7 @@ class LostTables:
             if disk.contents and disk.is_present and not disk.problem and machine.has_current_member(record)
         }
 
-    def _once(self, message: str) -> None:
+    def _log_once(self, message: str) -> None:
         if message not in self._logged:
             self._logged.add(message)
             self._log(message)
@@ -140,4 +142,4 @@ class LostTables:
         self._may_help = may_help
         self._servers.is_terse = False
         self._logged.clear()
-        self._room.clear()
+        self._free_before.clear()

@@ -37,7 +37,7 @@ from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
 from dfs.serve import network, unsafe_folders
 from dfs.serve.admission import Surroundings, objection, replaced_by
 from dfs.serve.clones import Clone, goes_before
-from dfs.serve.contents import FolderContents, look
+from dfs.serve.contents import FolderContents, read_folder
 from dfs.serve.disk import HANGS_AFTER, IN_USE, Disk
 from dfs.serve.folder_trouble import EMPTY_MOUNT_POINT, NO_DISK_THERE, Cause, Trouble
 from dfs.serve.last_served import LastServed
@@ -233,14 +233,14 @@ class Machine:
 
     def left_out(self) -> list[str]:
         """The paths of this machine's metadata disks that have a member, and that the command line does not name."""
-        seated = set(map(disk_of, self.config.members))
-        paths = (known.path for name, known in self.absent().items() if is_metadata_disk(name) and name in seated)
+        with_member = set(map(disk_of, self.config.members))
+        paths = (known.path for name, known in self.absent().items() if is_metadata_disk(name) and name in with_member)
         return [path for path in paths if not self.is_named(path)]
 
-    def look_at(self, path: str) -> Deferred[FolderContents]:
+    def read_unnamed_folder(self, path: str) -> Deferred[FolderContents]:
         """What a folder holds that is not named."""
         executor = self._runtime.threads.serial_executor(f"disk {path}")
-        return executor.run(look, self._system, path, self._runtime, self.options.disk_keys)
+        return executor.run(read_folder, self._system, path, self._runtime, self.options.disk_keys)
 
     def path_of(self, name: str) -> str:
         """What the owner calls a disk: its mount point if it is of this machine, and else its name."""
@@ -355,7 +355,7 @@ class Machine:
                 raise CommandFailed(trouble.message(disk.path), "nothing was changed", 2)
         return self.disks[0]
 
-    def found(self) -> None:
+    def bootstrap(self) -> None:
         """Make a new cluster on the first disk. The reconciler adds the others, as it adds any new disk."""
         disk = self.first_disk()
         self.key = new_cluster_key(self._runtime.entropy)

@@ -107,7 +107,7 @@ class Placement:
 
     :ivar staying: the voters that are not lost, and whose disks do not leave.
     :ivar unwanted: the other voters.
-    :ivar cramped: the staying voters whose disks another program has filled.
+    :ivar on_overfull_disks: the staying voters whose disks another program has filled.
     :ivar per_machine: how many staying voters each machine has.
     :ivar is_healthy: every voter stays and answers.
     :ivar free: the disks that could take a member.  ``best`` is the one that would get the next, or None.
@@ -128,7 +128,7 @@ class Placement:
         self.learners = [member for member in ordered if not member.is_voter]
         self.unwanted = [voter for voter in self.voters if self.disk(voter).is_leaving or self.is_lost(voter)]
         self.staying = [voter for voter in self.voters if voter not in self.unwanted]
-        self.cramped = [voter for voter in self.staying if self.disk(voter).fullness is Fullness.OVERFULL]
+        self.on_overfull_disks = [voter for voter in self.staying if self.disk(voter).fullness is Fullness.OVERFULL]
         self.per_machine = Counter(self.disk(voter).machine for voter in self.staying)
         self.is_healthy = not self.unwanted and all(voter.silent_for is None for voter in self.voters)
 
@@ -143,14 +143,14 @@ class Placement:
     def is_lost(self, member: MemberView) -> bool:
         return member.is_silent_beyond(self._dead_after) and not self.disk(member).is_excused
 
-    def neighbours(self, disk: str) -> int:
+    def voters_on_machine_of(self, disk: str) -> int:
         """How many staying voters the machine of this disk has."""
         return self.per_machine[self.disks[disk].machine]
 
     def _best_free_disk(self, prepared: Container[str]) -> str | None:
         def unfitness(name: str) -> tuple[int, bool, bool]:
             disk = self.disks[name]
-            return self.neighbours(name), disk.is_full, not disk.is_for_metadata
+            return self.voters_on_machine_of(name), disk.is_full, not disk.is_for_metadata
 
         if not self.free:
             return None
@@ -177,7 +177,7 @@ def _remove_surplus_voter(placement: Placement) -> Step:
             voter in placement.unwanted,
             voter.silent_for is not None,
             placement.per_machine[disk.machine],
-            voter in placement.cramped,
+            voter in placement.on_overfull_disks,
             not disk.is_for_metadata,
         )
 
@@ -203,7 +203,9 @@ def _leave_full_metadata_disk(placement: Placement) -> Step:
     would remove that successor."""
     if not placement.is_healthy or len(placement.voters) == 1:
         return None
-    return next((Remove(voter.name) for voter in placement.cramped if placement.disk(voter).is_for_metadata), None)
+    return next(
+        (Remove(voter.name) for voter in placement.on_overfull_disks if placement.disk(voter).is_for_metadata), None
+    )
 
 
 def _remove_voter_without_successor(placement: Placement) -> Step:
@@ -243,7 +245,7 @@ def _replace_unwanted_voter(placement: Placement) -> Step:
     for voter in placement.unwanted:
         disk = placement.disk(voter)
         is_due = disk.is_leaving or disk.machine in running or voter.is_silent_beyond(MACHINE_TIMEOUT)
-        if is_due or not placement.neighbours(placement.best):
+        if is_due or not placement.voters_on_machine_of(placement.best):
             return Add(placement.best)
     return None
 
@@ -253,7 +255,7 @@ def _grow_or_spread(placement: Placement) -> Step:
     if placement.best is None or not placement.is_healthy:
         return None
     is_short = len(placement.voters) < VOTERS
-    would_spread = placement.neighbours(placement.best) + 1 < max(placement.per_machine.values(), default=0)
+    would_spread = placement.voters_on_machine_of(placement.best) + 1 < max(placement.per_machine.values(), default=0)
     return Add(placement.best) if is_short or would_spread else None
 
 
@@ -278,7 +280,7 @@ def _leave_full_data_disk(placement: Placement) -> Step:
     if not placement.is_healthy:
         return None
 
-    for voter in placement.cramped:
+    for voter in placement.on_overfull_disks:
         for name in placement.free:
             disk = placement.disks[name]
             if disk.machine == placement.disk(voter).machine and not disk.is_full:

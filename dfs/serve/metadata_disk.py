@@ -95,7 +95,7 @@ class MetadataDisks:
         self._add_after[name] = self._seconds() + pause
         self._adds[name] += 1
 
-    def check_room(self, files: int, pieces: int) -> None:
+    def check_free_space(self, files: int, pieces: int) -> None:
         """A member would fill a disk that is too small, and that may be the system's."""
         former = self.too_small
         self.too_small = {}

@@ -171,7 +171,7 @@ def listed_in_fstab(fstab: str = "/etc/fstab") -> set[str]:
     return {unescaped(row[1]).rstrip("/") for row in rows if row[1:] and row[0][0] != "#" and row[1][0] == "/"} - {""}
 
 
-def _memory(name: str) -> str:
+def _config_path(name: str) -> str:
     home = os.environ.get("XDG_CONFIG_HOME") or os.path.join(os.path.expanduser("~"), ".config")
     return os.path.join(home, "dfs", name)
 
@@ -182,7 +182,7 @@ def remembered(name: str = MOUNTS) -> dict[str, str]:
     It only keeps `dfs serve` from a wrong start while disks are unmounted. No start needs it.
     """
     try:
-        with open(_memory(name), encoding="ascii") as file:
+        with open(_config_path(name), encoding="ascii") as file:
             return {str(key): str(value) for key, value in json.load(file).items()}
     except (OSError, ValueError, AttributeError):
         return {}
@@ -191,7 +191,7 @@ def remembered(name: str = MOUNTS) -> dict[str, str]:
 def remember(values: Mapping[str, str], name: str = MOUNTS) -> None:
     """Add to :func:`remembered`, unless the home folder cannot be written."""
     known = remembered(name)
-    path = _memory(name)
+    path = _config_path(name)
     if any(known.get(key) != value for key, value in values.items()):
         with suppress(OSError, DiskError):
             os.makedirs(os.path.dirname(path), exist_ok=True)

@@ -55,7 +55,7 @@ def why_not_free(address: Address) -> str:
     return ""
 
 
-def free_place(host: str) -> Address:
+def free_address(host: str) -> Address:
     """With a port that the kernel chooses, so none of those above."""
     with socket.socket(_family(host)) as probe:
         probe.bind((host, 0))

@@ -83,16 +83,16 @@ async def make(
         raise CommandFailed("none of these disks can be used", "name the disks that are left", 3)
     if not bases.current:
         log("no metadata has survived on these disks; looking for its backup among the stored data")
-    roomy = [each for each in disks if not (each[0].contents and each[0].contents.is_full)]
-    preferred = [each for each in roomy if each[0] is with_log or each[0].path in first]
+    with_space = [each for each in disks if not (each[0].contents and each[0].contents.is_full)]
+    preferred = [each for each in with_space if each[0] is with_log or each[0].path in first]
     disk, record = min(preferred or disks, key=lambda each: _unfitness(*each))
     name = member_name(record.name, record.member_number + 1)
     former = machine.config.epoch
     target = evolve(
         _member_folder(machine, disk), has_log=disk is with_log, executor=runtime.threads.serial_executor("recovery")
     )
-    least = next_epoch(machine.highest_epoch, runtime.random.random())
-    work = restore.prepare(runtime, cluster_of(machine), target, name, least, log, bases)
+    min_epoch = next_epoch(machine.highest_epoch, runtime.random.random())
+    work = restore.prepare(runtime, cluster_of(machine), target, name, min_epoch, log, bases)
     done = await _unless_one_hangs(Deferred.fromCoroutine(work), [each for each, _ in disks], runtime)
     await target.executor.stop()
     if done is None:

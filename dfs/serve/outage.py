@@ -75,9 +75,9 @@ class Diagnosis:
     def _exits(self) -> list[str]:
         """Why members have ended whose disks are there."""
         return [
-            f"the metadata server on {disk.path} has ended: {words}"
+            f"the metadata server on {disk.path} has ended: {message}"
             for disk, record in self._machine.in_use()
-            if disk.is_present and (words := self._servers.exit_message(record.member))
+            if disk.is_present and (message := self._servers.exit_message(record.member))
         ]
 
     def _here(self, path: str) -> str:
@@ -154,7 +154,7 @@ class Diagnosis:
     def _irreplaceable_tables(self) -> ServeOutage | None:
         if not (obstacle := self._lost_tables.obstacle):
             return None
-        return evolve(self._outage(Cause.DAMAGED_TABLES), missing=self._away(), notes=labels.sentences([obstacle]))
+        return evolve(self._outage(Cause.DAMAGED_TABLES), missing=self._away(), notes=labels.messages([obstacle]))
 
     def _metadata_left_out(self) -> ServeOutage | None:
         left_out = self._machine.left_out()

@@ -127,7 +127,7 @@ class Peers:
             return reason
         inviters = [host for host, answer in answers.items() if answer.cluster]
         if not inviters:
-            self._machine.found()
+            self._machine.bootstrap()
         for host in inviters:
             try:
                 if (answer := await self._ask(host, wants_invitation=True)).invitation:

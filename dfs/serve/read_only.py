@@ -36,7 +36,7 @@ from dfs.runtime.local_cluster import CHUNKS, METADATA, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve import network
 from dfs.serve.bases import choose_base
-from dfs.serve.contents import FolderContents, look
+from dfs.serve.contents import FolderContents, read_folder
 from dfs.serve.disk import HANGS_AFTER
 from dfs.serve.folder_trouble import Cause, Trouble
 from dfs.serve.launching import STOP_TIMEOUT, IKeyFile, ILauncher, Start
@@ -194,7 +194,7 @@ class ReadOnlyCluster:
 
     async def find_disks(self) -> None:
         """Raises CommandFailed."""
-        found = await self._with_disk_of_base([await self._look(path) for path in self._options.folders])
+        found = await self._with_disk_of_base([await self._read_folder(path) for path in self._options.folders])
         messages = []
         for seen in found:
             if seen.folder is None or seen.record is None or seen.record.is_retired:
@@ -219,17 +219,17 @@ class ReadOnlyCluster:
         """The disk that --from lies on need not be named, and takes the place of its clone."""
         base = self._options.base
         for path in (base, os.path.dirname(base)) if base else ():
-            own = next((seen for seen in named if seen.path == path), None) or await self._look(path)
+            own = next((seen for seen in named if seen.path == path), None) or await self._read_folder(path)
             if (record := own.record) is not None:
                 disk = record.cluster, record.name
                 others = (each for each in named if not each.record or (each.record.cluster, each.record.name) != disk)
                 return [own, *others]
         return named
 
-    async def _look(self, path: str) -> FolderContents:
+    async def _read_folder(self, path: str) -> FolderContents:
         runtime = self._runtime
         work = runtime.threads.serial_executor(f"disk {path}").run(
-            look, self._system, path, runtime, self._options.disk_keys
+            read_folder, self._system, path, runtime, self._options.disk_keys
         )
         try:
             seen: FolderContents = await deadline(work, HANGS_AFTER, runtime.reactor)
@@ -274,7 +274,7 @@ class ReadOnlyCluster:
             raise CommandFailed(message, "set TMPDIR to a folder with more") from error
         except (RaftError, DiskError) as error:
             return str(error)
-        address = network.free_place(self._host)
+        address = network.free_address(self._host)
         self._meta = str(address)
         flags = f"--peers={name}={address}", "--join", "--invitations", "--store=auto"
         self._starts = [member := self._start(name, "dfs-meta", target, address, flags)]
@@ -282,13 +282,13 @@ class ReadOnlyCluster:
             if (health := await self._health()) and health.is_read_only and health.healing is not None:
                 break
             await self._pause()
-        return member.words if member.has_ended else ""
+        return member.exit_message if member.has_ended else ""
 
     def _start(self, name: str, plugin: str, folder: str, address: Address, flags: Sequence[str]) -> Start:
         own = f"--node-id={name}", f"--data={folder}", f"--listen={network.endpoint(address)}", f"--advertise={address}"
         return self._launcher.start(name, plugin, (*own, f"--key-file={self._key_path}", "--read-only", *flags))
 
-    async def serve(self, doors: GatewayAddresses, host: str, announce: Callable[[Health], None]) -> None:
+    async def serve(self, gateway_addresses: GatewayAddresses, host: str, announce: Callable[[Health], None]) -> None:
         """Until a signal comes.  Raises CommandFailed, LauncherGone.
 
         :param host: the address under which others reach the gateway.
@@ -297,12 +297,12 @@ class ReadOnlyCluster:
         seconds = self._runtime.reactor.seconds
         for disk in (each for each in self.disks if each.record.has_chunks and not self._signals):
             flags = meta, "--short-circuit=off", *(["--disk-key-file="] if disk.is_plain else [])
-            address = network.free_place(self._host)
+            address = network.free_address(self._host)
             self._starts.append(self._start(disk.record.name, "dfs-chunk", f"{disk.path}/{CHUNKS}", address, flags))
         end = seconds() + COUNT_TIMEOUT
         while not self._signals and seconds() < end and not self._is_counted(await self._health()):
             await self._watch()
-        flags = f"--key-file={self._key_path}", meta, f"--advertise={host}", "--read-only", *doors.arguments
+        flags = f"--key-file={self._key_path}", meta, f"--advertise={host}", "--read-only", *gateway_addresses.arguments
         self._starts.append(self._launcher.start(GATEWAY, "dfs-s3", flags))
         while not self._signals and not ((health := await self._health()) and await self._has_gateway()):
             await self._watch()
@@ -339,8 +339,8 @@ class ReadOnlyCluster:
         await self._pause(seconds)
         for start in [each for each in self._starts if each.has_ended and not self._signals]:
             if start is self._starts[0] or start.name == GATEWAY:
-                raise CommandFailed(f"{start.name} has ended: {start.words}")
-            self._log(f"{start.name} is not served: {start.words}")
+                raise CommandFailed(f"{start.name} has ended: {start.exit_message}")
+            self._log(f"{start.name} is not served: {start.exit_message}")
             self._starts.remove(start)
 
     async def stop(self) -> None:

@@ -88,9 +88,9 @@ class Reconciler:
         self._dead_after = dead_after
         self._metadata = MetadataDisks(machine, runtime.reactor.seconds, dead_after, log)
         self._actor = Actor(machine, servers, self._metadata, log)
-        self._split_brain = SplitBrainSearch(machine, runtime, self.branches.search.add_leads)
+        self._split_brain = SplitBrainSearch(machine, runtime, self.branches.search.add_addresses)
         self._backups = BackupSchedule(runtime, log)
-        self._memory = IndexMemory(machine.options.index_memory)
+        self._index_memory = IndexMemory(machine.options.index_memory)
 
         self._client: Client | None = None
         self._hints: Mapping[str, str] = {}  # hosts, by member
@@ -167,7 +167,7 @@ class Reconciler:
             backups = await client.backups.state()
 
         machine = self._machine
-        self._metadata.check_room(status.files, sum(node.chunks for node in listed))
+        self._metadata.check_free_space(status.files, sum(node.chunks for node in listed))
         disks = self._observe_disks(members)
         data_disks = data_disk_views(listed, disks, machine.host)
         return Observation(
@@ -246,7 +246,7 @@ class Reconciler:
     async def _report_disks(self, client: Client, seen: Observation, served: LineageReport) -> None:
         kept = set_aside.kept_folders(self._machine, served)
         own = (seen.nodes[disk.record.name] for disk in seen.disks if disk.record.name in seen.nodes)
-        shortage = self._servers.shortage or self._memory.warning(self._machine.name, own)
+        shortage = self._servers.shortage or self._index_memory.warning(self._machine.name, own)
         report = labels.report(self._machine, self._metadata.too_small, kept, shortage)
         if served.level >= SUPERSEDED_LEVEL:
             report = evolve(report, superseded=labels.superseded(self._machine, kept))

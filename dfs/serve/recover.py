@@ -111,7 +111,7 @@ async def _refuse_to_leave_out(machine: Machine, runtime: Runtime) -> None:
         return
     for path in machine.left_out():
         with suppress(DeadlineExceeded):  # a disk that hangs is lost
-            if (await deadline(machine.look_at(path), HANGS_AFTER, runtime.reactor)).has_metadata:
+            if (await deadline(machine.read_unnamed_folder(path), HANGS_AFTER, runtime.reactor)).has_metadata:
                 hint = f"add `--metadata {shlex.quote(path)}`; to go on without it, unmount or rename it first"
                 raise CommandFailed(f"{path} has metadata too", hint, 2)
 
@@ -187,7 +187,7 @@ def _refuse_if_majority(machine: Machine, current: list[Survivor], others: list[
     """Raises CommandFailed if a member with tables has enough others to be elected."""
     for each in current:
         configuration = each.end.configuration
-        if each.has_tables and len(there := _there(machine, each, current, others)) >= configuration.quorum:
+        if each.has_tables and len(there := _usable_voters(machine, each, current, others)) >= configuration.quorum:
             count = f"{len(there)} of {len(configuration.voters)}"
             folder = shlex.quote(f"{each.disk.path}/{METADATA}")
             hint = f"{NOT_NEEDED}, or if nothing is served after some minutes, add `--from {folder}`"
@@ -224,7 +224,7 @@ def _current(machine: Machine, found: list[Survivor]) -> list[Survivor]:
     return sorted(current, key=lambda each: (each.end.term, each.end.index), reverse=True)
 
 
-def _there(machine: Machine, best: Survivor, current: list[Survivor], others: list[Status]) -> set[str]:
+def _usable_voters(machine: Machine, best: Survivor, current: list[Survivor], others: list[Status]) -> set[str]:
     """The voters in the log of ``best`` that could go on with it.  None can, if it lacks what was served.  Nor can one
     whose longer log has other voters."""
     served = machine.last_served.position
@@ -296,10 +296,10 @@ def _replayable(machine: Machine, found: list[Survivor], others: list[Status]) -
         return []
     if len(current[0].end.configuration.voters) > 2 and _with_log(machine, current, others) is None:
         return []
-    return _near(current)
+    return _voters_within_reach(current)
 
 
-def _near(current: list[Survivor]) -> list[Survivor]:
+def _voters_within_reach(current: list[Survivor]) -> list[Survivor]:
     """The voters that can get the rest of the longest log."""
     end = current[0].end
     near = (each for each in current if each.end.term == end.term and each.end.index >= end.base)
@@ -315,7 +315,7 @@ def _without_stale_tables(
     current = _current(machine, found)
     if _with_log(machine, current, others) is None:
         return found, others
-    base = min((each.end.base for each in _near(current)), default=0)
+    base = min((each.end.base for each in _voters_within_reach(current)), default=0)
     reach = {each.name: each.end.index for each in current if each.has_tables}
     reach |= {view.node: view.applied for view in others if view.applied}
     if any(index >= base for name, index in reach.items() if name in current[0].end.configuration.voters):
@@ -329,5 +329,5 @@ def _with_log(machine: Machine, current: list[Survivor], others: list[Status]) -
     if not current:
         return None
     best = current[0]
-    there = _there(machine, best, current, others)
+    there = _usable_voters(machine, best, current, others)
     return best.disk if best.name in there and len(there) >= best.end.configuration.quorum else None

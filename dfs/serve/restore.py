@@ -47,7 +47,7 @@ from dfs.raft.interfaces import ISnapshotSink
 from dfs.raft.survivor import can_replay
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import ISerialExecutor, Runtime
-from dfs.serve.bases import choose_base, first_id_after_backup, first_id_of_rivals
+from dfs.serve.bases import choose_base, first_id_after_backup, first_id_of_better_backups
 
 UNFINISHED = "restore.json"
 REQUEST_TIMEOUT = 30.0
@@ -288,7 +288,7 @@ class _UntriedBases:
         if not later and self._backups:  # a member whose tables do not tell is compared with the newest backup only
             backup = best if isinstance(best, FoundBackup) else self._backups[0]
             later = first_id_after_backup(self._lineage(backup), backup.file.file_id)
-        return first_id_of_rivals(self._lineage(best), later, self._bases.served)
+        return first_id_of_better_backups(self._lineage(best), later, self._bases.served)
 
 
 async def _load_newest(

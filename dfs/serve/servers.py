@@ -89,11 +89,11 @@ class Running:
         if self.latest is None or not self.latest.has_ended:
             return None
         disk = self.wanted.disk
-        return Ending(self.latest.words, is_final=self.is_removed or (disk is not None and not disk.is_present))
+        return Ending(self.latest.exit_message, is_final=self.is_removed or (disk is not None and not disk.is_present))
 
     @property
     def is_removed(self) -> bool:
-        return self.latest is not None and any(words in self.latest.words for words in REMOVED)
+        return self.latest is not None and any(text in self.latest.exit_message for text in REMOVED)
 
     def start(self) -> None:
         wanted = self.wanted
@@ -132,13 +132,13 @@ class Servers:
     def __init__(
         self,
         machine: Machine,
-        doors: GatewayAddresses,
+        gateway_addresses: GatewayAddresses,
         launcher: ILauncher,
         key_file: IKeyFile,
         runtime: Runtime,
         log: Callable[[str], None],
     ) -> None:
-        self.doors = doors
+        self.gateway_addresses = gateway_addresses
         self.mirrors: dict[str, list[str]] = {}
         self.ledger = Ledger()
         self.has_gateway = False
@@ -215,7 +215,10 @@ class Servers:
         now = self._reactor.seconds()
         for name, running in list(self._running.items()):
             if (latest := running.latest) and latest.lacked_memory:
-                self._shortage = f"{name} on {self._machine.name} has ended: {latest.words}", now + SHORTAGE_LASTS
+                self._shortage = (
+                    f"{name} on {self._machine.name} has ended: {latest.exit_message}",
+                    now + SHORTAGE_LASTS,
+                )
             if running.kill_at is None and name in wanted and wanted[name].version == running.wanted.version:
                 running.update(wanted[name])
             elif running.has_ended:
@@ -306,7 +309,7 @@ class Servers:
             f"--key-file={self._key_file.path}",
             f"--meta={','.join(machine.addresses)}",
             f"--advertise={machine.host}",
-            *self.doors.arguments,
+            *self.gateway_addresses.arguments,
             *([f"--ledger={self.ledger.text(row)}"] if self.ledger.is_shared else []),
         )
         if row:

@@ -29,12 +29,12 @@ SEARCH_INTERVAL = 30.0
 
 
 class SplitBrainSearch:
-    """:param add_leads: takes the addresses of members on a former partner."""
+    """:param add_addresses: takes the addresses of members on a former partner."""
 
-    def __init__(self, machine: Machine, runtime: Runtime, add_leads: Callable[[Iterable[str]], None]) -> None:
+    def __init__(self, machine: Machine, runtime: Runtime, add_addresses: Callable[[Iterable[str]], None]) -> None:
         self._machine = machine
         self._runtime = runtime
-        self._add_leads = add_leads
+        self._add_addresses = add_addresses
         self._found = ""
         self._next_search = 0.0
 
@@ -61,7 +61,7 @@ class SplitBrainSearch:
                 continue
             ours = [each for each in view.chunk_servers if each.name in machine.config.disks]
             if any(host_of(each.address) == machine.host for each in ours):
-                self._add_leads([address])
+                self._add_addresses([address])
             elif view.node == view.leader and all(each.state is NodeState.DEAD for each in ours):
                 self._found = host_of(address)
 

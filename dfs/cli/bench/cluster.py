@@ -58,7 +58,7 @@ class Figure:
         return self.latencies[min(len(self.latencies) - 1, int(share * len(self.latencies)))]
 
 
-async def missing_room(client: Client, wanted: Wanted) -> int:
+async def missing_space(client: Client, wanted: Wanted) -> int:
     """Bytes that the live chunk servers lack for such a run; 0 or less when there is room."""
     servers = (await client.status()).chunk_servers
     free = sum(server.free for server in servers if server.state is NodeState.ALIVE)
@@ -77,30 +77,30 @@ class Run:
         self._block = runtime.entropy(MIB)
         self._made: dict[str, None] = {}
 
-    async def measure(self, told: Callable[[str], None]) -> None:
-        """All parts; ``told`` hears what is measured next.  Raises DFSError.  Leaves nothing behind."""
+    async def measure(self, report: Callable[[str], None]) -> None:
+        """All parts; ``report`` hears what is measured next.  Raises DFSError.  Leaves nothing behind."""
         try:
-            await self._large(told)
+            await self._large(report)
             files = range(self._wanted.files)
             small = f"{self._prefix}small/"
             empty = f"{self._prefix}empty/"
-            await self._timed("small up", self._small_up, (f"{small}{number}" for number in files), told)
-            await self._timed("small down", self._small_down, self._made_below(small), told)
-            await self._timed("create", self._create, (f"{empty}{number}" for number in files), told)
-            await self._timed("stat", self._client.stat, (f"{self._prefix}large" for _ in files), told)
-            await self._timed("delete", self._delete, self._made_below(empty), told)
+            await self._timed("small up", self._small_up, (f"{small}{number}" for number in files), report)
+            await self._timed("small down", self._small_down, self._made_below(small), report)
+            await self._timed("create", self._create, (f"{empty}{number}" for number in files), report)
+            await self._timed("stat", self._client.stat, (f"{self._prefix}large" for _ in files), report)
+            await self._timed("delete", self._delete, self._made_below(empty), report)
         finally:
             await self._clean()
 
-    async def _large(self, told: Callable[[str], None]) -> None:
+    async def _large(self, report: Callable[[str], None]) -> None:
         wanted = self._wanted
         name = f"{self._prefix}large"
-        told("upload")
+        report("upload")
         began = self._now()
         self._made[name] = None
         await self._client.upload(self._content(wanted.size), name, parallel=wanted.parallel, replication=wanted.copies)
         self.figures["upload"] = Figure(wanted.size, self._now() - began)
-        told("download")
+        report("download")
         began = self._now()
         result = await self._client.download(name, _drop, parallel=wanted.parallel or DOWNLOAD_PARALLEL)
         self.figures["download"] = Figure(result.size, self._now() - began)
@@ -119,10 +119,10 @@ class Run:
         return [name for name in self._made if name.startswith(prefix)]
 
     async def _timed(
-        self, part: str, work: Callable[[str], Awaitable[Any]], names: Iterable[str], told: Callable[[str], None]
+        self, part: str, work: Callable[[str], Awaitable[Any]], names: Iterable[str], report: Callable[[str], None]
     ) -> None:
         """Each name once, AT_ONCE at once, or as many as the time allows."""
-        told(part)
+        report(part)
         latencies: list[float] = []
         began = self._now()
         left = iter(names)

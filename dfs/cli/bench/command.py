@@ -12,7 +12,7 @@ from attrs import asdict
 
 from dfs.cli import flags
 from dfs.cli.bench import history
-from dfs.cli.bench.cluster import MIB, SLACK, Figure, Run, Wanted, missing_room
+from dfs.cli.bench.cluster import MIB, SLACK, Figure, Run, Wanted, missing_space
 from dfs.cli.bench.machine import Machine, measure
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed
@@ -33,7 +33,7 @@ BYTES = ("upload", "download")
 async def bench(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
     """Measure, show, remember."""
     wanted = Wanted(options.size, settings[PARALLEL], settings[REPLICATION], options.files, options.seconds)
-    missing = await missing_room(client, wanted)
+    missing = await missing_space(client, wanted)
     if missing > 0:
         fits = int(wanted.size - missing / (SLACK * wanted.copies)) // MIB
         smaller = f"measure with less, such as --size {fits}MiB, or" if fits > 0 else "free some space, or"
@@ -44,12 +44,12 @@ async def bench(client: Client, options: argparse.Namespace, settings: Settings,
     folder = default_state_folder()
     disk = RealDisk()
     await runtime.threads.run(disk.make_folders, folder)
-    tell = _tell if sys.stderr.isatty() and not options.json else _keep_quiet
-    tell("this machine")
+    report = _show_progress if sys.stderr.isatty() and not options.json else _keep_quiet
+    report("this machine")
     machine = await runtime.threads.run(measure, disk, folder, runtime.entropy(6).hex())
     run = Run(client, runtime, wanted)
-    await run.measure(tell)
-    tell("")
+    await run.measure(report)
+    report("")
     status = await client.status()
     document = document_of(wanted, machine, run.figures, status.cluster_id.hex())
     path = os.path.join(folder, HISTORY)
@@ -64,7 +64,7 @@ async def bench(client: Client, options: argparse.Namespace, settings: Settings,
     return 0
 
 
-def _tell(what: str) -> None:
+def _show_progress(what: str) -> None:
     sys.stderr.write(f"\r{f'measuring {what} ...' if what else '':40}" + ("" if what else "\r"))
     sys.stderr.flush()
 

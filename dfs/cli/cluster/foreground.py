@@ -11,7 +11,7 @@ from attrs import evolve, frozen
 
 from dfs.cli.cluster import config as layouts
 from dfs.cli.cluster.lifecycle import STOP_TIMEOUT, Say, alone, down, start_all, start_nodes
-from dfs.cli.cluster.processes import last_words, running_pid, stop
+from dfs.cli.cluster.processes import exit_message, running_pid, stop
 from dfs.cli.connect import cluster_folder, is_starting, key_login
 from dfs.cli.errors import CommandFailed
 from dfs.cli.first_key import FirstKey, from_environment
@@ -41,7 +41,7 @@ async def run(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
         if not ran_before and (layout := layouts.read(folder)) is not None and not is_starting(folder):
             await runtime.threads.run(stop, list(layout.processes), STOP_TIMEOUT)  # nobody would supervise them
         raise
-    supervisor = Supervisor(time.monotonic, _complain)
+    supervisor = Supervisor(time.monotonic, _warn)
     while not signals and await runtime.threads.run(_supervise, folder, supervisor):
         await provide()
         await pause(runtime.reactor, POLL_INTERVAL)
@@ -52,11 +52,11 @@ async def _provide(first: FirstKey, folder: str, runtime: Runtime) -> bool:
     layout = await runtime.threads.run(layouts.must_read, folder)
     admin = await runtime.threads.run(key_login, layout.key_file)
     meta = tuple(node.address for node in layout.of_kind("meta"))
-    return await first.provide(evolve(admin, meta=meta), runtime, _complain)
+    return await first.provide(evolve(admin, meta=meta), runtime, _warn)
 
 
-def _complain(sentence: str) -> None:
-    print(f"dfs: {sentence}", file=sys.stderr)
+def _warn(message: str) -> None:
+    print(f"dfs: {message}", file=sys.stderr)
 
 
 def _supervise(folder: str, supervisor: Supervisor) -> bool:
@@ -83,11 +83,11 @@ class _Daemon:
             return None
         if os.path.exists(self.node.pid_file):
             return Ending("it died")
-        return Ending(last_words(self.node) or f"see {self.node.log}", is_final=True)
+        return Ending(exit_message(self.node) or f"see {self.node.log}", is_final=True)
 
     def start(self) -> None:
         try:
             with alone(self.layout.folder):
                 start_nodes(self.layout, [self.node])
         except CommandFailed as failure:
-            _complain(failure.message)
+            _warn(failure.message)

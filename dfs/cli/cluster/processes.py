@@ -88,7 +88,7 @@ def unrecorded_pid(node: Node) -> int | None:
 def is_of(node: Node, pid: int) -> bool:
     """Whether a live process is this node's: it stays in the folder in which it was started, whatever path leads there
     now, and another mount namespace has another folder of the same path."""
-    if not any(word.endswith(f"/{node.name}/data") for word in words_of(pid)):
+    if not any(word.endswith(f"/{node.name}/data") for word in arguments_of(pid)):
         return False
     try:
         return os.path.samefile(f"/proc/{pid}/cwd", node.folder)
@@ -96,7 +96,7 @@ def is_of(node: Node, pid: int) -> bool:
         return False
 
 
-def words_of(pid: int) -> list[str]:
+def arguments_of(pid: int) -> list[str]:
     """The command line of a live process; nothing of one that ended."""
     try:
         with open(f"/proc/{pid}/cmdline", "rb") as file:
@@ -172,7 +172,7 @@ def started(node: Node, process: subprocess.Popen[bytes], timeout: float) -> Non
         )
 
 
-def last_words(node: Node) -> str:
+def exit_message(node: Node) -> str:
     """The critical sentence that its latest process left in the log, "" if there is none."""
     try:
         with open(node.log, "rb") as file:
@@ -194,18 +194,18 @@ def last_words(node: Node) -> str:
     return ""
 
 
-def _with_error(sentence: str, traceback: Iterable[str]) -> str:
+def _with_error(message: str, traceback: Iterable[str]) -> str:
     """The last line of a traceback names the error."""
     last = [line.strip() for line in traceback if line.strip()][-1:]
-    return " ".join(filter(None, (sentence, *(f"({line})" for line in last))))
+    return " ".join(filter(None, (message, *(f"({line})" for line in last))))
 
 
 def died(node: Node) -> CommandFailed:
     """What to say of a node whose process ended while it started."""
-    words = last_words(node) or _silent_end(node)
-    is_removed = any(word in words for word in REMOVED)
+    message = exit_message(node) or _silent_end(node)
+    is_removed = any(word in message for word in REMOVED)
     hint = f"take it off this list too: `dfs cluster remove {node.name}`" if is_removed else f"see {node.log}"
-    return CommandFailed(f"{node.name} stopped while it started: {words}", hint)
+    return CommandFailed(f"{node.name} stopped while it started: {message}", hint)
 
 
 def _silent_end(node: Node) -> str:

@@ -16,7 +16,7 @@ from dfs.runtime.address import parse_address
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size
 
-Tell = Callable[[str], None]
+Report = Callable[[str], None]
 
 
 def nothing(text: str) -> None:
@@ -25,8 +25,8 @@ def nothing(text: str) -> None:
 
 async def meta(client: Client, options: argparse.Namespace) -> int:
     """One of the actions; its exit code."""
-    tell = nothing if options.json else _line
-    document, text = await ACTIONS[options.action](client.membership, options, tell)
+    report = nothing if options.json else _line
+    document, text = await ACTIONS[options.action](client.membership, options, report)
     if options.json:
         print_json(document)
     else:
@@ -41,46 +41,46 @@ def _line(text: str) -> None:
 Outcome = tuple[dict[str, Any], str]
 
 
-async def show(membership: Membership, options: argparse.Namespace, tell: Tell) -> Outcome:
+async def show(membership: Membership, options: argparse.Namespace, report: Report) -> Outcome:
     """The members."""
     found = await membership.members()
     return document(found), listing(found)
 
 
-async def add(membership: Membership, options: argparse.Namespace, tell: Tell) -> Outcome:
+async def add(membership: Membership, options: argparse.Namespace, report: Report) -> Outcome:
     """Let one in, wait until it has caught up, let it vote; with --learner only the first."""
     name = options.name
     address = str(parse_address(options.address))
     found = await membership.let_in(name, address)
     if options.learner:
         return document(found), f"{name} is a learner; when it has caught up: dfs meta promote --name {name}"
-    tell(f"{name} is let in at {address}; it catches up")
+    report(f"{name} is let in at {address}; it catches up")
     await membership.caught_up(name)
     found = await membership.promote(name)
     return document(found), f"{name} votes. {strength(found)}"
 
 
-async def promote(membership: Membership, options: argparse.Namespace, tell: Tell) -> Outcome:
+async def promote(membership: Membership, options: argparse.Namespace, report: Report) -> Outcome:
     """Let a learner vote, once it has caught up."""
     await membership.caught_up(options.name)
     found = await membership.promote(options.name)
     return document(found), f"{options.name} votes. {strength(found)}"
 
 
-async def remove(membership: Membership, options: argparse.Namespace, tell: Tell) -> Outcome:
+async def remove(membership: Membership, options: argparse.Namespace, report: Report) -> Outcome:
     """Take one out."""
     found = await membership.remove(options.name)
     left = f"{options.name} is removed and stops by itself; its name is not used again. {strength(found)}"
     return document(found), left
 
 
-async def transfer(membership: Membership, options: argparse.Namespace, tell: Tell) -> Outcome:
+async def transfer(membership: Membership, options: argparse.Namespace, report: Report) -> Outcome:
     """Hand leadership over."""
     leader = await membership.transfer(options.to)
     return {"leader": leader}, f"{leader} leads"
 
 
-ACTIONS: dict[str, Callable[[Membership, argparse.Namespace, Tell], Awaitable[Outcome]]] = {
+ACTIONS: dict[str, Callable[[Membership, argparse.Namespace, Report], Awaitable[Outcome]]] = {
     "list": show,
     "add": add,
     "promote": promote,

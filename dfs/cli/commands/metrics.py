@@ -26,13 +26,13 @@ from dfs.runtime.listening import server_endpoint
 
 
 class MetricsPage(Resource):
-    """:param look: the cluster as it is now; raises Unavailable."""
+    """:param take_snapshot: the cluster as it is now; raises Unavailable."""
 
     isLeaf = True
 
-    def __init__(self, look: Callable[[], Awaitable[Snapshot]]) -> None:
+    def __init__(self, take_snapshot: Callable[[], Awaitable[Snapshot]]) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
-        self._look = look
+        self._take_snapshot = take_snapshot
 
     def render_GET(self, request: Request) -> int:
         """See twisted.web.resource.IResource.  A scraper that goes away ends its look at the cluster."""
@@ -44,7 +44,7 @@ class MetricsPage(Resource):
     async def _answer(self, request: Request) -> None:
         snapshot: Snapshot | None
         try:
-            snapshot = await self._look()
+            snapshot = await self._take_snapshot()
         except Unavailable:
             snapshot = None
         request.setHeader(b"content-type", CONTENT_TYPE)
@@ -56,11 +56,11 @@ class MetricsPage(Resource):
             request.processingFailed(failure)
 
 
-async def serve(reactor: Any, description: str, look: Callable[[], Awaitable[Snapshot]]) -> None:
+async def serve(reactor: Any, description: str, take_snapshot: Callable[[], Awaitable[Snapshot]]) -> None:
     """Answer scrapes at an endpoint, such as ``tcp:9464:interface=127.0.0.1``, until cancelled."""
     endpoint = server_endpoint(reactor, description)
     try:
-        port = await endpoint.listen(Site(MetricsPage(look)))
+        port = await endpoint.listen(Site(MetricsPage(take_snapshot)))
     except CannotListenError as error:
         raise CommandFailed(f"cannot listen at {description}: {error.socketError}", "choose another port") from error
     try:

@@ -70,7 +70,7 @@ def _print(answer: NodeAnswer, options: argparse.Namespace) -> None:
 
 async def _wait(client: Client, number: int, options: argparse.Namespace, clock: IReactorTime) -> None:
     """Until the node is drained, removed, or taken back by somebody; where nothing can move, that is told once."""
-    shown = told = ""
+    shown = reported = ""
     while True:
         info = next((each for each in await client.operator.nodes() if each.node == number), None)
         if info is None:
@@ -81,9 +81,9 @@ async def _wait(client: Client, number: int, options: argparse.Namespace, clock:
         shown = line
         alarms = {(each.kind, each.subject): each.sentence for each in (await client.status()).typed_alarms}
         stuck = alarms.get((ProblemKind.DRAIN, info.name), "")
-        if stuck and not told and not options.json:
+        if stuck and not reported and not options.json:
             print(f"{stuck}; `dfs status` says what to do", flush=True)
-        told = stuck
+        reported = stuck
         if info.state not in (NodeState.DRAINING, NodeState.DEAD):
             if options.json:
                 print_json({"node": document(info)})

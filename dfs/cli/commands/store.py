@@ -63,7 +63,7 @@ async def replicas(options: argparse.Namespace, runtime: Runtime, say: Callable[
                 if options.json:
                     print_json(document_of(each))
                 else:
-                    say(sentence_of(each))
+                    say(line_of(each))
     except (RefusedStart, WrongKey, DiskError) as error:
         raise CommandFailed(str(error), "give the --data folder of a chunk server, as its user or root") from error
     return 1 if bad else 0
@@ -85,7 +85,7 @@ def document_of(found: FoundReplica) -> dict[str, Any]:
     }
 
 
-def sentence_of(found: FoundReplica) -> str:
+def line_of(found: FoundReplica) -> str:
     """For people."""
     ref = found.ref
     of = "" if ref is None else f" file {ref.file_id} chunk {ref.index} generation {ref.generation}"

@@ -54,11 +54,11 @@ async def remove(client: Client, options: argparse.Namespace) -> int:
     return 0
 
 
-def _report(options: argparse.Namespace, sentence: str, **fields: object) -> None:
+def _report(options: argparse.Namespace, message: str, **fields: object) -> None:
     if options.json:
         print_json(fields)
     else:
-        print(sentence)
+        print(message)
 
 
 async def disk_usage(client: Client, options: argparse.Namespace) -> int:
@@ -183,7 +183,7 @@ async def expire(client: Client, options: argparse.Namespace) -> int:
         await client.folders.set_expiry(top_folder(folder), rules, former)
     rules = [rule for rule in rules if rule.prefix.startswith(folder) or folder.startswith(rule.prefix)]
     for rule in rules:
-        _report(options, _sentence(rule), **asdict(rule))
+        _report(options, _rule_text(rule), **asdict(rule))
     if not rules and not options.json:
         print(f"no file of {printable(folder)} expires")
     return 0
@@ -199,7 +199,7 @@ def _filter(options: argparse.Namespace) -> ExpiryFilter | None:
     return only
 
 
-def _sentence(rule: ExpiryRule) -> str:
+def _rule_text(rule: ExpiryRule) -> str:
     ages = (("files are deleted", rule.after_ms), ("unfinished uploads are aborted", rule.uploads_after_ms))
     said = [f"{what} when they are {format_duration(ms / 1000)} old" for what, ms in ages if ms]
     if rule.keeps_only_newest:

@@ -85,8 +85,8 @@ async def mount(client: Client, options: argparse.Namespace, settings: Settings,
     copies, log_path = (os.path.join(default_state_folder(), name) for name in ("mount", "mount.log"))
     log = await threads.run(open_log, copies, log_path, options.foreground)
 
-    def warn(sentence: str) -> None:
-        log.warning("%s: %s", folder, sentence)
+    def warn(message: str) -> None:
+        log.warning("%s: %s", folder, message)
 
     async def unmount() -> None:
         for number in SIGNALS:
@@ -106,8 +106,8 @@ async def mount(client: Client, options: argparse.Namespace, settings: Settings,
     if left := await threads.run(abandoned, copies):
         for path in left[:MAX_LOGGED]:
             warn(f"{path} was left by an earlier mount; compare it with the file in the cluster, then remove it")
-        sentence = f"{copies} holds {count(len(left), 'file')} that an earlier mount may not have stored"
-        print_error(0, sentence, f"look at them and remove them; {log_path} has the details", options.json)
+        message = f"{copies} holds {count(len(left), 'file')} that an earlier mount may not have stored"
+        print_error(0, message, f"look at them and remove them; {log_path} has the details", options.json)
     source = mount_source((await client.status()).cluster_id, prefix)
     descriptor = await threads.run(fusermount.mount, folder, read_only, options.allow_other, source)
     channel = Channel(descriptor, Operations(inodes, namespace, files), threads, warn)

@@ -115,7 +115,7 @@ async def _change(
         print(f"{name} {'would have' if options.dry_run else 'has'} no setting.")
         print(f"Stored files stay as they are, and new files get {USUAL}.")
     else:
-        print(*_sentences(name, scheme, machines, layout, options.dry_run), sep="\n")
+        print(*_summary_lines(name, scheme, machines, layout, options.dry_run), sep="\n")
         if not (options.dry_run or options.wait):
             print("Stored files are converted in the background; `dfs redundancy` shows how far that is.")
         if plan.excess_bytes:
@@ -124,7 +124,7 @@ async def _change(
             print(f"{printable(plan.advice)}.")
 
 
-def _sentences(name: str, scheme: Scheme, machines: Sequence[int], layout: Layout, is_dry: bool) -> list[str]:
+def _summary_lines(name: str, scheme: Scheme, machines: Sequence[int], layout: Layout, is_dry: bool) -> list[str]:
     said = [
         f"{name} {'would be' if is_dry else 'is now'} stored as {scheme}: each byte takes {scheme.overhead:.2f} bytes "
         f"of disk, and the data survives {promise(scheme, machines, layout)}."

@@ -115,17 +115,17 @@ async def _deliver(event: FileEvent, webhook: Webhook, options: argparse.Namespa
     name = "ObjectCreated:Put" if event.kind is ChangeKind.PUT else "ObjectRemoved:Delete"
     document = {"Records": [s3_record(event, name, "dfs-watch")]}
     delay = FIRST_BACKOFF
-    told = ""
+    reported = ""
     while reason := (await runtime.threads.run(webhook.post, [document]))[1]:
         message = f"the webhook did not take the event of {event.name!r}: {reason}"
         if options.once:
             raise CommandFailed(message, "run the same command again when it is back", 5)
-        if reason != told:
+        if reason != reported:
             print_error(0, message, "trying again until it does", options.json)
         await pause(runtime.reactor, delay)
         delay = min(2 * delay, MAX_BACKOFF)
-        told = reason
-    if told:
+        reported = reason
+    if reported:
         print_error(0, "the webhook takes events again", "", options.json)
 
 

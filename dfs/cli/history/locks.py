@@ -46,8 +46,8 @@ def locking_document(locking: Locking | None) -> dict[str, Any] | None:
 
 
 def _report_folder(options: argparse.Namespace, folder: str, locking: Locking | None) -> int:
-    sentence = f"locks in {printable(folder)} are {locking_text(locking)}"
-    return report(options, sentence, folder=folder, locking=locking_document(locking))
+    message = f"locks in {printable(folder)} are {locking_text(locking)}"
+    return report(options, message, folder=folder, locking=locking_document(locking))
 
 
 def _report_lock(options: argparse.Namespace, name: str, lock: Lock | None) -> int:

@@ -56,8 +56,8 @@ async def create(client: Client, options: argparse.Namespace, runtime: Runtime) 
     lock = Lock(retention.mode, retention.until_ms) if retention else None
     label = options.label or time.strftime("snap-%Y%m%d-%H%M%S", time.gmtime(runtime.wall_time()))
     made = await client.history.create_snapshot(options.folder, label, at=options.at, lock=lock)
-    sentence = f"the snapshot {printable(label)} keeps {printable(options.folder)} as of {show_time(made.wall_ms)}"
-    return report(options, sentence + (f"; locked: {lock_text(made.lock)}" if lock else ""), **_document(made))
+    message = f"the snapshot {printable(label)} keeps {printable(options.folder)} as of {show_time(made.wall_ms)}"
+    return report(options, message + (f"; locked: {lock_text(made.lock)}" if lock else ""), **_document(made))
 
 
 async def show(client: Client, options: argparse.Namespace) -> int:
@@ -91,8 +91,8 @@ async def schedule(client: Client, options: argparse.Namespace) -> int:
     if len(schedules) > MAX_SCHEDULES:
         raise UsageError(f"a folder has at most {MAX_SCHEDULES} schedules", "remove one with --every PERIOD --off")
     await client.history.configure(folder, schedules=sorted(schedules, key=lambda each: each.every_ms))
-    sentence = f"snapshots of {printable(folder)}: {schedules_text(schedules)}"
-    return report(options, sentence, folder=folder, schedules=schedules_document(schedules))
+    message = f"snapshots of {printable(folder)}: {schedules_text(schedules)}"
+    return report(options, message, folder=folder, schedules=schedules_document(schedules))
 
 
 def _count(text: str) -> int:

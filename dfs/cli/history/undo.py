@@ -130,7 +130,7 @@ async def _undo(client: Client, options: argparse.Namespace, runtime: Runtime, b
     tally = Tally(options.json, bar)
     done = 0
 
-    def told(step: Difference, error: DFSError | None) -> None:
+    def step_done(step: Difference, error: DFSError | None) -> None:
         nonlocal done
         done += 1
         bar.show(lambda: f"{done} of {len(steps)}")
@@ -138,7 +138,7 @@ async def _undo(client: Client, options: argparse.Namespace, runtime: Runtime, b
             tally.failed(step.name, error)
 
     result = await client.history.undo(
-        scope, moment, delete=options.delete, partial=True, differences=steps, settings=True, told=told
+        scope, moment, delete=options.delete, partial=True, differences=steps, settings=True, told=step_done
     )
     bar.end()
     kept += result.kept
@@ -150,8 +150,8 @@ async def _undo(client: Client, options: argparse.Namespace, runtime: Runtime, b
         print_json({**sums, "settings": list(result.folders), "complete": moment.is_exact, "undo": back})
         return tally.code()
     failed = f", {len(result.failed)} failed" if result.failed else ""
-    sentence = f"restored {count(result.restored, 'file')}, deleted {result.deleted}{failed}"
-    print(sentence if steps or removed else f"there is nothing to restore for {title}")
+    message = f"restored {count(result.restored, 'file')}, deleted {result.deleted}{failed}"
+    print(message if steps or removed else f"there is nothing to restore for {title}")
     if kept and options.delete:
         print(f"  kept {count(kept, 'file')} that had been added since, because others could not be restored")
     elif kept and moment.is_exact:

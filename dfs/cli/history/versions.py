@@ -104,8 +104,8 @@ async def versioning(client: Client, options: argparse.Namespace) -> int:
     if options.enable or options.suspend or (options.off and state is Versioning.ENABLED):
         await (client.versions.enable if options.enable else client.versions.suspend)(folder)
         state = Versioning.ENABLED if options.enable else Versioning.SUSPENDED
-    sentence = f"versioning of {printable(folder)} is {STATES[state]}"
-    return report(options, sentence, folder=folder, versioning=state.name.lower())
+    message = f"versioning of {printable(folder)} is {STATES[state]}"
+    return report(options, message, folder=folder, versioning=state.name.lower())
 
 
 def _versions_flags(parser: Parser) -> None:

@@ -56,7 +56,7 @@ class Announcer:
         machine: Machine,
         servers: Servers,
         runtime: Runtime,
-        tell: Callable[[str], None],
+        log: Callable[[str], None],
         first: FirstKey,
         ready_file: InheritedFile,
         is_json: bool,
@@ -65,7 +65,7 @@ class Announcer:
         self._machine = machine
         self._servers = servers
         self._runtime = runtime
-        self._tell = tell
+        self._log = log
         self._first = first
         self._is_json = is_json
         self._replication = replication
@@ -78,7 +78,7 @@ class Announcer:
     async def announce(self, reconciler: Reconciler, view: View) -> bool:
         """See :class:`dfs.serve.service.IAnnouncer`."""
         if not self._is_provided:
-            self._is_provided = await self._first.provide(self._machine.login, self._runtime, self._tell)
+            self._is_provided = await self._first.provide(self._machine.login, self._runtime, self._log)
         if not self._has_noted_disks:
             self._has_noted_disks = await self._note_transient_disks()
         if not (self._gateway_reports(reconciler) and self._is_provided and self._has_noted_disks):
@@ -107,16 +107,16 @@ class Announcer:
         except Unavailable:
             return False
         except DFSError as error:
-            self._tell(f"cannot note which disks go with the container: {error.message}")
+            self._log(f"cannot note which disks go with the container: {error.message}")
         return True
 
     def _gateway_reports(self, reconciler: Reconciler) -> bool:
         """Raises CommandFailed if the gateway refuses its flags."""
-        if words := self._servers.exit_message(GATEWAY):
-            raise CommandFailed(f"the gateway cannot start: {words}")
+        if message := self._servers.exit_message(GATEWAY):
+            raise CommandFailed(f"the gateway cannot start: {message}")
         status = reconciler.status
-        doors = self._servers.doors
-        own = f"{self._machine.host}:{(doors.https or doors.http).port}"
+        gateway_addresses = self._servers.gateway_addresses
+        own = f"{self._machine.host}:{(gateway_addresses.https or gateway_addresses.http).port}"
         return status is not None and own in status.gateways
 
     async def save_login(self) -> None:
@@ -145,15 +145,15 @@ class Announcer:
 
     def _print(self, view: View, health: Health) -> None:
         machine = self._machine
-        doors = self._servers.doors
+        gateway_addresses = self._servers.gateway_addresses
         scheme = Scheme.copies(self._replication) if self._replication else view.scheme
-        urls = doors.urls(machine.host)
+        urls = gateway_addresses.urls(machine.host)
         if self._is_json:
             disks = {record.name: disk.path for disk, record in machine.in_use() if record.has_chunks}
             survives = welcome.safety(health, scheme)
             print_json(welcome.document(urls, disks, health, view.scheme) | {"survives": survives})
         else:
             cluster = [] if self._is_default else ["--dir", machine.in_use()[0][0].path]
-            is_inner = not doors.external_url and has_private_network()
+            is_inner = not gateway_addresses.external_url and has_private_network()
             print("\n".join(welcome.lines(urls, cluster, health, scheme, is_inner)))
         sys.stdout.flush()

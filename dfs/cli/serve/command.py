@@ -77,7 +77,7 @@ def _ip(text: str) -> str:
     raise argparse.ArgumentTypeError(f"{text!r} is not an IP address of a machine, such as 192.168.1.5")
 
 
-def _door(text: str, min_port: int = 1) -> str:
+def _listen_address(text: str, min_port: int = 1) -> str:
     host, _, port = text.rpartition(":")
     with suppress(ValueError):
         if port.isdecimal() and min_port <= int(port) < 65536:
@@ -85,13 +85,13 @@ def _door(text: str, min_port: int = 1) -> str:
     raise argparse.ArgumentTypeError(f"write {text!r} as a port such as 9000, or as in 127.0.0.1:9000")
 
 
-def _s3_door(text: str) -> str:
+def _s3_address(text: str) -> str:
     """Port 0 stands for any free one, which only --read-only takes."""
-    return _door(text, min_port=0)
+    return _listen_address(text, min_port=0)
 
 
-def _is_any_port(door: str) -> bool:
-    return int(door.rpartition(":")[2]) == 0
+def _is_any_port(listen: str) -> bool:
+    return int(listen.rpartition(":")[2]) == 0
 
 
 def _domains(text: str) -> str:
@@ -117,9 +117,9 @@ def _name(text: str) -> str:
     return text
 
 
-def _processes(text: str, most: int = 999) -> str:
-    if not re.fullmatch(r"[1-9][0-9]{0,2}", text) or int(text) > most:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a number of processes from 1 to {most}")
+def _processes(text: str, limit: int = 999) -> str:
+    if not re.fullmatch(r"[1-9][0-9]{0,2}", text) or int(text) > limit:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number of processes from 1 to {limit}")
     return text
 
 
@@ -173,9 +173,9 @@ VARIABLES: dict[str, Callable[[str], str]] = {
     "address": _ip,
     "domain": _domains,
     "metadata": _folder,
-    "gateway": _door,
-    "https": lambda text: text if text == "off" else _door(text),
-    "console": _door,
+    "gateway": _listen_address,
+    "https": lambda text: text if text == "off" else _listen_address(text),
+    "console": _listen_address,
     "external_url": _url,
     "minio_metrics": _readers,
     "trusted_proxy": _networks,
@@ -189,12 +189,17 @@ def _flags(parser: Parser) -> None:
     add = parser.add_argument
     add("--metadata", metavar="DIR", type=_folder, help="a folder on an SSD, for metadata only (DFS_METADATA)")
     add("--address", metavar="IP", type=_ip, help="listen on this address only (DFS_ADDRESS; default: on all)")
-    add("--gateway", metavar="[IP:]PORT", type=_s3_door, help="S3 and the console by HTTP (DFS_GATEWAY; default: 9000)")
+    add(
+        "--gateway",
+        metavar="[IP:]PORT",
+        type=_s3_address,
+        help="S3 and the console by HTTP (DFS_GATEWAY; default: 9000)",
+    )
     add("--https", metavar="[IP:]PORT", type=VARIABLES["https"], help="by HTTPS, or off (DFS_HTTPS; default: 9443)")
     add(
         "--console",
         metavar="[IP:]PORT",
-        type=_door,
+        type=_listen_address,
         help="a second port for HTTP, as in MinIO (DFS_CONSOLE)",
     )
     add("--cert", metavar="FILE", help="your own certificate for HTTPS; it is read again when it changes")
@@ -247,11 +252,13 @@ def _flags(parser: Parser) -> None:
 def _read_variables(options: argparse.Namespace) -> list[str]:
     """Fill in the flags that were not given.  Returns the names of the variables that were used."""
     used = []
-    flags = {f"DFS_{name.upper()}": name for name in VARIABLES} | minio.FLAGS | (minio.DOORS if platform() else {})
+    flags = (
+        {f"DFS_{name.upper()}": name for name in VARIABLES} | minio.FLAGS | (minio.ADDRESS_FLAGS if platform() else {})
+    )
     for variable, name in flags.items():
         given = os.environ if variable.startswith("DFS_") else options.minio_variables
         if getattr(options, name) is None and (text := given.get(variable)):
-            text = minio_command.door(text) if variable in minio.DOORS else text
+            text = minio_command.listen_address(text) if variable in minio.ADDRESS_FLAGS else text
             try:
                 setattr(options, name, VARIABLES[name](text))
             except argparse.ArgumentTypeError as error:
@@ -325,19 +332,19 @@ def _before(options: argparse.Namespace) -> None:
         options.key_file, options.ready_file = KeyFile(), InheritedFile()
         if options.disk_keys:
             os.environ[DISK_KEY_FILE.name] = InheritedFile(options.disk_keys.text()).path
-        log = Log(options.verbose, settings[LOG_FORMAT] == "json", options.read_only)
+        server_log = Log(options.verbose, settings[LOG_FORMAT] == "json", options.read_only)
         options.ledger = Ledger.create(gateways, memory_file("ledger")) if gateways > 1 else Ledger()
-        options.launcher = Launcher(processes, len(options.names), log)
+        options.launcher = Launcher(processes, len(options.names), server_log)
 
 
-def _tell(is_json: bool, sentence: str) -> None:
-    line = json.dumps({"level": "warn", "logger": "serve", "message": sentence}) if is_json else f"dfs: {sentence}"
+def _log(is_json: bool, message: str) -> None:
+    line = json.dumps({"level": "warn", "logger": "serve", "message": message}) if is_json else f"dfs: {message}"
     with suppress(OSError):  # a closed terminal stops no server
         print(line, file=sys.stderr, flush=True)
 
 
-def doors_of(
-    options: argparse.Namespace, interface: str, tell: Callable[[str], None], own: Collection[int] = ()
+def gateway_addresses_of(
+    options: argparse.Namespace, interface: str, log: Callable[[str], None], own: Collection[int] = ()
 ) -> GatewayAddresses:
     """Raises CommandFailed if a port that is needed is in use.
 
@@ -348,11 +355,11 @@ def doors_of(
         if _is_any_port(text):
             host = text.rpartition(":")[0].strip("[]") or host
             is_ours = not network.why_not_free(Address(host, 0))  # otherwise the check below says why not
-            return network.free_place(host) if is_ours else Address(host, 0)
+            return network.free_address(host) if is_ours else Address(host, 0)
         return parse_address(text) if ":" in text else Address(host, int(text))
 
-    def why_not_free(door: Address) -> str:
-        return "" if door.port in own else network.why_not_free(door)
+    def why_not_free(listen: Address) -> str:
+        return "" if listen.port in own else network.why_not_free(listen)
 
     http = place(options.gateway or str(network.S3_PORT), interface)
     https = None if options.https == "off" else place(options.https or str(network.HTTPS_PORT), http.host)
@@ -363,7 +370,7 @@ def doors_of(
     if https and (reason := "HTTP is served there" if https.port in (http.port, console.port) else why_not_free(https)):
         if options.https or options.cert:
             raise CommandFailed(f"HTTPS cannot be served at {https}: {reason}", "choose another port with --https PORT")
-        tell(f"HTTPS is not served at {https}: {reason}; choose another port with --https PORT")
+        log(f"HTTPS is not served at {https}: {reason}; choose another port with --https PORT")
         https = None
     names = "cert", "cert_key", "external_url", "domain", "website_domain", "minio_metrics", "trusted_proxy"
     flags = {name.replace("_", "-"): getattr(options, name) for name in names}
@@ -403,7 +410,7 @@ async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtim
 
 
 async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
-    tell = partial(_tell, settings[LOG_FORMAT] == "json")
+    log = partial(_log, settings[LOG_FORMAT] == "json")
     if options.address and (reason := network.why_not_free(Address(options.address, 0))):
         raise CommandFailed(f"--address {options.address}: {reason}", "name an address of this machine", 2)
     hints = tuple(map(str, parse_addresses(options.meta or "")))
@@ -415,57 +422,61 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     given = ServeOptions(paths, address, name, options.any_folder, hints, keys, settings[STORE], metadata)
     given = evolve(given, base=os.path.realpath(options.base) if options.base else "")
     if options.read_only:
-        doors = doors_of(options, address or network.EVERYWHERE, tell)
-        return await read_only.serve(options, given, doors, runtime, tell)
-    machine = Machine(evolve(given, peers=options.peers or (), index_memory=options.index_memory), runtime, tell)
+        gateway_addresses = gateway_addresses_of(options, address or network.EVERYWHERE, log)
+        return await read_only.serve(options, given, gateway_addresses, runtime, log)
+    machine = Machine(evolve(given, peers=options.peers or (), index_memory=options.index_memory), runtime, log)
     first = from_environment(os.environ, {} if options.install else options.minio_variables)
     for note in minio.notes(options.minio_variables, [*options.variables, *first.variables]):
-        tell(note)
+        log(note)
     if options.install and first:
         raise UsageError("--install does not take DFS_ACCESS_KEY or DFS_BUCKETS", "use `dfs user add --access-key`")
     is_there = await machine.find_disks()
     if options.install:
         if is_there:  # or the unit that works would be restarted into the refusal
             await runtime.threads.run(floor.check_members, bytes.fromhex(machine.cluster), _other_members(machine))
-        check_ports = partial(doors_of, options, machine.interface, lambda _: None)  # the service warns itself
+        check_ports = partial(
+            gateway_addresses_of, options, machine.interface, lambda _: None
+        )  # the service warns itself
         return await install.install(options, machine, is_there, given_settings(settings), runtime, check_ports)
     if options.existing and not is_there and not options.join:
-        await wait_for_disks(machine, tell)
+        await wait_for_disks(machine, log)
         is_there = True
     if is_there and options.recover:  # it would take too old members for lost, and make a second history beside theirs
         await runtime.threads.run(floor.check_members, bytes.fromhex(machine.cluster), _other_members(machine))
     if options.recover and (answer := await requests.send_recover(machine, runtime)):
-        tell(answer)
+        log(answer)
         return 0
     for disk, _ in machine.in_use():
         await disk.executor.run(check_owner, disk.path, KEY_FILE)
     if is_there:  # only now, because the owner could not use a mark that root has made
         await runtime.threads.run(_check_other_machines, machine)
     for note in machine.encryption_notes():
-        tell(note)
+        log(note)
     if is_there:
         await machine.saved()
-    doors = doors_of(options, machine.interface, tell)
-    peers = Peers(machine, options.peer_secret, runtime, tell) if options.peers else None
+    gateway_addresses = gateway_addresses_of(options, machine.interface, log)
+    peers = Peers(machine, options.peer_secret, runtime, log) if options.peers else None
     if peers:
         peers.listen()
     if first or peers:
-        doors = evolve(doors, flags=(*doors.flags, f"--ready-file={options.ready_file.path}"))
+        gateway_addresses = evolve(
+            gateway_addresses, flags=(*gateway_addresses.flags, f"--ready-file={options.ready_file.path}")
+        )
     if options.join:
         await join(machine, invite.parse_invitation(options.join), runtime)
     elif not is_there and peers:
         await peers.enter()
     elif not is_there:
-        machine.found()
+        machine.bootstrap()
     await machine.saved()
     for path in () if machine.volumes else labels.transient(machine):
-        tell(f"{path} will be deleted with the container; to keep the files, start with a volume at /data")
-    servers = Servers(machine, doors, options.launcher, options.key_file, runtime, tell)
+        log(f"{path} will be deleted with the container; to keep the files, start with a volume at /data")
+    servers = Servers(machine, gateway_addresses, options.launcher, options.key_file, runtime, log)
     servers.mirrors = dict(options.mirror)
     servers.ledger = options.ledger
-    service = Service(machine, servers, runtime, settings[DEAD_AFTER], tell)
+    service = Service(machine, servers, runtime, settings[DEAD_AFTER], log)
     replication = settings.chosen(REPLICATION)
-    announcer = Announcer(machine, servers, runtime, tell, first, options.ready_file, options.json, replication)
+    announcer = Announcer(machine, servers, runtime, log, first, options.ready_file, options.json, replication)
     os.chdir("/")  # the current folder may lie on a disk that is replaced later
     return await service.run(stop_signals(), not is_there, options.recover, announcer, peers)
 

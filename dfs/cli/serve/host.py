@@ -108,7 +108,7 @@ class HostedServer:
 
     :param on_stopped: called when it has stopped in order, or has taken too long for that.
     :param on_hang: called when it has ended and one of its threads never will.
-    :ivar words: why it stops.
+    :ivar exit_message: why it stops.
     """
 
     def __init__(
@@ -121,7 +121,7 @@ class HostedServer:
         self.number: int = order["start"]
         self.name: str = order["name"]
         self.is_gateway = order.get("plugin") == "dfs-s3"
-        self.words = ""
+        self.exit_message = ""
         self.has_failed = False
         self.hangs = False
         self.reactor: Any = SharedReactor(loop)
@@ -138,7 +138,7 @@ class HostedServer:
         plugin = import_module((PLUGINS | RARE_PLUGINS)[self._order["plugin"]])
         try:
             options = await self.threads.run(self._check, plugin.Options())
-            if self.words:
+            if self.exit_message:
                 return
             runtime = serving_runtime(self.reactor, self.threads)
             runtime = evolve(runtime, descriptors=runtime.descriptors // self._order["sharing"])
@@ -172,16 +172,16 @@ class HostedServer:
         options.try_start()
         return options
 
-    def fail(self, sentence: str) -> None:
+    def fail(self, message: str) -> None:
         self.has_failed = True
-        self.stop(sentence.removeprefix(f"{self.name} stops: "))
+        self.stop(message.removeprefix(f"{self.name} stops: "))
         if getattr(self._service, "hangs", False):
             self.hangs = True
             self._on_hang()
 
-    def stop(self, words: str) -> None:
-        if not self.words:
-            self.words = words[:MAX_MESSAGE]
+    def stop(self, message: str) -> None:
+        if not self.exit_message:
+            self.exit_message = message[:MAX_MESSAGE]
             self.reactor.callLater(STOP_TIMEOUT, self._give_up)
             self.reactor.callLater(0, self._stop)
 
@@ -211,7 +211,7 @@ class Host:
         self._reactor: Any = SharedReactor(self._loop)
         self._orders = orders
         self._log = log
-        self._guests: dict[int, HostedServer] = {}
+        self._servers: dict[int, HostedServer] = {}
         self._releases: dict[HostedServer, threading.Thread] = {}
 
     def run(self) -> NoReturn:
@@ -228,9 +228,9 @@ class Host:
             self._loop.run_once()
 
     def _observe(self, event: LogEvent) -> None:
-        guests = list(self._guests.values())
+        servers = list(self._servers.values())
         current = self._loop.current
-        name = owner_of(threading.current_thread()) or next((g.name for g in guests if g.reactor is current), "dfs")
+        name = owner_of(threading.current_thread()) or next((g.name for g in servers if g.reactor is current), "dfs")
         self._log.write(name, event)
 
     # ---- the orders, as a reader of the reactor
@@ -250,19 +250,19 @@ class Host:
             self._leave()
         order = json.loads(datagram)
         if "start" in order:
-            guest = self._guests[order["start"]] = HostedServer(self._loop, order, self._stopped, self._hung)
-            guest.reactor.callFromThread(lambda: Deferred.fromCoroutine(self._start(guest)))
-        elif member := self._guests.get(order.get("member")):
+            server = self._servers[order["start"]] = HostedServer(self._loop, order, self._stopped, self._hung)
+            server.reactor.callFromThread(lambda: Deferred.fromCoroutine(self._start(server)))
+        elif member := self._servers.get(order.get("member")):
             member.reactor.callFromThread(member.move_peers, order["peers"])
-        elif (number := order.get("stop")) in self._guests:
+        elif (number := order.get("stop")) in self._servers:
             self._report(server=number, is_stopping=True)
-            self._guests[number].reactor.callFromThread(self._guests[number].stop, "it was asked to stop")
+            self._servers[number].reactor.callFromThread(self._servers[number].stop, "it was asked to stop")
 
-    async def _start(self, guest: HostedServer) -> None:
-        await guest.start()
-        if listening := guest.listening:
+    async def _start(self, server: HostedServer) -> None:
+        await server.start()
+        if listening := server.listening:
             with suppress(OSError):  # `dfs serve` is gone, or there is no /proc
-                send_ports(self._orders, json.dumps({"server": guest.number, "ports": True}).encode(), listening)
+                send_ports(self._orders, json.dumps({"server": server.number, "ports": True}).encode(), listening)
 
     def connectionLost(self, reason: Any) -> None:
         """An order could not be carried out, and the log says why. `dfs serve` starts another host."""
@@ -275,8 +275,8 @@ class Host:
     # ---- the end of a server
 
     def _stop_all(self) -> None:
-        for guest in self._guests.values():
-            guest.reactor.callFromThread(guest.stop, "its process got SIGTERM")
+        for server in self._servers.values():
+            server.reactor.callFromThread(server.stop, "its process got SIGTERM")
 
     def _hung(self) -> None:
         self._report(is_leaving=True)
@@ -284,34 +284,34 @@ class Host:
 
     def _leave_when_alone(self, latest: float) -> None:
         """The launcher reports the end of those that are left, once the kernel has released their locks."""
-        others = [guest for guest in self._guests.values() if not guest.hangs]
-        for guest in others:
-            guest.reactor.callFromThread(guest.stop, "another server of its process hangs")
+        others = [server for server in self._servers.values() if not server.hangs]
+        for server in others:
+            server.reactor.callFromThread(server.stop, "another server of its process hangs")
         if others and time.monotonic() < latest:
             self._reactor.callLater(RELEASE_TIMEOUT / 10, self._leave_when_alone, latest)
             return
-        for guest in self._guests.values():
-            self._report(server=guest.number, reason=guest.words)
+        for server in self._servers.values():
+            self._report(server=server.number, reason=server.exit_message)
         self._leave()
 
-    def _stopped(self, guest: HostedServer) -> None:
-        self._reactor.callFromThread(self._evict, guest)
+    def _stopped(self, server: HostedServer) -> None:
+        self._reactor.callFromThread(self._evict, server)
 
-    def _evict(self, guest: HostedServer) -> None:
-        if guest in self._releases or guest.number not in self._guests:
+    def _evict(self, server: HostedServer) -> None:
+        if server in self._releases or server.number not in self._servers:
             return
-        self._loop.remove(guest.reactor)  # first: whoever loses a connection may still ask for a thread
-        guest.threads.stop()  # type: ignore[unused-awaitable]
-        self._releases[guest] = thread = threading.Thread(target=self._release, args=(guest,), daemon=True)
+        self._loop.remove(server.reactor)  # first: whoever loses a connection may still ask for a thread
+        server.threads.stop()  # type: ignore[unused-awaitable]
+        self._releases[server] = thread = threading.Thread(target=self._release, args=(server,), daemon=True)
         thread.start()
 
-    def _release(self, guest: HostedServer) -> None:
-        guest.release()
-        self._reactor.callFromThread(self._forget, guest)
+    def _release(self, server: HostedServer) -> None:
+        server.release()
+        self._reactor.callFromThread(self._forget, server)
 
-    def _forget(self, guest: HostedServer) -> None:
-        del self._guests[guest.number], self._releases[guest]
-        self._report(server=guest.number, words=guest.words, has_failed=guest.has_failed)
+    def _forget(self, server: HostedServer) -> None:
+        del self._servers[server.number], self._releases[server]
+        self._report(server=server.number, words=server.exit_message, has_failed=server.has_failed)
         self._reactor.callLater(1.0, gc.collect)  # frees its memory, and closes connections that it had paused
 
     def _leave(self) -> NoReturn:
@@ -320,9 +320,9 @@ class Host:
         One thread that hangs on a disk keeps all descriptors of the process open, even after SIGKILL. So the ports and
         locks of the other disks are given back first.
         """
-        for guest in list(self._guests.values()):
-            self._evict(guest)
+        for server in list(self._servers.values()):
+            self._evict(server)
         end = time.monotonic() + RELEASE_TIMEOUT
         for thread in self._releases.values():
             thread.join(max(0.0, end - time.monotonic()))
-        os._exit(1 if self._guests else 0)
+        os._exit(1 if self._servers else 0)

@@ -141,7 +141,7 @@ async def install(
     if options.join:
         await join(machine, invite.parse_invitation(options.join), runtime)
     elif not is_there:
-        machine.found()
+        machine.bootstrap()
     if not is_there:
         await machine.saved()
     if not is_there and not options.join:

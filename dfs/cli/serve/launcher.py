@@ -220,13 +220,13 @@ class Launcher:
         for number in [report["server"]] if "server" in report else list(link.starts):
             link.starts[number].is_stopping = True
             if "reason" in report:
-                link.starts[number].words = report["reason"]
+                link.starts[number].exit_message = report["reason"]
             if "words" in report:
                 if number in link.ports:
                     link.ports.pop(number).free()
                 start = link.starts.pop(number)
-                start.has_ended, start.words = True, start.words or report["words"]
-                start.lacked_memory = start.words.startswith(OUT_OF_MEMORY)
+                start.has_ended, start.exit_message = True, start.exit_message or report["words"]
+                start.lacked_memory = start.exit_message.startswith(OUT_OF_MEMORY)
                 if report["has_failed"]:
                     self._failed.add(start.name)
 
@@ -291,10 +291,10 @@ class _Supervisor:
             os._exit(self.code)
         _fail(f"the servers did not stop within {EXIT_TIMEOUT:.0f} s, so they are killed; check the disks")
 
-    def has_ended(self, code: int, words: str) -> NoReturn:
+    def has_ended(self, code: int, message: str) -> NoReturn:
         if code >= 0:
             os._exit(code)
-        _fail(f"the supervisor of the servers has ended: {words}; start `dfs serve` again")
+        _fail(f"the supervisor of the servers has ended: {message}; start `dfs serve` again")
 
 
 class _Kills:
@@ -305,17 +305,17 @@ class _Kills:
     def __init__(self) -> None:
         self._explained = memory_kills()
 
-    def words(self, code: int) -> str:
+    def message(self, code: int) -> str:
         if code == -signal.SIGKILL and memory_kills() > self._explained:
             self._explained += 1
             return f"{OUT_OF_MEMORY}, of which dfs may use {format_size(usable_memory())}"
         return f"it was killed by {signal.strsignal(-code)!r}" if code < 0 else f"it ended with exit code {code}"
 
 
-def _fail(sentence: str) -> NoReturn:
+def _fail(message: str) -> NoReturn:
     with suppress(OSError):
         if select.select([], [2], [], 0)[1]:  # a full pipe must not keep the launcher from ending
-            os.write(2, f"dfs: {sentence}\n".encode())
+            os.write(2, f"dfs: {message}\n".encode())
     os._exit(1)
 
 
@@ -339,13 +339,13 @@ def _serve_orders(orders: socket.socket, log: Log, supervisor: _Supervisor) -> N
             os.read(woken, 4096)
         while (ended := os.waitpid(-1, os.WNOHANG))[0]:
             code = os.waitstatus_to_exitcode(ended[1])
-            words = kills.words(code)
+            message = kills.message(code)
             if ended[0] == supervisor.pid:
-                supervisor.has_ended(code, words)
+                supervisor.has_ended(code, message)
             if ended[0] not in links:  # as process 1 of a container it inherits orphans
                 continue
             # SIGKILL comes from outside, often for lack of memory, and separate hosts would need more of that.
-            _report_end(links.pop(ended[0]).socket, words, has_failed=code != -signal.SIGKILL)
+            _report_end(links.pop(ended[0]).socket, message, has_failed=code != -signal.SIGKILL)
         if orders.fileno() not in ready:
             continue
         datagram, descriptors, _, _ = socket.recv_fds(orders, MAX_DATAGRAM, 1)
@@ -376,9 +376,9 @@ def _serve_orders(orders: socket.socket, log: Log, supervisor: _Supervisor) -> N
         links[child] = link
 
 
-def _report_end(link: socket.socket, words: str, has_failed: bool) -> None:
+def _report_end(link: socket.socket, message: str, has_failed: bool) -> None:
     with link, suppress(OSError):  # the supervisor has closed its end if it ended the host itself
-        link.send(json.dumps({"words": words, "has_failed": has_failed}).encode())
+        link.send(json.dumps({"words": message, "has_failed": has_failed}).encode())
 
 
 def _become_host(launcher: int, name: str, orders: socket.socket, log: Log) -> NoReturn:

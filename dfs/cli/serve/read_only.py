@@ -49,15 +49,15 @@ def prepare(options: argparse.Namespace) -> None:
 
 
 async def serve(
-    options: argparse.Namespace, given: ServeOptions, doors: GatewayAddresses, runtime: Runtime,
-    tell: Callable[[str], None],
+    options: argparse.Namespace, given: ServeOptions, gateway_addresses: GatewayAddresses, runtime: Runtime,
+    log: Callable[[str], None],
 ) -> int:  # fmt: skip
     """Raises CommandFailed, LauncherGone."""
     signals = stop_signals()
     folder = options.scratch
     if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:  # a closed terminal must not leave the copy behind
         signal.signal(signal.SIGHUP, lambda number, _: signals.append(number))
-    cluster = ReadOnlyCluster(given, RealSystem(), options.launcher, runtime, signals, tell)
+    cluster = ReadOnlyCluster(given, RealSystem(), options.launcher, runtime, signals, log)
     await cluster.find_disks()
     try:
         os.mkdir(folder, 0o700)
@@ -67,8 +67,8 @@ async def serve(
         await cluster.start_member(RealDisk(), folder, options.key_file)
         host, login = given.address or network.own_address(), os.path.join(folder, logins.ADMIN_FILE)
         logins.write(cluster.login, login)
-        urls = doors.urls(host)
-        await cluster.serve(doors, host, partial(_announce, urls, login, cluster.source, options.json))
+        urls = gateway_addresses.urls(host)
+        await cluster.serve(gateway_addresses, host, partial(_announce, urls, login, cluster.source, options.json))
     finally:
         with suppress(LauncherGone):
             await cluster.stop()

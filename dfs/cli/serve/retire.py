@@ -117,26 +117,26 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
     size = sum(node.bytes for node in leaving)
     if not options.json:
         print(f"{'would retire' if options.dry_run else 'retiring'} {listed}: {format_size(size)} to move", flush=True)
-    told = reactor.seconds()
+    reported_at = reactor.seconds()
     keyed = [each for each in servers if each["name"] in names and each.get("label")]
     dead = {node.name for node in leaving if node.state is NodeState.DEAD}  # a look at them might hang
     here = {each["name"]: _path_of(each) for each in keyed if each["name"] not in dead and _is_here(each)}
     unrefused = reactor.seconds()
     while leaving and not options.dry_run:
-        seats = {disk_of(member.name) for member in (await client.membership.members()).members}
+        with_member = {disk_of(member.name) for member in (await client.membership.members()).members}
         dead = dead - {node.name for node in leaving} | {node.name for node in leaving if node.state is NodeState.DEAD}
         refusal = None
         for node in leaving:
             if node.state in STAYING:
                 await client.operator.change(f"{node.name}/{node.node}", NodeChange.DRAIN)
-            elif _is_to_be_removed(node, seats):
+            elif _is_to_be_removed(node, with_member):
                 refusal = await _remove(client, node, options.discard_unknown) or refusal
         if refusal is None:
             unrefused = reactor.seconds()
         elif reactor.seconds() - unrefused > REFUSAL_TIMEOUT:
             raise refusal
-        if reactor.seconds() - told > PROGRESS_INTERVAL and not options.json:
-            told = reactor.seconds()
+        if reactor.seconds() - reported_at > PROGRESS_INTERVAL and not options.json:
+            reported_at = reactor.seconds()
             left = sum(node.left_bytes for node in leaving)
             why = "`dfs status` shows what the move waits for"
             if refusal is not None:
@@ -207,14 +207,14 @@ def _is_let_go(path: str) -> bool:
     return True
 
 
-def _is_to_be_removed(node: NodeInfo, seats: Collection[str]) -> bool:
+def _is_to_be_removed(node: NodeInfo, with_member: Collection[str]) -> bool:
     """Whether to ask for the removal now.  For a live disk it is repeated, because the answer says what it waits for.
 
-    :param seats: the disks that have a metadata member.
+    :param with_member: the disks that have a metadata member.
     """
     if node.state is NodeState.DEAD:
         return not node.removing
-    return node.state is NodeState.DRAINED and node.name not in seats
+    return node.state is NodeState.DRAINED and node.name not in with_member
 
 
 async def _remove(client: Client, node: NodeInfo, discard_unknown: bool) -> BadRequest | None:

@@ -57,7 +57,7 @@ def lines(
         f"S3       {where}",
         f'keys     eval "$({dfs} login --s3)"',
         f"console  {console}  (`{dfs} console` signs you in)",
-        f"room     {_room(health, scheme, dfs)}",
+        f"room     {_capacity(health, scheme, dfs)}",
         printable(safety(health, scheme)),
         *(line for problem in problems for line in problem_lines(problem, cluster)),
         *advice_lines(health, cluster),
@@ -69,7 +69,7 @@ def is_in(output: str) -> bool:
     return any(line.startswith("room     ") for line in output.splitlines())
 
 
-def _room(health: Health, scheme: Scheme, dfs: str) -> str:
+def _capacity(health: Health, scheme: Scheme, dfs: str) -> str:
     """What fits, and what would with a cheaper scheme.  None is offered while a disk is missing."""
     if health.room is None:
         return "not known yet"

@@ -9,7 +9,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.bench import history
-from dfs.cli.bench.cluster import MIB, PREFIX, Figure, Run, Wanted, missing_room
+from dfs.cli.bench.cluster import MIB, PREFIX, Figure, Run, Wanted, missing_space
 from dfs.cli.bench.command import document_of, show
 from dfs.cli.bench.machine import Machine, measure
 from dfs.client.errors import DFSError
@@ -82,11 +82,11 @@ class ClusterTests(SynchronousTestCase):
     def test_room(self) -> None:
         """What does not fit is known before a byte is sent (S21)."""
         self.cluster.run(self.a_while())
-        missing: Any = self.cluster.run(missing_room(self.files, SMALL))
+        missing: Any = self.cluster.run(missing_space(self.files, SMALL))
         self.assertLess(missing, 0)
         status: Any = self.cluster.run(self.files.status())
         free = sum(server.free for server in status.chunk_servers)
-        much: Any = self.cluster.run(missing_room(self.files, Wanted(size=free // 3, copies=3)))
+        much: Any = self.cluster.run(missing_space(self.files, Wanted(size=free // 3, copies=3)))
         self.assertGreater(much, 0)
 
 

@@ -26,7 +26,7 @@ from dfs.cli.cluster import change as changing
 from dfs.cli.cluster import config as layouts
 from dfs.cli.cluster import lifecycle
 from dfs.cli.cluster.lifecycle import alone, changed_settings, lay_out, start_nodes, wait_serving
-from dfs.cli.cluster.processes import command_line, died, last_words, running_pid, signal_and_wait, started
+from dfs.cli.cluster.processes import command_line, died, exit_message, running_pid, signal_and_wait, started
 from dfs.cli.commands.init import init
 from dfs.cli.connect import meta_addresses, settings_of
 from dfs.cli.errors import CommandFailed
@@ -373,17 +373,17 @@ class CommandTests(ClusterCase):
     def test_last_words(self) -> None:
         """What a node said when it stopped is told where its process is missed; what an earlier process said is not."""
         node = self.written().named("meta-1")
-        self.assertEqual(last_words(node), "")
+        self.assertEqual(exit_message(node), "")
         os.makedirs(node.folder)
         log = Path(node.log)
         start = "2026-01-01T00:00:00+0000 [twisted.scripts._twistd_unix.UnixAppLogger#info] twistd 26 starting up.\n"
         words = "2026-01-01T00:00:01+0000 [dfs.metaserver.server#critical] meta-1 stops: the disk said no\n"
         log.write_text(start + words + "2026-01-01T00:00:02+0000 [-] Server Shut Down.\n", encoding="utf-8")
-        self.assertEqual(last_words(node), "meta-1 stops: the disk said no")
+        self.assertEqual(exit_message(node), "meta-1 stops: the disk said no")
         self.assertIn("meta-1 stopped while it started: meta-1 stops: the disk said no", died(node).message)
         with log.open("a", encoding="utf-8") as file:
             file.write(start)
-        self.assertEqual(last_words(node), "")
+        self.assertEqual(exit_message(node), "")
         with log.open("a", encoding="utf-8") as file:
             file.write(words.replace("the disk said no", "it was removed from the cluster by somebody"))
         self.assertIn("dfs cluster remove meta-1", died(node).hint)
@@ -392,7 +392,7 @@ class CommandTests(ClusterCase):
         self.assertIn("dfs cluster remove meta-1", died(node).hint)
         with log.open("a", encoding="utf-8") as file:
             file.write('{"time": 1, "level": "critical", "message": "it \\"ends\\""}\n')
-        self.assertEqual(last_words(node), 'it "ends"')
+        self.assertEqual(exit_message(node), 'it "ends"')
 
     def test_other_shape(self) -> None:
         """`up` with other numbers than the cluster has is a mistake (exit code 2), not another cluster."""

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.commands.endpoint import Endpoint
 from dfs.cli.parse import parse
-from dfs.cli.serve.command import doors_of
+from dfs.cli.serve.command import gateway_addresses_of
 from dfs.serve import mounts, volumes
 from dfs.test.pieces import ROOT
 
@@ -78,8 +78,10 @@ class EntryTests(SynchronousTestCase):
     def test_console_on_the_port_of_https(self):
         """The port that was asked for wins over the default."""
         told = []
-        doors = doors_of(parse(["serve", "--console=9443", "/disk"]), "0.0.0.0", told.append, {9000, 9443})
-        self.assertEqual((doors.https, len(told), "9443" in doors.flags[0]), (None, 1, True))
+        gateway_addresses = gateway_addresses_of(
+            parse(["serve", "--console=9443", "/disk"]), "0.0.0.0", told.append, {9000, 9443}
+        )
+        self.assertEqual((gateway_addresses.https, len(told), "9443" in gateway_addresses.flags[0]), (None, 1, True))
 
     def test_cluster_in_the_own_volume(self):
         """MinIO's command starts no empty cluster beside it, and serves one that exists."""

@@ -5,7 +5,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.serve.admission import Surroundings, objection, replaced_by
-from dfs.serve.contents import look
+from dfs.serve.contents import read_folder
 from dfs.serve.mounts import FileSystem, find, listed_in_fstab
 from dfs.serve.record import KnownDisk
 from dfs.serve.system import RealSystem
@@ -113,7 +113,7 @@ class MinioTests(SynchronousTestCase):
         for name in ".minio.sys", "empty":
             (drive / name).mkdir(parents=True)
         for name in "", "dfs", "empty", "bucket/.dfs":
-            self.assertIn(f"{drive}/.dfs", look(RealSystem(), str(drive / name), None).problem)
-        self.assertTrue(look(RealSystem(), f"{drive}/.dfs", None).is_empty)
+            self.assertIn(f"{drive}/.dfs", read_folder(RealSystem(), str(drive / name), None).problem)
+        self.assertTrue(read_folder(RealSystem(), f"{drive}/.dfs", None).is_empty)
         (drive / ".minio.sys").rename(drive / ".dfs")
-        self.assertIn(f"name {drive}/.dfs", look(RealSystem(), str(drive), None).problem)
+        self.assertIn(f"name {drive}/.dfs", read_folder(RealSystem(), str(drive), None).problem)

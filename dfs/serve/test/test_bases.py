@@ -5,7 +5,7 @@ from itertools import permutations, product
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.lineage import Lineage, Run
-from dfs.serve.bases import Reason, choose_base, first_id_after_backup, first_id_of_rivals
+from dfs.serve.bases import Reason, choose_base, first_id_after_backup, first_id_of_better_backups
 from dfs.serve.clones import Clone, goes_before
 from dfs.serve.test.histories import STATES
 
@@ -50,7 +50,7 @@ class SearchTests(SynchronousTestCase):
         ):
             self.assertEqual(first_id_after_backup(position, 5000), expected)
 
-    def test_rivals(self):
+    def test_better_backups(self):
         """The search goes below a base only if that has left the branch which this machine has served."""
         served = Lineage((self.FIRST, self.SERVED), changes=15)
         for lineage, position, expected in (
@@ -60,7 +60,7 @@ class SearchTests(SynchronousTestCase):
             (Lineage((self.FIRST, self.OTHER), changes=12), served, 100),
             (Lineage((self.FIRST, self.OTHER), changes=12), Lineage(), 5000),
         ):
-            self.assertEqual(first_id_of_rivals(lineage, 5000, position), expected)
+            self.assertEqual(first_id_of_better_backups(lineage, 5000, position), expected)
 
 
 class CloneTests(SynchronousTestCase):

@@ -20,7 +20,7 @@ from dfs.cli.connect import no_cluster
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.parse import parse
 from dfs.cli.serve import install
-from dfs.cli.serve.command import doors_of
+from dfs.cli.serve.command import gateway_addresses_of
 from dfs.cli.serve.invite import parse_invitation
 from dfs.cli.serve.retire import meant
 from dfs.disk.file_systems import risk_of
@@ -31,7 +31,7 @@ from dfs.protocol.messages import Fork, LineageReport
 from dfs.runtime.local_cluster import KEY_FILE, METADATA
 from dfs.serve import disk as disk_module
 from dfs.serve import labels, mounts, record, set_aside
-from dfs.serve.contents import RECOVER_FILE, SET_ASIDE, look
+from dfs.serve.contents import RECOVER_FILE, SET_ASIDE, read_folder
 from dfs.serve.disk import Disk
 from dfs.serve.folder_trouble import Cause
 from dfs.serve.machine import RELEASE_AFTER, Machine, ServeOptions
@@ -89,7 +89,7 @@ class MachineCase(SynchronousTestCase):
         options = ServeOptions(paths, address, "nas", any_folder, metadata=metadata)
         self.machine = machine = Machine(options, self.runtime, self.told.append)
         if not self.wait(machine.find_disks()):
-            machine.found()
+            machine.bootstrap()
         self.wait(machine.saved())
         self.run_for(1)
         return machine
@@ -114,14 +114,14 @@ class MachineTests(MachineCase):
     def test_poll_for_changes(self):
         """An idle disk is not read, yet each change that a look would find is found at the next check."""
         (disk,) = self.start(self.a).disks
-        looks = []
-        self.patch(disk_module, "look", lambda *arguments: looks.append(1) or look(*arguments))
+        reads = []
+        self.patch(disk_module, "read_folder", lambda *arguments: reads.append(1) or read_folder(*arguments))
 
         def check():
             self.clock.advance(disk_module.CHECK_INTERVAL + 0.1)
-            before = disk.changes, len(looks)
+            before = disk.changes, len(reads)
             disk.poll_for_changes()
-            return disk.changes - before[0], len(looks) - before[1]
+            return disk.changes - before[0], len(reads) - before[1]
 
         changes = (
             lambda: Path(self.a, METADATA).mkdir(),
@@ -203,7 +203,7 @@ class MachineTests(MachineCase):
         os.makedirs(path := f"{self.a} 1")
         self.patch(os, "access", lambda *_: False)
         self.patch(os, "geteuid", lambda: 54321)
-        self.assertIn(f"`sudo chown 54321 '{path}'`", look(RealSystem(), path, self.runtime).problem)
+        self.assertIn(f"`sudo chown 54321 '{path}'`", read_folder(RealSystem(), path, self.runtime).problem)
 
     def refusing(self, name):
         """Files of this name cannot be opened, as if they were another user's."""
@@ -239,7 +239,9 @@ class MachineTests(MachineCase):
         """A key that may not be read is to be given back, and is not taken for a damaged one."""
         self.start(self.a, self.b)
         self.refusing(KEY_FILE)
-        self.assertRegex(look(RealSystem(), self.b, self.runtime).problem, r"denied: if .* `sudo chown -R 54321 ")
+        self.assertRegex(
+            read_folder(RealSystem(), self.b, self.runtime).problem, r"denied: if .* `sudo chown -R 54321 "
+        )
 
     def files(self, path):
         return {each.name: each.read_bytes() for each in Path(path).iterdir()}
@@ -326,7 +328,7 @@ class MachineTests(MachineCase):
         self.assertEqual((list(self.names()), exposed.is_exposed), ([self.a], True))
         self.assertIn(f" {drive}/.dfs`", exposed.sentence)
 
-    def test_member_of_another_side(self):
+    def test_member_of_another_branch(self):
         """It does not run, and its disk keeps its branch's config.  Then it is set aside, beside an earlier one."""
         machine = self.start(self.a, self.b)
         for folder in (Path(self.a, "metadata/old"), Path(self.a, SET_ASIDE, "older")):
@@ -531,8 +533,8 @@ class CommandTests(SynchronousTestCase):
     def test_any_port(self):
         """The advice for a look beside a running `dfs serve` needs no port that may be taken.  Only it has port 0."""
         words = ["serve", "--gateway", "127.0.0.1:0", "--https", "off", "/disk"]
-        door = doors_of(parse([*words, "--read-only"]), "0.0.0.0", self.fail).http
-        self.assertEqual((door.host, door.port > 0), ("127.0.0.1", True))
+        listen = gateway_addresses_of(parse([*words, "--read-only"]), "0.0.0.0", self.fail).http
+        self.assertEqual((listen.host, listen.port > 0), ("127.0.0.1", True))
         self.assertRaises(UsageError, parse, words)
 
     def test_mistakes(self):

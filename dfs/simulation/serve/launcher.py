@@ -79,7 +79,7 @@ class SimulatedLauncher:
         files = self._system.mounts.get(mount)
         if files is None or files.is_shut_down or files.tree.find(requires.replace(mount, ROOT, 1)) is None:
             start.has_ended = True
-            start.words = f"{requires} is missing"
+            start.exit_message = f"{requires} is missing"
             return start
         world = self._machine.world
         host_name = f"{self._machine.name} {name}"
@@ -115,7 +115,7 @@ class SimulatedLauncher:
     def poll(self) -> None:
         for start, node in list(self.running.values()):
             if not node.up:
-                start.has_ended, start.words = True, node.fatal[-1] if node.fatal else "its process has ended"
+                start.has_ended, start.exit_message = True, node.fatal[-1] if node.fatal else "its process has ended"
                 del self.running[start.number]
 
     def members(self) -> list[MetaServer]:

@@ -152,7 +152,7 @@ class ServedMachine:
             await peers.enter()
             is_new = True  # as in the command
         elif not is_there and is_new:
-            state.found()
+            state.bootstrap()
         elif not is_there:
             await wait_for_disks(state, self._log)
         await state.saved()

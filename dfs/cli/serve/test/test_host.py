@@ -36,13 +36,13 @@ class EvictionTests(SynchronousTestCase):
         loop, began, disk = Loop(), threading.Event(), threading.Event()
         self.addCleanup(loop.poller.close)
         self.addCleanup(os.close, loop._waker)
-        guest = HostedServer(loop, {"start": 1, "name": "gateway", "plugin": "dfs-s3"}, print)
-        self.addCleanup(guest.threads.join)
+        server = HostedServer(loop, {"start": 1, "name": "gateway", "plugin": "dfs-s3"}, print)
+        self.addCleanup(server.threads.join)
         self.addCleanup(disk.set)
-        guest.threads.run(lambda: (began.set(), disk.wait(30), disk.set()))
+        server.threads.run(lambda: (began.set(), disk.wait(30), disk.set()))
         began.wait()
-        guest.threads.stop()
-        guest.release()
+        server.threads.stop()
+        server.release()
         self.assertFalse(disk.is_set())
 
     def test_work_for_a_lost_connection(self):
@@ -53,17 +53,17 @@ class EvictionTests(SynchronousTestCase):
         for each in (orders, far_orders, near, far, host._loop.poller):
             self.addCleanup(each.close)
         self.addCleanup(os.close, host._loop._waker)
-        guest = host._guests[1] = HostedServer(host._loop, {"start": 1, "name": "m-1.m1"}, host._stopped)
+        server = host._servers[1] = HostedServer(host._loop, {"start": 1, "name": "m-1.m1"}, host._stopped)
         events = []
 
         class Tidy(Protocol):
             def connectionLost(self, reason):
-                guest.threads.run(events.append, "tidied").addErrback(events.append)
+                server.threads.run(events.append, "tidied").addErrback(events.append)
 
         near.setblocking(False)
-        guest.reactor.adoptStreamConnection(near.fileno(), socket.AF_UNIX, Factory.forProtocol(Tidy))
-        self.assertTrue(guest.reactor.running)
-        host._evict(guest)
-        self.assertFalse(guest.reactor.running, "its Raft member would go on confirming reads")
-        host._releases[guest].join()
+        server.reactor.adoptStreamConnection(near.fileno(), socket.AF_UNIX, Factory.forProtocol(Tidy))
+        self.assertTrue(server.reactor.running)
+        host._evict(server)
+        self.assertFalse(server.reactor.running, "its Raft member would go on confirming reads")
+        host._releases[server].join()
         self.assertEqual(events, ["tidied"])

@@ -32,5 +32,5 @@ class MemoryTests(SynchronousTestCase):
         counts = [5, 5, 6, 6]
         self.patch(launcher, "memory_kills", lambda: counts.pop(0))
         kills = launcher._Kills()
-        told = [kills.words(-signal.SIGKILL).startswith(launcher.OUT_OF_MEMORY) for _ in range(3)]
+        told = [kills.message(-signal.SIGKILL).startswith(launcher.OUT_OF_MEMORY) for _ in range(3)]
         self.assertEqual(told, [False, True, False])
