@@ -109,7 +109,7 @@ def install(folder: str) -> None:
         await leader.record_time()
         for job in leader.periodic.values():
             job.wake()
-        counts = await leader.services.database.look(count_rows)
+        counts = await leader.services.database.read_stale(count_rows)
         if counts_objects:
             gc.collect()
             counts[OBJECTS] = sum(type(each).__module__ not in QUEUED for each in gc.get_objects())
@@ -130,7 +130,7 @@ def install(folder: str) -> None:
     ControlConnections.cluster_time_ms = cluster_time_ms  # type: ignore[method-assign, assignment]
     machine.MAX_IDLE_MS = 1000 * DAY * 1000
     ended.REMEMBER_SECONDS = SHORT_PERIOD
-    inventories.EVERY = SHORT_PERIOD
+    inventories.INTERVAL = SHORT_PERIOD
     leadership.JOBS["calendar"] = 0.1, obey
     _shrink_caches()
 

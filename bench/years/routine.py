@@ -48,7 +48,7 @@ PERIODS = {
     SCRUB: USUAL_PERIOD,
     SWEEP: ROUTINE_MS / 1000,
     WALK: ROUTINE_MS / 1000,
-    INVENTORY: inventories.EVERY,
+    INVENTORY: inventories.INTERVAL,
     CENSUS: 0.0,
 }
 """The usual ones, before the rest stretches them."""

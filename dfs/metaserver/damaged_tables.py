@@ -38,7 +38,7 @@ REPLAYS = "tables.replays"
 MAX_REPLAYS = 3
 WEEK = 7 * 86_400
 MAX_REASON = 1000
-SLICE = 1000
+SLICE_RECORDS = 1000
 
 
 class TablesLost(StoreCorrupt):
@@ -173,7 +173,7 @@ def _open_if_sound(config: MetaConfig, disk: IDisk) -> MetadataMachine:
     machine = None
     try:
         machine = _open(config, disk)
-        while not machine.scrub_next(SLICE):
+        while not machine.scrub_next(SLICE_RECORDS):
             pass
         disk.unlink(mark)
     except BaseException as error:

@@ -45,7 +45,7 @@ from dfs.metaserver.damaged_tables import TablesHang, note_damage, open_machine
 from dfs.metaserver.database import Database
 from dfs.metaserver.requests.service import MetaService
 from dfs.metaserver.services import Services
-from dfs.metaserver.startup import FolderGone, OtherFolder, Removed, fatal_sentence, is_foreseen, lock_folder
+from dfs.metaserver.startup import FolderGone, OtherFolder, Removed, fatal_message, is_foreseen, lock_folder
 from dfs.protocol.connecting.listen import ServerFactory, server_factory
 from dfs.protocol.counters import CountedService
 from dfs.protocol.errors import DFSError
@@ -83,7 +83,7 @@ class MetaServer(Service):
         config: MetaConfig,
         runtime: Runtime,
         disk: IDisk,
-        on_fatal: Callable[[str], None] = lambda sentence: None,
+        on_fatal: Callable[[str], None] = lambda message: None,
     ) -> None:
         self.config = config
         self.ready: Deferred[None] = Deferred()
@@ -109,7 +109,7 @@ class MetaServer(Service):
         self._own_tables = OwnTables(config, runtime, disk, self._alarms, self._own_disk, self._step_aside, self._fatal)
         self._disk_space = DiskSpace(config, runtime, disk, self._alarms)
         self._handing_over: Deferred[None] | None = None
-        self._last_words: Deferred[Any] | None = None
+        self._stop_report: Deferred[Any] | None = None
         self._audit = AuditLog(
             runtime, disk, config.folder, config.audit_size, config.probe_interval > SPIN_DOWN_SECONDS
         )
@@ -295,7 +295,7 @@ class MetaServer(Service):
             except StoreError as error:  # the log has what the tables lack
                 _log.warn("the tables could not be closed: {error}", error=error)
         self._transport.stop()
-        await _when(self._last_words)
+        await _when(self._stop_report)
         await _when(self._peers.stop())
         if self._service is not None:
             self._service.guard.auditor.stop()
@@ -343,9 +343,9 @@ class MetaServer(Service):
             return
         self._fatal(Failure(Removed(f"it was removed from the cluster by `dfs meta remove --name {self.config.node}`")))
 
-    def _foreign(self, sentence: str) -> None:
+    def _foreign(self, message: str) -> None:
         """Stop the server, because the other members know it by a different folder."""
-        self._fatal(Failure(OtherFolder(f"{sentence} than {self.config.folder}")))
+        self._fatal(Failure(OtherFolder(f"{message} than {self.config.folder}")))
 
     def _probed(self, condition: Condition) -> None:
         if condition.state is DiskState.SOUND:
@@ -378,24 +378,24 @@ class MetaServer(Service):
             return
         self._failed = True
         self._own_tables.stop()
-        sentence = fatal_sentence(self.config.node, self.config.folder, failure)
+        message = fatal_message(self.config.node, self.config.folder, failure)
         if not is_foreseen(failure):
             _log.failure("{node} failed", failure, node=self.config.node)
-        _log.critical("{sentence}", sentence=sentence, cause=failure.value)
+        _log.critical("{sentence}", sentence=message, cause=failure.value)
         self._end_leadership()
         if self._factory is not None:
             self._factory.stop()
         self._transport.stop()
         if self.ready.called and not failure.check(Removed, OtherFolder):  # the others know of these two
-            told = fatal_sentence(self.config.node, self.config.folder, failure, "has stopped")
-            report = ReportStop(told.encode(errors="backslashreplace")[:MAX_SENTENCE].decode(errors="ignore"))
-            self._last_words = Deferred.fromCoroutine(self._peers.ask_all(report, Done))
+            stop_message = fatal_message(self.config.node, self.config.folder, failure, "has stopped")
+            report = ReportStop(stop_message.encode(errors="backslashreplace")[:MAX_SENTENCE].decode(errors="ignore"))
+            self._stop_report = Deferred.fromCoroutine(self._peers.ask_all(report, Done))
         if self._machine is not None and failure.check(StoreCorrupt):  # what an opening finds, the next one finds again
             self.is_damaged, self.hangs = True, bool(failure.check(TablesHang))
             noting = Deferred.fromCoroutine(self._note_damage(failure))
-            self._noting = noting.addBoth(lambda _: self._on_fatal(sentence))
+            self._noting = noting.addBoth(lambda _: self._on_fatal(message))
         else:
-            self._on_fatal(sentence)
+            self._on_fatal(message)
 
     async def _note_damage(self, failure: Failure) -> None:
         """Tables that are still empty must not take the place of those that were set aside.  A hang is final, because

@@ -82,7 +82,7 @@ def _is_failed_sync(error: BaseException | None) -> bool:
     return error is not None and (isinstance(error, SyncFailed) or _is_failed_sync(error.__cause__))
 
 
-def fatal_sentence(node: str, folder: str, failure: Failure, happens: str = "stops") -> str:
+def fatal_message(node: str, folder: str, failure: Failure, happens: str = "stops") -> str:
     """The message that explains a fatal error, for the log and standard error."""
     error = failure.value
     reason = (str(error) or type(error).__name__).rstrip(".")
@@ -128,7 +128,7 @@ def check_folder(config: MetaConfig, disk: IDisk) -> None:
         finally:
             lock.release()
     except (DiskError, RaftError, StoreError):
-        raise SettingError(fatal_sentence(config.node, config.folder, Failure(), "cannot start")) from None
+        raise SettingError(fatal_message(config.node, config.folder, Failure(), "cannot start")) from None
 
 
 def _check_foreign(disk: IDisk, folder: str) -> None:

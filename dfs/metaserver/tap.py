@@ -26,7 +26,7 @@ def makeService(options: Options) -> IService:
     spare_garbage_collector(reactor)
     folder = os.getcwd()
 
-    def end(sentence: str) -> None:
+    def end(message: str) -> None:
         """The sentence is in the log."""
         if server.is_damaged and server.running:
             restart_process(reactor, folder, options.parent.get("pidfile") if options.parent else None)
@@ -41,9 +41,9 @@ def makeService(options: Options) -> IService:
 def build(options: Options, runtime: Runtime, end: Callable[[str], None], files: OpenFiles | None = None) -> MetaServer:
     """The server, for twistd and for `dfs serve`.  It calls ``end`` with a sentence when it cannot go on."""
     server = MetaServer(options["meta_config"], runtime, RealDisk(files), end)
-    server.ready.addErrback(_told)  # type: ignore[unused-awaitable]
+    server.ready.addErrback(_already_logged)  # type: ignore[unused-awaitable]
     return server
 
 
-def _told(failure: object) -> None:
+def _already_logged(failure: object) -> None:
     """Ignore a failed start: it is already logged, and the process is exiting."""

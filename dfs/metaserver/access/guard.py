@@ -292,7 +292,7 @@ class Guard:
         if line["names"] or not line["file_ids"]:
             return line
         try:
-            name = await self._services.database.look(name_of_id, line["file_ids"][0])
+            name = await self._services.database.read_stale(name_of_id, line["file_ids"][0])
         except RaftError:  # this member is stopping
             return line
         return line | {"names": [name] if name else []}

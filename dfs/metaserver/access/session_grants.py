@@ -52,7 +52,7 @@ class SessionGrants:
         if user.admin:
             return True
         need = GET, Chunks(request.file_id, request.shown_by)
-        needs, _ = await self._services.database.look(resolve, user, [need], False)
+        needs, _ = await self._services.database.read_stale(resolve, user, [need], False)
         return bool(needs) and user.allows(GET, needs[0][1])
 
     def _readable(self, session: bytes, request: Any, answer: object) -> object:

@@ -12,7 +12,7 @@ from dfs.protocol.messages import ProblemKind
 
 MAX_DRIFT_MS = 500
 IDLE_LAG_MS = 3_600_000  # of the tables' time behind the leader's
-LONGEST_LAG_MS = MAX_IDLE_MS - 600_000
+MAX_UNRECORDED_MS = MAX_IDLE_MS - 600_000
 
 
 async def advance_time(leader: Leader) -> bool:
@@ -20,14 +20,14 @@ async def advance_time(leader: Leader) -> bool:
     probe, which has woken the disk anyway."""
     services = leader.services
     lag_ms = services.clock.unrecorded_ms()
-    if lag_ms >= LONGEST_LAG_MS or (lag_ms >= IDLE_LAG_MS and services.own_disk.was_just_probed):
+    if lag_ms >= MAX_UNRECORDED_MS or (lag_ms >= IDLE_LAG_MS and services.own_disk.was_just_probed):
         await leader.record_time()
     return False
 
 
 async def set_clock(leader: Leader) -> bool:
     """Tell the tables the wall time, when it is more than MAX_DRIFT_MS from what they reckon."""
-    head = await leader.head.look()
+    head = await leader.head.read_stale()
     command = SetClock(leader.services.wall_ms())
     if head is not None and leader.active:
         offset_ms = max(1, command.wall_ms - leader.now_ms())
@@ -39,10 +39,10 @@ async def set_clock(leader: Leader) -> bool:
 
 async def check_clock(leader: Leader) -> bool:
     services = leader.services
-    clocks = await services.database.look(clock.read)
-    head = await leader.head.look()
+    clocks = await services.database.read_stale(clock.read)
+    head = await leader.head.read_stale()
     if head is not None and leader.active:
         found = clock.complaint(clocks, present_stamp(head), services.wall_ms())
-        sentence = f"the cluster's clock, which is that of {services.config.node}, {found}"
-        services.alarms.replace(ProblemKind.CLOCK, {"": sentence} if found else {})
+        message = f"the cluster's clock, which is that of {services.config.node}, {found}"
+        services.alarms.replace(ProblemKind.CLOCK, {"": message} if found else {})
     return False

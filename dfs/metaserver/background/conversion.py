@@ -72,15 +72,15 @@ from dfs.raft.errors import RaftError
 
 _log = Logger()
 
-CHUNKS_A_NODE = 32  # under way at once; most of them wait for a heartbeat
-BYTES_A_NODE = 128 << 20  # of these chunks; a repair may have to wait behind them
+CHUNKS_PER_NODE = 32  # under way at once; most of them wait for a heartbeat
+BYTES_PER_NODE = 128 << 20  # of these chunks; a repair may have to wait behind them
 MAX_CONVERTING_CHUNKS = 512
-YIELD = 4  # by so much less is under way while clients are at work, unless space is short
+CLIENT_SLOWDOWN = 4  # by so much less is under way while clients are at work, unless space is short
 SHORT_OF_SPACE = 0.1
-JOB_SECONDS = 180.0
-TRIES = 3  # to write the pieces of a chunk, before it is left to a later review
-FILES = 64  # of one queue that are looked at together
-SLICE = 0.05  # seconds: after a page of the review that took longer, the tables serve others for a while
+JOB_TIMEOUT = 180.0
+MAX_WRITE_TRIES = 3  # to write the pieces of a chunk, before it is left to a later review
+FILES_PER_STEP = 64  # of one queue that are looked at together
+SLICE_SECONDS = 0.05  # seconds: after a page of the review that took longer, the tables serve others for a while
 
 
 class Blocked(Exception):
@@ -110,9 +110,9 @@ async def round(leader: Leader) -> bool:
 async def _settle_doubts(leader: Leader) -> None:
     state = leader.conversions
     views = _nodes(leader).views if state.doubtful else {}
-    for _ in range(min(FILES, len(state.doubtful))):
+    for _ in range(min(FILES_PER_STEP, len(state.doubtful))):
         key, _ = state.doubtful.popitem(last=False)
-        if (chunk := await leader.services.database.look(conversions.pieces, *key)) is None:
+        if (chunk := await leader.services.database.read_stale(conversions.pieces, *key)) is None:
             continue
         if conversion.substitute(chunk, views) or conversion.restorable(chunk, views):
             state.hurry(key)
@@ -124,9 +124,9 @@ async def _find(leader: Leader) -> bool:
     """Look at the files that are due in the queues, and at a page of the review.  Returns whether to go on at once."""
     state = leader.conversions
     now = leader.services.seconds()
-    moved = list(islice(state.moved, FILES))
-    converted = list(islice(state.converted, FILES))
-    new = list(takewhile(lambda each: state.new_files[each] <= now, islice(state.new_files, FILES)))
+    moved = list(islice(state.moved, FILES_PER_STEP))
+    converted = list(islice(state.converted, FILES_PER_STEP))
+    new = list(takewhile(lambda each: state.new_files[each] <= now, islice(state.new_files, FILES_PER_STEP)))
     for queue, file_ids in ((state.moved, moved), (state.converted, converted), (state.new_files, new)):
         for file_id in file_ids:
             del queue[file_id]
@@ -137,7 +137,7 @@ async def _find(leader: Leader) -> bool:
     except (DFSError, RaftError):
         state.events_missed()
         raise
-    return await _review(leader) or bool(state.moved or state.converted) or len(new) == FILES
+    return await _review(leader) or bool(state.moved or state.converted) or len(new) == FILES_PER_STEP
 
 
 async def _review(leader: Leader) -> bool:
@@ -147,32 +147,32 @@ async def _review(leader: Leader) -> bool:
     if (review := state.review) is None or (state.is_crowded and not state.is_tracing):
         return False
     began = services.seconds()
-    look = _trace if review.check is Check.SHARING else _check
-    file_ids = await services.database.look(walks.marked, review.check, review.after, FILES)
-    await _together(leader, (look(leader, each) for each in file_ids))
+    examine = _trace if review.check is Check.SHARING else _check
+    file_ids = await services.database.read_stale(walks.marked, review.check, review.after, FILES_PER_STEP)
+    await _together(leader, (examine(leader, each) for each in file_ids))
     review.seconds += (seconds := services.seconds() - began)
     state.has_marks |= bool(file_ids)
-    if len(file_ids) == FILES:
+    if len(file_ids) == FILES_PER_STEP:
         review.after = file_ids[-1]
     elif review.check is Check.SHARING:
         review.check = Check.SCHEME
         review.after = 0
     elif state.review is review:
         state.end_review(services.seconds())
-    return seconds < SLICE
+    return seconds < SLICE_SECONDS
 
 
-async def _together(leader: Leader, looks: Iterable[Coroutine[Any, Any, Mark | None]]) -> None:
+async def _together(leader: Leader, checks: Iterable[Coroutine[Any, Any, Mark | None]]) -> None:
     """Look at files at once, so that their commands share syncs of the log.  Then end the marks that are settled."""
-    leader.conversions.is_looking = True
+    leader.conversions.is_examining = True
     try:
-        marks = await gatherResults([Deferred.fromCoroutine(each) for each in looks], consumeErrors=True)
+        marks = await gatherResults([Deferred.fromCoroutine(each) for each in checks], consumeErrors=True)
         if settled := tuple(filter(None, marks)):
             await leader.services.database.propose(UnmarkFiles(settled), Changed)
     except FirstError as error:
         error.subFailure.raiseException()
     finally:
-        leader.conversions.is_looking = False
+        leader.conversions.is_examining = False
 
 
 async def _trace(leader: Leader, file_id: int) -> Mark | None:
@@ -180,7 +180,7 @@ async def _trace(leader: Leader, file_id: int) -> Mark | None:
     marks: list[int] = []
     at: Key | None = (file_id, 0)
     while at is not None:
-        found = await leader.services.database.look(conversions.trace, at, True, {})
+        found = await leader.services.database.read_stale(conversions.trace, at, True, {})
         await follow_and_recount(leader, found)
         at = found.next
         marks = marks or [found.mark]
@@ -189,7 +189,7 @@ async def _trace(leader: Leader, file_id: int) -> Mark | None:
 
 async def _check_new(leader: Leader, file_id: int, is_moved: bool) -> Mark | None:
     """A short-lived file is left to the next review."""
-    if await leader.services.database.look(conversions.is_short_lived, file_id):
+    if await leader.services.database.read_stale(conversions.is_short_lived, file_id):
         return None
     return await _check(leader, file_id, is_moved)
 
@@ -199,7 +199,7 @@ async def _check(leader: Leader, file_id: int, is_moved: bool = False) -> Mark |
     mark: int | None = None
     at: Key | None = (file_id, 0)
     while at is not None:
-        found = await leader.services.database.look(conversions.walk, at, True)
+        found = await leader.services.database.read_stale(conversions.walk, at, True)
         is_done = await follow_and_recount(leader, found)
         _queue(leader, found, is_moved)
         at = found.next
@@ -248,18 +248,18 @@ def _begin(leader: Leader) -> None:
     state = leader.conversions
     views = leader.views()
     is_short = sum(view.free for view in views) < SHORT_OF_SPACE * sum(view.total for view in views)
-    share = len(views) / (YIELD if any(view.clients for view in views) and not is_short else 1)
-    room = share * BYTES_A_NODE - sum(state.running.values())
-    room = min(room, median_low(view.free for view in views) - sum(state.running.values())) if views else 0
-    if room <= 0 and state.running:
+    share = len(views) / (CLIENT_SLOWDOWN if any(view.clients for view in views) and not is_short else 1)
+    budget = share * BYTES_PER_NODE - sum(state.running.values())
+    budget = min(budget, median_low(view.free for view in views) - sum(state.running.values())) if views else 0
+    if budget <= 0 and state.running:
         return
-    is_repairing = leader.copies.is_short()
-    for _ in range(min(MAX_CONVERTING_CHUNKS, int(share * CHUNKS_A_NODE)) - len(state.running)):
+    is_repairing = leader.repair_planner.is_short()
+    for _ in range(min(MAX_CONVERTING_CHUNKS, int(share * CHUNKS_PER_NODE)) - len(state.running)):
         if (key := state.take(is_repairing)) is None:
             break
         length = state.running[key]
         Deferred.fromCoroutine(_convert(leader, key))  # type: ignore[unused-awaitable]  # it raises nothing
-        if (room := room - length) <= 0:
+        if (budget := budget - length) <= 0:
             break
 
 
@@ -269,7 +269,7 @@ async def _convert(leader: Leader, key: Key) -> None:
     work = Conversion(leader, key)
     try:
         await work.run()
-        chunk = await leader.services.database.look(conversions.pieces, *key)
+        chunk = await leader.services.database.read_stale(conversions.pieces, *key)
         state.done(key)
     except (Blocked, DFSError, RaftError) as error:
         _log.debug("chunk {key} is converted later: {error}", key=key, error=error)
@@ -311,7 +311,7 @@ class Conversion:
         self.has_converted = self.has_switched = False
 
     async def run(self) -> None:
-        for tries_left in reversed(range(TRIES + 1)):
+        for tries_left in reversed(range(MAX_WRITE_TRIES + 1)):
             chunk = await self._read()
             if chunk is not None and await self._restore(chunk):
                 chunk = await self._read()
@@ -335,7 +335,7 @@ class Conversion:
         raise Blocked("the new pieces were written, but could not be recorded")
 
     async def _read(self) -> Pieces | None:
-        chunk = await self._database.look(conversions.pieces, *self._key)
+        chunk = await self._database.read_stale(conversions.pieces, *self._key)
         self._leader.check()
         if chunk is not None and chunk.goal.scheme != chunk.scheme:  # an event queues a chunk without its length
             self._state.offer(self._key, chunk.chunk.length)
@@ -487,7 +487,7 @@ class Conversion:
 
     def _order(self, node: int, job: Job) -> Deferred[JobResult | None]:
         self._leader.check()
-        deadline = self._leader.services.seconds() + JOB_SECONDS
+        deadline = self._leader.services.seconds() + JOB_TIMEOUT
         number, result = self._state.expect(node, deadline)
         self._leader.jobs.put(node, evolve(job, job=number), deadline)
         return result

@@ -35,14 +35,14 @@ async def expire_files(leader: Leader) -> bool:
     """Run one step of each expiry task that is due."""
     services = leader.services
     folders = await leader.agenda.due_for_expiry()
-    if not folders and await leader.next_name_ms.look() > leader.now_ms():
+    if not folders and await leader.next_name_ms.read_stale() > leader.now_ms():
         return False
 
     began = services.seconds()
     is_scheduling = False
     for folder in folders:
-        is_scheduling |= await _tend_folder(leader, folder)
-    names = await services.database.look(expiry.due_names, leader.now_ms())
+        is_scheduling |= await _maintain_folder(leader, folder)
+    names = await services.database.read_stale(expiry.due_names, leader.now_ms())
     by_folder = defaultdict(list)
     for name in names:
         by_folder[top_folder(name)].append(name)
@@ -55,14 +55,14 @@ async def expire_files(leader: Leader) -> bool:
     return has_more
 
 
-async def _tend_folder(leader: Leader, folder: str) -> bool:
+async def _maintain_folder(leader: Leader, folder: str) -> bool:
     """Do what is due for a folder as a whole.  Returns whether some of its names lacked their due times."""
     database = leader.services.database
-    record = await database.look(schema.EXPIRY.get, folder)
+    record = await database.read_stale(schema.EXPIRY.get, folder)
     if record is None:
         return False
-    if record.due_ms <= leader.now_ms() and await database.look(expiry.has_uploads, record.expiry):
-        await _look_at_folder(leader, folder, record)
+    if record.due_ms <= leader.now_ms() and await database.read_stale(expiry.has_uploads, record.expiry):
+        await _expire_uploads(leader, folder, record)
     if record.scheduled == schema.ALL_COUNTED:
         return False
     await database.propose(ScheduleNames(folder), Changed)
@@ -74,12 +74,12 @@ async def _expire(leader: Leader, folder: str, names: list[str]) -> list[Version
     services = leader.services
     database = leader.services.database
     now_ms = leader.now_ms()
-    rules = await database.look(expiry.get_expiry, folder)
-    if files := await database.look(expiry.expired_files, rules, names, now_ms):
+    rules = await database.read_stale(expiry.get_expiry, folder)
+    if files := await database.read_stale(expiry.expired_files, rules, names, now_ms):
         await database.propose(ExpireFiles(folder, services.wall_ms(), files), Changed)
     looks = [VersionLook(name) for name in names]
     while not all(look.is_over for look in looks):
-        await database.look(expiry.read_versions, rules, looks, now_ms)
+        await database.read_stale(expiry.read_versions, rules, looks, now_ms)
         await _erase(leader, folder, rules, looks)
     return looks
 
@@ -97,7 +97,7 @@ async def _erase(leader: Leader, folder: str, rules: Expiry, looks: list[Version
         await leader.services.database.propose(command, Changed)
 
 
-async def _look_at_folder(leader: Leader, folder: str, record: ExpiryRecord) -> None:
+async def _expire_uploads(leader: Leader, folder: str, record: ExpiryRecord) -> None:
     """Apply a folder's expiry rules to its multipart uploads."""
     services = leader.services
     database = leader.services.database
@@ -113,8 +113,8 @@ async def _abort_uploads(leader: Leader, rule: ExpiryRule, now_ms: int) -> None:
     """Multipart uploads that were begun too long ago, whether they are still used or not."""
     database = leader.services.database
     after = ("", 0)
-    while uploads := (await database.look(multipart.list_uploads, ListMultiparts(rule.prefix, *after))).uploads:
+    while uploads := (await database.read_stale(multipart.list_uploads, ListMultiparts(rule.prefix, *after))).uploads:
         for upload in uploads:
-            if await database.look(expiry.is_upload_expired, upload.upload_id, rule.uploads_after_ms, now_ms):
+            if await database.read_stale(expiry.is_upload_expired, upload.upload_id, rule.uploads_after_ms, now_ms):
                 await database.propose(EndMultipart(upload.upload_id, leader.now_ms()), Changed)
         after = uploads[-1].name, uploads[-1].upload_id

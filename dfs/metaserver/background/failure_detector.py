@@ -21,7 +21,7 @@ IDLE_INTERVAL = 1.0  # of an idle leader, while no node can become suspect in be
 async def round(leader: Leader) -> bool:
     services = leader.services
     liveness = leader.liveness
-    stood_still = liveness.look(services.seconds())
+    stood_still = liveness.begin_check(services.seconds())
     if stood_still:
         _log.warn(
             "this process was paused for {seconds:.1f} s; that time does not count as silence", seconds=stood_still
@@ -37,13 +37,13 @@ async def round(leader: Leader) -> bool:
             liveness.known(number, True, services.seconds())
             leader.node_changed(number)
     finally:
-        _plan_next_look(leader)
+        _schedule_next_check(leader)
     return False
 
 
-def _plan_next_look(leader: Leader) -> None:
+def _schedule_next_check(leader: Leader) -> None:
     now = leader.services.seconds()
     may_sleep = leader.pace.is_slow and not leader.liveness.may_become_suspect(now + IDLE_INTERVAL)
     interval = IDLE_INTERVAL if may_sleep else INTERVAL
     leader.periodic["failure detector"].slow_down(interval)
-    leader.liveness.next_look(now + interval)
+    leader.liveness.next_check(now + interval)

@@ -21,16 +21,16 @@ KINDS = ProblemKind.MIRROR, ProblemKind.EVENTS_LATE, ProblemKind.EVENTS_LOST
 
 async def round(leader: Leader) -> bool:
     services = leader.services
-    mirrors = await services.database.look(list_mirrors, services.wall_ms(), leader.now_ms())
-    targets = await leader.feed_progress.look()
+    mirrors = await services.database.read_stale(list_mirrors, services.wall_ms(), leader.now_ms())
+    targets = await leader.feed_progress.read_stale()
     if leader.active:
         found = {each.mirror.name: alarm for each in mirrors if (alarm := _alarm(each))}
         services.alarms.replace(ProblemKind.MIRROR, found, {each.mirror.name: each.mirror.folder for each in mirrors})
-        _judge_targets(leader, targets)
+        _update_target_alarms(leader, targets)
     return False
 
 
-def _judge_targets(leader: Leader, targets: list[Progress]) -> None:
+def _update_target_alarms(leader: Leader, targets: list[Progress]) -> None:
     now_ms = leader.now_ms()
     late = {}
     lost = {}

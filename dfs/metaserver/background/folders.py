@@ -19,7 +19,7 @@ from dfs.protocol.messages import Done
 async def count_names(leader: Leader) -> bool:
     """Add the files that were stored before usage was kept to the usage of their folders."""
     database = leader.services.database
-    if await database.look(folders.is_counted):
+    if await database.read_stale(folders.is_counted):
         return False
     await database.propose(CountNames(), Changed)
     return True
@@ -29,7 +29,7 @@ async def copy_files(leader: Leader) -> bool:
     """The names that older releases have stored get the copy that listings read.  After each step it rests as long as
     the step took, so that cold tables have time for other requests."""
     services = leader.services
-    if await services.database.look(folders.is_copied):
+    if await services.database.read_stale(folders.is_copied):
         return False
     begun = services.seconds()
     await services.database.propose(CopyFiles(), Changed)
@@ -39,13 +39,13 @@ async def copy_files(leader: Leader) -> bool:
 
 async def continue_renames(leader: Leader) -> bool:
     """Advance each running folder rename by a step, whether or not its client still waits."""
-    running = await leader.services.database.look(folders.running_renames)
+    running = await leader.services.database.read_stale(folders.running_renames)
     for number in running:
         await leader.services.database.propose(ContinueRename(number), Done)
     return bool(running)
 
 
-async def tend_history(leader: Leader) -> bool:
+async def maintain_history(leader: Leader) -> bool:
     """One step for each folder whose window has moved on, whose snapshots are due or dropped, whose feed is long, or
     whose removal can no longer be undone."""
     due = await leader.agenda.due_for_history()

@@ -34,7 +34,7 @@ async def begin_run(leader: Leader) -> None:
     if services.descent.owns_last_run:
         return
 
-    first_id = await services.database.look(_first_id)
+    first_id = await services.database.read_stale(_first_id)
     command = lineage.draw(services.runtime.entropy, leader.now_ms(), services.wall_ms(), first_id)
     services.descent.own_run = command.id
     await services.database.propose(command, Changed)
@@ -63,19 +63,19 @@ async def round(leader: Leader) -> bool:
             services.descent.parted.pop(name, None)
     if leader.active:
         shown = max(services.machine.open_forks, key=lambda fork: fork.weight, default=None)
-        alarms = {} if shown is None else {shown.where: sentence(services.machine.lineage, shown)}
+        alarms = {} if shown is None else {shown.where: fork_message(services.machine.lineage, shown)}
         services.alarms.replace(ProblemKind.FORKED, alarms)
     return False
 
 
-def sentence(served: Lineage, fork: Fork) -> str:
+def fork_message(served: Lineage, fork: Fork) -> str:
     """When the sides parted, and what each has."""
     parted = parting(served, fork.lineage)
-    witness = fork.where or "A machine's memory"
+    source = fork.where or "A machine's memory"
     if not fork.lineage.has_runs:  # each of its entries counts as a change
-        what = f"{witness} was last written by a release before 0.5.0, and may have changes that the cluster lacks"
+        what = f"{source} was last written by a release before 0.5.0, and may have changes that the cluster lacks"
         return f"the cluster's history may have forked: {what}"
-    what = f"{witness} {'holds' if fork.has_member else 'knows of'} changes that the served metadata lacks"
+    what = f"{source} {'holds' if fork.has_member else 'knows of'} changes that the served metadata lacks"
     if not parted.changes:
         return f"the cluster's history has forked: {what}{_time(', the last at', fork.lineage.changed_at)}"
     return (
@@ -85,24 +85,24 @@ def sentence(served: Lineage, fork: Fork) -> str:
     )
 
 
-def _own_changes(side: Lineage, other: Lineage, shared: int) -> str:
+def _own_changes(branch: Lineage, other: Lineage, shared: int) -> str:
     """What a side has done since the parting.  Changes that no tally covers are only counted."""
-    own = side.changes - shared
+    own = branch.changes - shared
     if own < 1:
         return "nothing"
 
-    effects, counted = effects_since(shared, side.tallies, other.tallies)
-    parts = [_counted(effects[effect], words) for effect, words in EFFECT_WORDS.items() if effects[effect]]
+    effects, counted = effects_since(shared, branch.tallies, other.tallies)
+    parts = [_counted(effects[effect], wording) for effect, wording in EFFECT_WORDS.items() if effects[effect]]
     if counted < own:
         parts.append(_counted(own - counted, "change{s} whose kind was not recorded"))
     if not parts:
         parts.append(_counted(own, "request{s} that stored or deleted no file"))
-    return ", ".join(parts) + _time(", until", side.changed_at)
+    return ", ".join(parts) + _time(", until", branch.changed_at)
 
 
-def _counted(number: int, words: str) -> str:
-    return f"{number:,} {words.format(s='s' * (number != 1))}"
+def _counted(number: int, wording: str) -> str:
+    return f"{number:,} {wording.format(s='s' * (number != 1))}"
 
 
-def _time(words: str, wall_ms: int) -> str:
-    return f"{words} {datetime.fromtimestamp(wall_ms / 1000, UTC).astimezone():%Y-%m-%d %H:%M:%S %Z}" if wall_ms else ""
+def _time(wording: str, wall_ms: int) -> str:
+    return f"{wording} {datetime.fromtimestamp(wall_ms / 1000, UTC).astimezone():%Y-%m-%d %H:%M:%S %Z}" if wall_ms else ""

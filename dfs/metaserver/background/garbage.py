@@ -16,14 +16,14 @@ from twisted.python.failure import Failure
 
 from dfs.metaserver.apply.answers import Collected
 from dfs.metaserver.apply.commands import CollectGarbage
-from dfs.metaserver.healing.collector import ORDER_SECONDS, Delete, answer
+from dfs.metaserver.healing.collector import ORDER_TIMEOUT, Delete, answer
 from dfs.metaserver.leader.jobs import make_job
 from dfs.metaserver.leader.leader import Leader
 from dfs.protocol.errors import DFSError
 from dfs.protocol.messages import JobKind
 from dfs.protocol.values import GrantKind, NodeState
 
-AT_ONCE = 256
+MAX_PROPOSALS = 256
 """Commands proposed together: they share entries and syncs of the log."""
 
 
@@ -33,33 +33,36 @@ async def round(leader: Leader) -> bool:
     request = collector.request(services.seconds())
     numbers = services.roster.numbers()
     if request is not None:
-        reply = await services.database.look(answer, request)
+        reply = await services.database.read_stale(answer, request)
         if not leader.active:
             return False
         numbers = services.roster.numbers()
-        have_all_told = bool(numbers) and all(map(leader.inventories.may_delete, numbers))
-        collector.receive(reply, services.seconds(), have_all_told)
+        has_all_inventories = bool(numbers) and all(map(leader.inventories.may_delete, numbers))
+        collector.receive(reply, services.seconds(), has_all_inventories)
     collector.forget_gone(numbers)
     reachable = set(filter(leader.may_delete, numbers))
     for order in collector.plan(services.seconds(), reachable, held=leader.conversions.writing):
         _order(leader, order)
-    untold = {leader.state(number) for number in set(numbers) - reachable} & {NodeState.ALIVE, NodeState.SUSPECT}
-    if collector.has_missed() or NodeState.ALIVE in untold:
+    without_inventory = {leader.state(number) for number in set(numbers) - reachable} & {
+        NodeState.ALIVE,
+        NodeState.SUSPECT,
+    }
+    if collector.has_missed() or NodeState.ALIVE in without_inventory:
         await _expect_space(leader)
-    collector.keep_records(bool(untold))  # an inventory may show a copy that was made just before a crash
-    if not collector.busy() or not leader.active or untold:
+    collector.keep_records(bool(without_inventory))  # an inventory may show a copy that was made just before a crash
+    if not collector.busy() or not leader.active or without_inventory:
         return False
-    commands = collector.commands(AT_ONCE, held=leader.copies.files())
+    commands = collector.commands(MAX_PROPOSALS, held=leader.repair_planner.files())
     proposals = [Deferred.fromCoroutine(_propose(leader, command)) for command in commands]
     for _, result in await DeferredList(proposals, consumeErrors=True):
         if isinstance(result, Failure):
             result.raiseException()
-    return len(proposals) == AT_ONCE
+    return len(proposals) == MAX_PROPOSALS
 
 
 async def _expect_space(leader: Leader) -> None:
     """Garbage that could not be deleted yet soon will be, so a writer on full disks waits for it."""
-    if (head := await leader.head.look()) is not None and head.garbage:
+    if (head := await leader.head.read_stale()) is not None and head.garbage:
         leader.returning.expect(leader.services.seconds())
 
 
@@ -68,7 +71,7 @@ def _order(leader: Leader, order: Delete) -> None:
     job = make_job(order.job, JobKind.DELETE, order.file_id, order.index, order.bound, grant=grant)
     if not order.was_committed and order.file_id <= leader.last_inherited_id:
         job = evolve(job, is_in_doubt=True)
-    leader.jobs.put(order.node, job, leader.services.seconds() + ORDER_SECONDS)
+    leader.jobs.put(order.node, job, leader.services.seconds() + ORDER_TIMEOUT)
 
 
 async def _propose(leader: Leader, command: CollectGarbage) -> None:

@@ -27,7 +27,7 @@ async def expire_uploads(leader: Leader) -> bool:
     """Expire abandoned uploads, long after their lease has ended."""
     database = leader.services.database
     leases = leader.leases
-    head = await leader.head.look()
+    head = await leader.head.read_stale()
     if head is None or not leader.active:
         return False
     due = leases.expired(head.time_ms, MAX_EXPIRED)
@@ -35,7 +35,7 @@ async def expire_uploads(leader: Leader) -> bool:
         expired = await database.propose(ExpireUpload(file_id, epoch), Changed)
         if not leader.active:
             return False
-        if expired.count or await database.look(queries.upload, file_id) is None:
+        if expired.count or await database.read_stale(queries.upload, file_id) is None:
             leases.ended(file_id)  # otherwise it was resumed, and has a new lease
     return len(due) == MAX_EXPIRED
 
@@ -43,11 +43,11 @@ async def expire_uploads(leader: Leader) -> bool:
 async def end_multiparts(leader: Leader) -> bool:
     """Release the parts of ended multipart uploads, and expire idle uploads."""
     database = leader.services.database
-    head = await leader.head.look()
+    head = await leader.head.read_stale()
     if head is None or not leader.active:
         return False
     since_ms = max(0, head.time_ms - int(leader.services.config.upload_ttl * 1000))
-    due = await database.look(multipart.idle_uploads, since_ms, MAX_EXPIRED)
+    due = await database.read_stale(multipart.idle_uploads, since_ms, MAX_EXPIRED)
     for upload_id in due:
         if (await database.propose(EndMultipart(upload_id, since_ms), Changed)).count:
             leader.returning.expect(leader.services.seconds())
@@ -57,11 +57,11 @@ async def end_multiparts(leader: Leader) -> bool:
 async def close_ranges(leader: Leader) -> bool:
     """Ranges of reserved ids end; inventories then find what interrupted writers left."""
     services = leader.services
-    head = await leader.head.look()
+    head = await leader.head.read_stale()
     if head is None or not head.reserved:
         return False
     command = leader.reserved_ids.next_to_close(head.time_ms)
-    if command is None and (first := await services.database.look(queries.expired_range, head.time_ms)):
+    if command is None and (first := await services.database.read_stale(queries.expired_range, head.time_ms)):
         command = CloseRange(first, None)
     if command is None or not leader.active:
         return False
@@ -76,19 +76,19 @@ async def purge_trash(leader: Leader) -> bool:
     shows any more are taken apart.
     """
     services = leader.services
-    head = await leader.head.look()
+    head = await leader.head.read_stale()
     if head is None or not leader.active:
         return False
     keep_ms = int(services.config.keep_deleted * 1000)
     if head.keep_ms != keep_ms:
         await services.database.propose(SetTrashTime(keep_ms), Changed)
-    lists = await leader.ended_lists.look()
+    lists = await leader.ended_lists.read_stale()
     for extents in lists:
         await services.database.propose(EndExtents(extents), Changed)
     limit = trash.limit(leader, head)
     if not head.waiting + head.stand_ins or not leader.active:
         return bool(lists)
-    files = await services.database.look(queries.next_in_trash, MAX_ENDED)
+    files = await services.database.read_stale(queries.next_in_trash, MAX_ENDED)
     due = tuple(file_id for file_id, file in files if file.ends_ms <= head.time_ms)
     surplus = files[len(due) : max(0, head.waiting + head.stand_ins - limit.files)] if limit else []
     early = tuple(file_id for file_id, file in surplus if file.ends_ms - head.keep_ms + SPARED_MS <= head.time_ms)
@@ -108,7 +108,7 @@ async def agree_on_level(leader: Leader) -> bool:
 async def watch_disk_space(leader: Leader) -> bool:
     """Cluster time stands still while the metadata is read-only.  So the wall time is told before the next change."""
     space = leader.disk_space
-    space.tend()
+    space.poll()
     if space.is_read_only and not space.is_exhausted():
         await set_clock(leader)
         space.allow_changes()

@@ -54,7 +54,7 @@ from dfs.runtime.ticker import IDLE_TEMPO
 
 _log = Logger()
 
-LOAD_AGAIN = 0.2  # seconds after a try to load that failed
+LOAD_RETRY_DELAY = 0.2  # seconds after a try to load that failed
 
 Round = Callable[[Leader], Coroutine[Any, Any, bool]]
 
@@ -82,7 +82,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "rows of names": (10.0, folders.copy_files),
     "folder renames": (10.0, folders.continue_renames),
     "expired files": (10.0, expiry.expire_files),
-    "history": (5.0, folders.tend_history),
+    "history": (5.0, folders.maintain_history),
     "feed readers": (5.0, feed_readers.round),
     "room": (1.0, space.round),
     "user keys": (2.0, user_keys.round),
@@ -152,7 +152,7 @@ class Leadership:
             except Exception:  # noqa: BLE001 - a defect must not leave a leadership that silently serves nothing
                 _log.failure("the new leader could not load its state and will try again")
             if not leader.loaded:
-                await deferLater(leader.services.runtime.reactor, LOAD_AGAIN)
+                await deferLater(leader.services.runtime.reactor, LOAD_RETRY_DELAY)
 
     async def _load(self) -> None:
         leader = self.leader
@@ -160,10 +160,10 @@ class Leadership:
         database = services.database
         if services.config.is_read_only:
             await read_only.begin(services)
-        await database.look(lambda _: services.machine.take_events())  # what they say is in the tables, read next
-        if not await database.look(founding.is_begun):
+        await database.read_stale(lambda _: services.machine.take_events())  # what they say is in the tables, read next
+        if not await database.read_stale(founding.is_begun):
             await database.propose(founding.draw(services.runtime.entropy, services.config.protect), Changed)
-        services.identities.read(await database.look(pinned_members))
+        services.identities.read(await database.read_stale(pinned_members))
         await leader.feature_level.pin_floor()
         if len(services.members) == 1:  # otherwise a job asks, because a member may be slow to answer
             await leader.feature_level.ask()

@@ -19,27 +19,27 @@ MAX_UNTRIMMED = 32  # chunks that were copied for the balance and wait until the
 
 async def round(leader: Leader) -> bool:
     services = leader.services
-    planner = leader.copies
-    care = await leader.care.look()
-    is_balancing = care.balancing == Balancing.ON and leader.trims.busy() < MAX_UNTRIMMED
-    planner.rebalance(leader.balance(care.threshold) if is_balancing else None, services.seconds())
+    planner = leader.repair_planner
+    balance_setting = await leader.events_and_balance.read_stale()
+    is_balancing = balance_setting.balancing == Balancing.ON and leader.trims.busy() < MAX_UNTRIMMED
+    planner.rebalance(leader.balance(balance_setting.threshold) if is_balancing else None, services.seconds())
     more = False
     for number in services.roster.numbers():
         if not leader.active:
             return False
-        more |= await _look_after(leader, number)
-    for node, since in planner.drains.clean() if _have_all_told(leader) else ():
+        more |= await _advance_node(leader, number)
+    for node, since in planner.drains.clean() if _has_all_inventories(leader) else ():
         await services.database.propose(NodeDrained(node, since), Changed)
     return more
 
 
-def _have_all_told(leader: Leader) -> bool:
+def _has_all_inventories(leader: Leader) -> bool:
     """A drain counts on the replicas of the others, and a folder that was put back lacks some of them (S85)."""
     numbers = leader.services.roster.numbers()
     return all(leader.inventories.may_delete(each) or leader.state(each) is not NodeState.ALIVE for each in numbers)
 
 
-async def _look_after(leader: Leader, number: int) -> bool:
+async def _advance_node(leader: Leader, number: int) -> bool:
     """Whether there is more to do at once."""
     entry = leader.services.roster.entry(number)
     if entry is None:
@@ -53,7 +53,7 @@ async def _look_after(leader: Leader, number: int) -> bool:
 
     if entry.record.standing == Standing.DEAD:  # if its folder returns, it is readmitted
         return await _remove(leader, number, entry.record.incarnation, None)
-    is_drained = entry.record.standing == Standing.DRAINED and _have_all_told(leader)
+    is_drained = entry.record.standing == Standing.DRAINED and _has_all_inventories(leader)
     if is_drained and leader.objection_to_removal(number) is None:
         return await _remove(leader, number, entry.record.incarnation, leader.inspection(number))
     return False
@@ -66,7 +66,7 @@ async def _remove(leader: Leader, number: int, incarnation: bytes, inspection: I
     after = removals.next(number, leader.services.seconds())
     if after is None:
         return False
-    page = await database.look(queries.replicas_page, number, after, MAX_MOVES)
+    page = await database.read_stale(queries.replicas_page, number, after, MAX_MOVES)
     if page:
         places = tuple(Place(file_id, index) for file_id, index, _ in page)
         count = (await database.propose(ForgetReplicas(number, places), Changed)).count

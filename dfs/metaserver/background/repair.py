@@ -23,20 +23,20 @@ from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.values import REPLACES_LOST, GrantKind
 
-SLICE = 0.003  # seconds for which one round judges and plans: meanwhile the reactor does nothing else
-MIN_SLICE = 0.001  # of them for planning, however long it took to judge what was read
+SLICE_SECONDS = 0.003  # seconds for which one round judges and plans: meanwhile the reactor does nothing else
+MIN_PLAN_SECONDS = 0.001  # of them for planning, however long it took to judge what was read
 
 
 async def round(leader: Leader) -> bool:
     """See dfs.metaserver.background.leadership: read a page, then order what can be ordered."""
     services = leader.services
-    planner = leader.copies
+    planner = leader.repair_planner
     if not leader.has_inventories():
         return False
     began = services.seconds()
     request = planner.request()
     if request is not None:
-        reply = await services.database.look(answer, request)
+        reply = await services.database.read_stale(answer, request)
         # A page is judged by what the planner knows of the nodes: a drain is finished as of that entry.
         reply = evolve(reply, at=min(reply.at, leader.followed))
         if not leader.active:
@@ -44,7 +44,7 @@ async def round(leader: Leader) -> bool:
         began = services.seconds()
         planner.receive(reply, began)
     now = services.seconds()
-    until = max(began + SLICE, now + MIN_SLICE)
+    until = max(began + SLICE_SECONDS, now + MIN_PLAN_SECONDS)
     copies = planner.plan(now, lambda: services.seconds() >= until)
     for copy in copies:
         _order(leader, copy)
@@ -75,7 +75,7 @@ def _order(leader: Leader, copy: Copy) -> None:
     target = services.roster.target(copy.target)
     now = services.seconds()
     if target is None:
-        leader.copies.result(copy.job, False, now)
+        leader.repair_planner.result(copy.job, False, now)
         return
     kind = JobKind.RESTORE if copy.is_restore else JobKind.COPY
     where = chunk.file_id, chunk.index, chunk.generation

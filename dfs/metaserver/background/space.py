@@ -30,21 +30,21 @@ async def round(leader: Leader) -> bool:
     now = leader.services.seconds()
     if leader.is_freeing_space():
         returning.expect(now)
-    head = await leader.head.look()
+    head = await leader.head.read_stale()
     services = leader.services
     margins = Margins(services.roster, leader.views(), head)
     need = returning.needed(now)
     if head is None or not head.waiting + head.stand_ins or not (margins.is_any_short or need.disks):
         returning.trash_waits_since = None
         return False
-    copies = (await services.database.look(space.scheme_for, "")).written_copies
-    urgent = max(margins.for_writer(need), margins.for_healing() if leader.copies.lacks_room() else 0)
+    copies = (await services.database.read_stale(space.scheme_for, "")).written_copies
+    urgent = max(margins.for_writer(need), margins.for_healing() if leader.repair_planner.lacks_free_space() else 0)
     if not (missing := max(urgent, margins.for_uploads(copies, leader.write_quorum(copies)))):
         returning.trash_waits_since = None
         return False
     since = returning.trash_waits_since = returning.trash_waits_since or now
-    patience = FULL_WAIT_TIMEOUT if urgent or not margins.has_room(copies) else TIGHT_WAIT_TIMEOUT
-    if returning.is_expected(now) and now - since < patience:
+    timeout = FULL_WAIT_TIMEOUT if urgent or not margins.has_free_space(copies) else TIGHT_WAIT_TIMEOUT
+    if returning.is_expected(now) and now - since < timeout:
         return False
     await _end_early(leader, missing)
     return False
@@ -55,7 +55,7 @@ async def _end_early(leader: Leader, missing: int) -> None:
     count = 0
     while missing > 0 and leader.active:
         ended: list[int] = []
-        for file_id, file in await database.look(queries.next_in_trash, MAX_ENDED):
+        for file_id, file in await database.read_stale(queries.next_in_trash, MAX_ENDED):
             if missing > 0:
                 ended.append(file_id)
                 missing -= 0 if file.past.is_stand_in else file.size * file.replication

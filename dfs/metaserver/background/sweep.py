@@ -8,7 +8,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import KeepPlace
 from dfs.metaserver.healing import trimmer
 from dfs.metaserver.healing.scans import SWEEP
-from dfs.metaserver.healing.sweeps import AGAIN, begin_if_due
+from dfs.metaserver.healing.sweeps import RESWEEP_INTERVAL, begin_if_due
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.tables import schema
@@ -18,20 +18,20 @@ from dfs.protocol.values import NodeState
 
 
 async def round(leader: Leader) -> bool:
-    sweeps = leader.copies.sweeps
+    sweeps = leader.repair_planner.sweeps
     trims = leader.trims
     services = leader.services
     sweeps.has_missed_surplus = sweeps.has_missed_surplus or trims.has_missed
     trims.has_missed = False
     views = leader.views()
-    knows_room = _knows_room(views)
-    sweeps.is_held = trims.busy() > trimmer.MAX_WAITING // 2 or not knows_room
+    knows_free_space = _knows_free_space(views)
+    sweeps.is_held = trims.busy() > trimmer.MAX_WAITING // 2 or not knows_free_space
     sweeps.begin_surplus_if_due(services.seconds())
     if sweeps.walk is None:
-        sweeps.walk = sweeps.kept = await services.database.look(schema.WALKS.get, Walker.SWEEP) or WalkRecord()
+        sweeps.walk = sweeps.kept = await services.database.read_stale(schema.WALKS.get, Walker.SWEEP) or WalkRecord()
         sweeps.kept_at = sweeps.new_at = services.seconds()
         sweeps.go_on_with(sweeps.walk)
-    walk = _advanced(leader, await _begun(leader, sweeps.walk, views) if knows_room else sweeps.walk)
+    walk = _advanced(leader, await _begun(leader, sweeps.walk, views) if knows_free_space else sweeps.walk)
     sweeps.walk = walk
     if walk != sweeps.kept:
         await services.database.propose(KeepPlace(Walker.SWEEP, walk), Changed)
@@ -39,19 +39,19 @@ async def round(leader: Leader) -> bool:
     return False
 
 
-def _knows_room(views: tuple[NodeView, ...]) -> bool:
+def _knows_free_space(views: tuple[NodeView, ...]) -> bool:
     """Whether every live node has reported its space.  Until then a new leader cannot judge placements."""
     return all(view.total for view in views if view.state is NodeState.ALIVE)
 
 
 def _advanced(leader: Leader, walk: WalkRecord) -> WalkRecord:
     """The walk's record with its position updated, which happens every KEEP_EVERY seconds and at its end."""
-    sweeps = leader.copies.sweeps
+    sweeps = leader.repair_planner.sweeps
     now = leader.services.seconds()
-    is_over = SWEEP not in sweeps.after and not leader.copies.is_busy()
+    is_over = SWEEP not in sweeps.after and not leader.repair_planner.is_busy()
     if walk.stage is Stage.RESTING or not (is_over or now >= sweeps.kept_at + KEEP_EVERY):
         return walk
-    at = leader.copies.swept_to(walk.at)
+    at = leader.repair_planner.swept_to(walk.at)
     sweeps.kept_at = now
     if at is not None:
         return evolve(walk, at=at)
@@ -62,14 +62,14 @@ def _advanced(leader: Leader, walk: WalkRecord) -> WalkRecord:
 
 
 async def _begun(leader: Leader, walk: WalkRecord, views: tuple[NodeView, ...]) -> WalkRecord:
-    sweeps = leader.copies.sweeps
-    head = await leader.head.look()
+    sweeps = leader.repair_planner.sweeps
+    head = await leader.head.read_stale()
     if head is None or not head.chunks:
         return walk
-    first_unfinished = await leader.first_unfinished.look()
+    first_unfinished = await leader.first_unfinished.read_stale()
     now = leader.services.seconds()
     stored = head.generation, head.chunks
-    wants_new = stored != sweeps.stored and now >= sweeps.new_at + AGAIN
+    wants_new = stored != sweeps.stored and now >= sweeps.new_at + RESWEEP_INTERVAL
     must_rest = sweeps.rest.left(now) > 0
     walk, begins = begin_if_due(walk, views, leader.now_ms(), first_unfinished, wants_new, must_rest)
     if begins:

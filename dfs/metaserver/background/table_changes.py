@@ -24,7 +24,7 @@ async def load(leader: Leader) -> None:
     """Everything: when a leadership begins, and when more was changed than could be remembered."""
     await _load_nodes(leader)
     await _load_uploads(leader)
-    leader.copies.start(leader.views())
+    leader.repair_planner.start(leader.views())
 
 
 async def round(leader: Leader) -> bool:
@@ -33,7 +33,7 @@ async def round(leader: Leader) -> bool:
     if applied == leader.followed:
         return False
     was_current, leader.is_current = leader.is_current, False  # if this round fails the next one loads everything
-    events, overflowed = await services.database.look(lambda _: services.machine.take_events())
+    events, overflowed = await services.database.read_stale(lambda _: services.machine.take_events())
     if not leader.active:
         return False
     if overflowed or not was_current:
@@ -55,7 +55,7 @@ async def _load_nodes(leader: Leader) -> None:
     """
     after = 0
     gone = set(leader.services.roster.numbers())
-    while page := await leader.services.database.look(_nodes_page, after):
+    while page := await leader.services.database.read_stale(_nodes_page, after):
         for number, record, life in page:
             _recorded(leader, number, record, life)
             gone.discard(number)
@@ -67,7 +67,7 @@ async def _load_nodes(leader: Leader) -> None:
 async def _load_uploads(leader: Leader) -> None:
     """Load the open uploads from the tables.  Each upload that was not known gets a full lease from now."""
     after = 0
-    while page := await leader.services.database.look(queries.uploads_page, after):
+    while page := await leader.services.database.read_stale(queries.uploads_page, after):
         for file_id, upload in page:
             if upload.epoch != RECOVERED:
                 leader.leases.began(file_id, upload.epoch, leader.now_ms())
@@ -77,7 +77,7 @@ async def _load_uploads(leader: Leader) -> None:
 async def _happened(leader: Leader, event: Event) -> None:
     match event:
         case ShortChunk():
-            leader.copies.short(event.file_id, event.index)
+            leader.repair_planner.short(event.file_id, event.index)
         case UploadBegan():
             leader.leases.began(event.file_id, event.epoch, leader.now_ms())
         case SparePiece():
@@ -92,7 +92,7 @@ async def _happened(leader: Leader, event: Event) -> None:
             leader.leases.ended(event.file_id)
             leader.garbage.ended(event.file_id)
         case NodeChanged():
-            record, life = await leader.services.database.look(_node, event.node)
+            record, life = await leader.services.database.read_stale(_node, event.node)
             if record is None:
                 leader.node_removed(event.node)
             else:

@@ -11,7 +11,7 @@ from dfs.metaserver.apply.answers import Changed, Retired
 from dfs.metaserver.apply.commands import RetireReplicas, TrimmedReplicas
 from dfs.metaserver.healing import stale, trimmer
 from dfs.metaserver.healing.stale import StaleOrder
-from dfs.metaserver.healing.trimmer import STEP_SECONDS, Order, Verify, retirement
+from dfs.metaserver.healing.trimmer import STEP_TIMEOUT, Order, Verify, retirement
 from dfs.metaserver.leader.jobs import make_job
 from dfs.metaserver.leader.leader import Leader
 from dfs.protocol.messages import JobKind, Removal, RemovalKind, Survivor
@@ -23,7 +23,7 @@ async def round(leader: Leader) -> bool:
     database = leader.services.database
     trims = leader.trims
     trims.expire(leader.services.seconds())
-    if not leader.copies.is_short():
+    if not leader.repair_planner.is_short():
         await _read_surplus(leader)
         await _read_stale(leader)
     if not leader.active:
@@ -48,7 +48,7 @@ async def _read_surplus(leader: Leader) -> None:
     request = leader.trims.request(now)
     if request is None:
         return
-    reply = await leader.services.database.look(trimmer.answer, request)
+    reply = await leader.services.database.read_stale(trimmer.answer, request)
     if leader.active:
         views = {view.number: view for view in leader.views()}
         leader.trims.receive(reply, views, leader.may_delete, now)
@@ -63,7 +63,7 @@ async def _read_stale(leader: Leader) -> None:
     asked = leader.stale.request(leader.may_delete)
     if not asked:
         return
-    rows = await leader.services.database.look(stale.answer, asked)
+    rows = await leader.services.database.read_stale(stale.answer, asked)
     if leader.active:
         views = {view.number: view for view in leader.views()}
         for order in leader.stale.receive(rows, views, now):
@@ -76,7 +76,7 @@ def _verify(leader: Leader, verify: Verify) -> None:
     job = make_job(
         verify.job, JobKind.VERIFY, chunk.file_id, chunk.index, chunk.generation, sha256=chunk.sha256
     )  # fmt: skip
-    leader.jobs.put(verify.node, job, leader.services.seconds() + STEP_SECONDS)
+    leader.jobs.put(verify.node, job, leader.services.seconds() + STEP_TIMEOUT)
 
 
 def _trim(leader: Leader, order: Order) -> None:
@@ -122,4 +122,4 @@ def _remove(leader: Leader, number: int, removal: Removal, length: int, sha256: 
     """Have the node of ``removal`` remove its replica."""
     where = removal.file_id, removal.index, removal.generation
     job = make_job(number, JobKind.TRIM, *where, length, sha256, removal=leader.grants.removal(removal))
-    leader.jobs.put(removal.node, job, leader.services.seconds() + STEP_SECONDS)
+    leader.jobs.put(removal.node, job, leader.services.seconds() + STEP_TIMEOUT)

@@ -18,14 +18,14 @@ from dfs.metaserver.tables import conversions, schema
 from dfs.metaserver.tables.records import Stage, Walker, WalkRecord
 from dfs.metaserver.tables.walks import KEEP_EVERY, ROUTINE_MS
 
-SLICE = 0.05  # seconds after which a round reads no further page, so that the tables mostly serve others
-PAGES = 20  # of a round at most
+SLICE_SECONDS = 0.05  # seconds after which a round reads no further page, so that the tables mostly serve others
+MAX_PAGES = 20  # of a round at most
 
 
 async def round(leader: Leader) -> bool:
     state = leader.conversions
     services = leader.services
-    kept = await leader.kept_walk.look()
+    kept = await leader.kept_walk.read_stale()
     if kept is None or not leader.has_inventories():
         return False
     if kept.stage is Stage.RESTING:
@@ -35,7 +35,7 @@ async def round(leader: Leader) -> bool:
     began = services.seconds()
     if (walk := state.walk) is None or (walk.asked, walk.stage) != (kept.asked, kept.stage):
         walk = state.walk = Walk(kept.asked, kept.stage, schema.place_of(kept.at) if kept.at else (0, 0), began)
-    for _ in range(PAGES):
+    for _ in range(MAX_PAGES):
         page_began = services.seconds()
         has_more = await _read_page(leader, walk, kept.folder)
         leader.walk_rest.add(services.seconds() - page_began, services.seconds())
@@ -45,7 +45,7 @@ async def round(leader: Leader) -> bool:
             stage = Stage.WALKING if walk.stage is Stage.TRACING else Stage.RESTING
             await _keep(leader, evolve(kept, stage=stage, at=b""))
             return True
-        if services.seconds() - began >= SLICE:
+        if services.seconds() - began >= SLICE_SECONDS:
             break
     if services.seconds() - walk.kept >= KEEP_EVERY:
         walk.kept = services.seconds()
@@ -61,9 +61,9 @@ async def _read_page(leader: Leader, walk: Walk, folder: str) -> bool:
     database = leader.services.database
     traced, walk.traced = walk.traced, {}  # after a failure the page is read again, with all its rows
     if walk.stage is Stage.TRACING:
-        found = await database.look(conversions.trace, walk.at, False, traced)
+        found = await database.read_stale(conversions.trace, walk.at, False, traced)
     else:
-        found = await database.look(conversions.walk, walk.at, False, folder)
+        found = await database.read_stale(conversions.walk, walk.at, False, folder)
     is_done = await follow_and_recount(leader, found)
     files = {due.key[0] for due in found.due} | (set() if is_done else found.lowered)
     if files:

@@ -11,13 +11,13 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.protocol.messages import ProblemKind, ReportDisks
 from dfs.protocol.values import NodeState
 
-REPORT_LASTS = 60.0  # seconds for which a report of `dfs serve` counts; an idle one reports seldom
+REPORT_LIFETIME = 60.0  # seconds for which a report of `dfs serve` counts; an idle one reports seldom
 
 
 async def round(leader: Leader) -> bool:
     for kind, find in FINDERS.items():
         leader.services.alarms.replace(kind, find(leader))
-    sources = await leader.half_moved.look()
+    sources = await leader.half_moved.read_stale()
     if leader.active:
         moves = {name: f"the bucket {name[:-1]} is half moved from {url}" for name, url in sources.items()}
         leader.services.alarms.replace(ProblemKind.HALF_MOVED, moves)
@@ -26,8 +26,8 @@ async def round(leader: Leader) -> bool:
 
 def _singles(leader: Leader) -> dict[str, str]:
     """The alarm for chunks that have a single copy and no server for another, once repair is idle."""
-    debt = leader.copies.debt()
-    work = leader.copies.work()
+    debt = leader.repair_planner.debt()
+    work = leader.repair_planner.work()
     if not debt.single or not work.unplaceable or work.backlog or work.copying:
         return {}
     return {"": f"chunks with a single copy and no server for another: {debt.single} ({work.reason})"}
@@ -35,7 +35,7 @@ def _singles(leader: Leader) -> dict[str, str]:
 
 def _drains(leader: Leader) -> dict[str, str]:
     """Drains that wait for a place, and for nothing else."""
-    planner = leader.copies
+    planner = leader.repair_planner
     found = {}
     work = planner.work()
     if not work.unplaceable or work.backlog or work.copying:
@@ -51,7 +51,7 @@ def _drains(leader: Leader) -> dict[str, str]:
 def _links(leader: Leader) -> dict[str, str]:
     name = leader.services.roster.name
     found = {}
-    for source, target in leader.copies.links.reported(leader.services.seconds(), leader.liveness.heard_last):
+    for source, target in leader.repair_planner.links.reported(leader.services.seconds(), leader.liveness.heard_last):
         found[f"{name(source)} to {name(target)}"] = (
             f"{name(source)} cannot reach {name(target)}, although both are running, so copies use other servers"
         )
@@ -69,7 +69,7 @@ def _folders(leader: Leader) -> dict[str, str]:
 
 
 def _reports(leader: Leader) -> list[ReportDisks]:
-    since = leader.services.seconds() - REPORT_LASTS
+    since = leader.services.seconds() - REPORT_LIFETIME
     leader.machine_reports = {host: heard for host, heard in leader.machine_reports.items() if heard[0] > since}
     return [report for _, report in leader.machine_reports.values()]
 
@@ -78,7 +78,7 @@ def _shortages(leader: Leader) -> dict[str, str]:
     return {report.host: report.shortage for report in _reports(leader) if report.shortage}
 
 
-def _strays(leader: Leader) -> dict[str, str]:
+def _split_brains(leader: Leader) -> dict[str, str]:
     return {
         report.stray: f"{report.stray} runs a separate copy of this cluster, without the disks of {report.host}"
         for report in _reports(leader)
@@ -106,6 +106,6 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.EXPOSED_FOLDER: partial(_unused, is_exposed=True),
     ProblemKind.UNSAFE_FOLDER: _unsafe,
     ProblemKind.MEMORY: _shortages,
-    ProblemKind.SPLIT_BRAIN: _strays,
+    ProblemKind.SPLIT_BRAIN: _split_brains,
 }
 """Each gives the sentences of its kind of alarm, by subject."""

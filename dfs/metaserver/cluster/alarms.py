@@ -21,12 +21,12 @@ class Alarms:
     """One alarm for each kind and subject.  Beyond the limit an alarm is only logged."""
 
     def __init__(self) -> None:
-        self._sentences: dict[Key, str] = {}
+        self._messages: dict[Key, str] = {}
         self._servers: dict[Key, int] = {}
         self._folders: dict[Key, str] = {}
 
     def set(
-        self, kind: ProblemKind, subject: str, sentence: str, critical: bool = False, server: int | None = None
+        self, kind: ProblemKind, subject: str, message: str, critical: bool = False, server: int | None = None
     ) -> None:
         """The alarm begins, or goes on.
 
@@ -34,36 +34,34 @@ class Alarms:
         :param server: the chunk server that it is about: once that one is removed the alarm ends.
         """
         key = kind, subject
-        if self._sentences.get(key) != sentence:
-            tell = _log.critical if critical else _log.error
-            tell("alarm: {sentence}", sentence=sentence)
-        if key in self._sentences or len(self._sentences) < MAX_ALARMS:
-            self._sentences[key] = sentence
+        if self._messages.get(key) != message:
+            log = _log.critical if critical else _log.error
+            log("alarm: {sentence}", sentence=message)
+        if key in self._messages or len(self._messages) < MAX_ALARMS:
+            self._messages[key] = message
             if server is not None:
                 self._servers[key] = server
 
     def clear(self, kind: ProblemKind, subject: str = "") -> None:
         """The alarm ends; idempotent."""
         key = kind, subject
-        sentence = self._sentences.pop(key, None)
+        message = self._messages.pop(key, None)
         self._servers.pop(key, None)
         self._folders.pop(key, None)
-        if sentence is not None:
-            _log.info("alarm cleared: {sentence}", sentence=sentence)
+        if message is not None:
+            _log.info("alarm cleared: {sentence}", sentence=message)
 
-    def replace(
-        self, kind: ProblemKind, sentences: Mapping[str, str], folders: Mapping[str, str] | None = None
-    ) -> None:
+    def replace(self, kind: ProblemKind, messages: Mapping[str, str], folders: Mapping[str, str] | None = None) -> None:
         """
-        Replace all alarms of a kind with ``sentences``, which are keyed by subject.
+        Replace all alarms of a kind with ``messages``, which are keyed by subject.
 
         :param folders: by subject, the top folder that an alarm is about.  Only those who may see it get the alarm.
         """
-        for key in [key for key in self._sentences if key[0] is kind and key[1] not in sentences]:
+        for key in [key for key in self._messages if key[0] is kind and key[1] not in messages]:
             self.clear(*key)
-        for subject, sentence in sentences.items():
-            self.set(kind, subject, sentence)
-            if folders and (kind, subject) in self._sentences:
+        for subject, message in messages.items():
+            self.set(kind, subject, message)
+            if folders and (kind, subject) in self._messages:
                 self._folders[kind, subject] = folders[subject]
 
     def present(self, servers: Container[int], may_see: Callable[[str], bool] = lambda _: True) -> tuple[Alarm, ...]:
@@ -75,6 +73,6 @@ class Alarms:
         for key in [key for key, server in self._servers.items() if server not in servers]:
             self.clear(*key)
         hidden = {key for key, folder in self._folders.items() if not may_see(folder)}
-        hidden |= {(kind, subject) for kind, subject in self._sentences if kind in OF_FOLDERS and not may_see(subject)}
-        shown = ((key, sentence) for key, sentence in self._sentences.items() if key not in hidden)
-        return tuple(Alarm(kind.value, subject, sentence) for (kind, subject), sentence in shown)
+        hidden |= {(kind, subject) for kind, subject in self._messages if kind in OF_FOLDERS and not may_see(subject)}
+        shown = ((key, message) for key, message in self._messages.items() if key not in hidden)
+        return tuple(Alarm(kind.value, subject, message) for (kind, subject), message in shown)

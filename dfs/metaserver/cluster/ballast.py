@@ -23,7 +23,7 @@ from dfs.disk.watermarks import LOG_WATERMARK, MIB, Watermarks
 NAME = "ballast"
 FORMER_NAME = "raft/reserve"  # of format version 3 and before
 
-FALLING = 256 << 10
+FILLING_BYTES = 256 << 10
 """A disk that has lost so many bytes since the last look is being filled, and will be full within seconds."""
 
 MAX_WRITTEN = 64 * MIB
@@ -31,15 +31,15 @@ WRITTEN_AT_ONCE = 4 * MIB
 """Requests wait while the ballast is written, so it grows by only so much at each look."""
 
 
-def wanted(marks: Watermarks, held: int, space: Space, before: int) -> int:
+def wanted(watermarks: Watermarks, held: int, space: Space, before: int) -> int:
     """How long the ballast should be now.  Pure.
 
     :param held: its length.
     :param before: the bytes that could be written at the last look.
     """
-    if space.writable < marks.log:
-        return held if before - space.writable >= FALLING else 0
-    length = min(marks.ballast, held + max(0, space.free - marks.healing))
+    if space.writable < watermarks.log:
+        return held if before - space.writable >= FILLING_BYTES else 0
+    length = min(watermarks.ballast, held + max(0, space.free - watermarks.healing))
     return length if length - held >= MIB or held > 2 * length else held
 
 

@@ -26,7 +26,7 @@ from dfs.runtime.ticker import Ticker
 INTERVAL = 1.0
 MAX_LAG_MS = 2_000
 """So far the time in the tables may be behind, and still counts as up to date."""
-ASK_AGAIN = 30.0
+RESYNC_INTERVAL = 30.0
 """Seconds after which a follower asks the same leader for the time again."""
 
 
@@ -56,7 +56,7 @@ class ClusterClock:
         self._since = now
         self._runs = runs
 
-    def told(self, time_ms: int, term: int, now: float) -> None:
+    def synchronize(self, time_ms: int, term: int, now: float) -> None:
         """The leader of the present term says so."""
         self._base_ms = time_ms
         self._since = now
@@ -69,14 +69,14 @@ class ClusterClock:
         since would otherwise seem older than it is.
         """
         if time_ms != self._applied_ms and (term > self._term or time_ms > self.now_ms(now)):
-            self.told(time_ms, max(term, self._term), now)
+            self.synchronize(time_ms, max(term, self._term), now)
         self._applied_ms = time_ms
 
     def lead(self, term: int, now: float) -> None:
         """
         Start the clock on becoming leader.  Its first command changes the tables' time, by which the others notice it.
         """
-        self.told(max(self.now_ms(now), self._applied_ms + 1), term, now)
+        self.synchronize(max(self.now_ms(now), self._applied_ms + 1), term, now)
         self._runs = True
 
 
@@ -95,8 +95,8 @@ class Timekeeper:
         self._peers = peers
         self._clock = ClusterClock(self._seconds())
         self.ticker = Ticker(reactor, INTERVAL, self._tick, "cluster time")
-        self._told_term = 0
-        self._told_at = 0.0
+        self._synced_term = 0
+        self._synced_at = 0.0
         self._asking: Deferred[None] | None = None
         self.is_held: Callable[[], bool] = lambda: False
 
@@ -130,11 +130,11 @@ class Timekeeper:
         with suppress(DFSError, CancelledError):  # its own count serves until the next try
             page = await self._peers.ask(raft.leader, ListNodes(0, 1), NodePage)
             if self._raft().term == raft.term:
-                self._told_term, self._told_at = raft.term, self._seconds()
-                self._clock.told(page.cluster_time_ms, raft.term, self._told_at)
+                self._synced_term, self._synced_at = raft.term, self._seconds()
+                self._clock.synchronize(page.cluster_time_ms, raft.term, self._synced_at)
 
     def _should_ask(self, raft: RaftStatus) -> bool:
-        is_fresh = raft.term == self._told_term and self._seconds() - self._told_at < ASK_AGAIN
+        is_fresh = raft.term == self._synced_term and self._seconds() - self._synced_at < RESYNC_INTERVAL
         return not is_fresh and raft.leader not in (None, raft.node)
 
     def _tick(self, _ticks: int) -> None:

@@ -47,7 +47,7 @@ class Descent:
         self._raft = raft
         self._lineage = lineage
         self._last_run = last_run
-        self._told: WeakKeyDictionary[IConnection, object] = WeakKeyDictionary()
+        self._announced: WeakKeyDictionary[IConnection, object] = WeakKeyDictionary()
         self._heard: WeakKeyDictionary[IConnection, Lineage] = WeakKeyDictionary()
         self.parted: dict[str, Lineage] = {}
         self.own_run: int | None = None
@@ -61,13 +61,17 @@ class Descent:
     def announce(self, connection: IConnection) -> bool:
         """Call it before each message.  Returns whether that may be sent."""
         standing = self._raft.term_and_lead, self._last_run()
-        if self._told.get(connection) != standing:
+        if self._announced.get(connection) != standing:
             status = self._raft.status()
-            told = Announcement(self._lineage(), status.term, status.role == "leader", status.last_index)
-            told = at_level(_CODEC.layout, told, connection.peer.level) if told.lineage.tallies else told
-            if not connection.send(MARK + _CODEC.encode(told)):
+            announcement = Announcement(self._lineage(), status.term, status.role == "leader", status.last_index)
+            announcement = (
+                at_level(_CODEC.layout, announcement, connection.peer.level)
+                if announcement.lineage.tallies
+                else announcement
+            )
+            if not connection.send(MARK + _CODEC.encode(announcement)):
                 return False
-            self._told[connection] = standing
+            self._announced[connection] = standing
         return True
 
     def admits(self, connection: IConnection, payload: bytes) -> bool:
@@ -89,14 +93,16 @@ class Descent:
 
     def _hear(self, connection: IConnection, payload: bytes) -> None:
         try:
-            told = _CODEC.decode(payload, len(MARK))
+            announcement = _CODEC.decode(payload, len(MARK))
         except Malformed as error:
             raise BadRequest(f"the lineage of {connection.peer.name} is malformed: {error}") from error
         status = self._raft.status()
-        is_short = told.leads and told.term >= status.term and told.last_index < status.commit_index
-        if is_short and not have_parted(self._lineage(), told.lineage):
+        is_short = (
+            announcement.leads and announcement.term >= status.term and announcement.last_index < status.commit_index
+        )
+        if is_short and not have_parted(self._lineage(), announcement.lineage):
             self._heard.pop(connection, None)
             connection.close()  # it has forgotten entries and will soon begin a run, or else this was only late
         else:
-            self._heard[connection] = told.lineage
-            self._raft.member_ends_at(connection.peer.name, told.last_index)
+            self._heard[connection] = announcement.lineage
+            self._raft.member_ends_at(connection.peer.name, announcement.last_index)

@@ -17,10 +17,10 @@ def disk_alarm(name: str, report: ReportHealth, dead_after: float) -> str:
     if not report.trouble:
         return ""
     if disk is None:
-        sentence = f"{name}: {report.trouble}. {AVOIDED}"
+        message = f"{name}: {report.trouble}. {AVOIDED}"
     elif disk.state is DiskState.SOUND:
-        sentence = f"{name}: {report.trouble} (at {disk.folder}). {AVOIDED}"
+        message = f"{name}: {report.trouble} (at {disk.folder}). {AVOIDED}"
     else:
         effect = FAILED.format(seconds=dead_after) if disk.state is DiskState.FAILED else READ_ONLY
-        sentence = f"{name}: the disk of {disk.folder} {describe(Condition(disk.state, disk.reason))}. {effect}"
-    return sentence.encode()[:MAX_SENTENCE].decode(errors="ignore")
+        message = f"{name}: the disk of {disk.folder} {describe(Condition(disk.state, disk.reason))}. {effect}"
+    return message.encode()[:MAX_SENTENCE].decode(errors="ignore")

@@ -56,9 +56,9 @@ class DiskSpace:
         self._disk = disk
         self._folder = config.folder
         self._alarms = alarms
-        self._marks: WatermarksOf = config.marks
+        self._watermarks: WatermarksOf = config.marks
         self.ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "disk space")
-        self._looking: Deferred[None] | None = None
+        self._polling: Deferred[None] | None = None
         self._is_running = False
         self._space: Space | None = None  # at the last look
         self._asked = self._held = 0  # the last length that was asked of the ballast, and what it held before that
@@ -92,25 +92,25 @@ class DiskSpace:
         for_log = self._raft.reserved
         for_tables = self._machine.reserved
         free = self._space.writable + self._held if for_log + for_tables < MIB else 0
-        return free + min(for_log, for_tables - self._marks(self._space.total, self.tables).log) < LAST_PART
+        return free + min(for_log, for_tables - self._watermarks(self._space.total, self.tables).log) < LAST_PART
 
     @property
     def spare_for_log(self) -> int:
         """How long a log the disk can spare.  Nothing is given up before the first look at the disk."""
         if self._space is None:
             return MAX_BACKLOG
-        return self._marks(self._space.total, self.tables).backlog(self._space.writable, MAX_BACKLOG)
+        return self._watermarks(self._space.total, self.tables).backlog(self._space.writable, MAX_BACKLOG)
 
     def _backlog(self) -> int:
         space = self._space
         tables = self.tables
-        return 0 if space is None else self._marks(space.total, tables).backlog(space.writable, tables)
+        return 0 if space is None else self._watermarks(space.total, tables).backlog(space.writable, tables)
 
     def _tick(self, _ticks: int) -> None:
-        if self._looking is None or self._looking.called:
-            self._looking = Deferred.fromCoroutine(self._look())
+        if self._polling is None or self._polling.called:
+            self._polling = Deferred.fromCoroutine(self._poll_disk())
 
-    async def _look(self) -> None:
+    async def _poll_disk(self) -> None:
         try:
             space, for_log = await self._executor.run(self._keep_reserve)
             if for_log and self._is_running:
@@ -121,7 +121,7 @@ class DiskSpace:
         if not self._is_running:
             return
         own = space.writable + self._held + self._raft.reserved + self._machine.reserved
-        part = self._marks(space.total, self.tables).member
+        part = self._watermarks(space.total, self.tables).member
         is_bare = (
             space.writable + self._held < LOG_WATERMARK + LOG_SEGMENT
         )  # a small disk, whose reserve lasts only seconds
@@ -129,8 +129,8 @@ class DiskSpace:
         self.is_tight = self.is_short or own < part * 5 // 4
         if self.is_short:
             self.ticker.rest(1)  # also on an idle cluster, because refused uploads wait for the space to return
-            sentence = f"{self.node} is short of space: the disk of {self._folder} is nearly full"
-            self._alarms.set(ProblemKind.METADATA_SPACE, self.node, sentence)
+            message = f"{self.node} is short of space: the disk of {self._folder} is nearly full"
+            self._alarms.set(ProblemKind.METADATA_SPACE, self.node, message)
         else:
             self._alarms.clear(ProblemKind.METADATA_SPACE, self.node)
 
@@ -138,34 +138,34 @@ class DiskSpace:
         """Returns the space of the disk, and how much the log should reserve now, or 0.  Blocks."""
         before = self._space
         space = self._disk.space(self._folder)
-        self._space, marks = space, self._marks(space.total, self.tables)
-        if for_tables := to_reserve(marks, space, self._machine.reserved, marks.tables_reserve):
+        self._space, watermarks = space, self._watermarks(space.total, self.tables)
+        if for_tables := to_reserve(watermarks, space, self._machine.reserved, watermarks.tables_reserve):
             self._machine.store.reserve(for_tables)
             space = self._disk.space(self._folder)
-        self._resize_ballast(marks, space, before.writable if before else 0)
-        return space, to_reserve(marks, space, self._raft.reserved, marks.log_reserve)
+        self._resize_ballast(watermarks, space, before.writable if before else 0)
+        return space, to_reserve(watermarks, space, self._raft.reserved, watermarks.log_reserve)
 
-    def _resize_ballast(self, marks: Watermarks, space: Space, before: int) -> None:
+    def _resize_ballast(self, watermarks: Watermarks, space: Space, before: int) -> None:
         held = ballast.held(self._disk, self._folder)
-        length = 0 if self.is_exhausted else ballast.wanted(marks, held, space, before)
+        length = 0 if self.is_exhausted else ballast.wanted(watermarks, held, space, before)
         if length != held and (length, held) != (self._asked, self._held):  # not again where nothing can be allocated
             ballast.resize(self._disk, self._folder, length)
-            if space.writable < marks.log:
+            if space.writable < watermarks.log:
                 _log.warn("the disk of {folder} is full, so the metadata member uses its reserve", folder=self._folder)
         self._asked = length
         self._held = held
 
 
-def to_reserve(marks: Watermarks, space: Space, reserved: int, wanted: int) -> int:
+def to_reserve(watermarks: Watermarks, space: Space, reserved: int, wanted: int) -> int:
     """How much the log or the tables should reserve now; 0 to leave it as it is.
 
     They leave enough free for a new segment of the log, and for the disk not to look overfull.  Only for the least
     reserve, without which the member would soon be exhausted, they take any free space.  They take a third at a time,
     so that each gets some: Berkeley DB allocates twice as much as it reserves."""
     free = space.writable
-    least = wanted - marks.step + min(marks.step // 2, MIN_SPARE)
+    least = wanted - watermarks.step + min(watermarks.step // 2, MIN_SPARE)
     length = max(
-        min(wanted + MIB, reserved + (free - marks.member // 2 - LOG_SEGMENT) // 3),
+        min(wanted + MIB, reserved + (free - watermarks.member // 2 - LOG_SEGMENT) // 3),
         min(least + MIB, reserved + free // 3),
     )
     return length if length - reserved > MIB else 0
@@ -194,7 +194,7 @@ class ClusterDiskSpace:
         self._rounds = 0
         self._is_any_short = False
 
-    def tend(self) -> None:
+    def poll(self) -> None:
         """Poll the members if needed, and refuse changes if space is exhausted.  Called once in each interval."""
         self._rounds += 1
         if self._rounds % CALM_ROUNDS == 1 or self._is_any_short or self._own.is_short:

@@ -18,8 +18,8 @@ from dfs.protocol.messages.health import DiskInfo, disk_info
 from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.ticker import Ticker
 
-WITNESSES = ("raft/identity", "raft/term-and-vote")
-AWAKE = 5.0  # seconds after a probe
+REQUIRED_FILES = ("raft/identity", "raft/term-and-vote")
+AWAKE_SECONDS = 5.0  # seconds after a probe
 
 
 class OwnDisk:
@@ -48,7 +48,7 @@ class OwnDisk:
         """
         config = self._config
         self._executor = executor = self._runtime.threads.serial_executor(f"probe {config.node}")
-        probe = await executor.run(Probe, disk, config.folder, "LOCK", WITNESSES)
+        probe = await executor.run(Probe, disk, config.folder, "LOCK", REQUIRED_FILES)
         self._watch = watch = DiskWatch(probe, executor.run, config.probe_interval, self._found)
         watch.is_in_doubt = lambda: waited() > SUSPECT_AFTER_SECONDS
         self._ticker = Ticker(self._runtime.reactor, watch.tick_length, watch.tick, "probe")
@@ -72,14 +72,14 @@ class OwnDisk:
     @property
     def was_just_probed(self) -> bool:
         """Whether the disk was probed so recently that it is still awake."""
-        return bool(self._runtime.reactor.seconds() - self._probed_at < AWAKE)
+        return bool(self._runtime.reactor.seconds() - self._probed_at < AWAKE_SECONDS)
 
     def _found(self, condition: Condition) -> None:
         self._probed_at = self._runtime.reactor.seconds()
-        self._tell(condition)
+        self._update_alarm(condition)
         self._probed(condition)
 
-    def _tell(self, condition: Condition) -> None:
+    def _update_alarm(self, condition: Condition) -> None:
         info = self.info
         if info is None or condition.state is DiskState.SOUND:
             self._alarms.clear(ProblemKind.METADATA_DISK, self._config.node)

@@ -42,13 +42,13 @@ STALL_CPU, HANG_CPU = 3.0, 20.0
 STALL_TICKS = 30
 HANG_TICKS = 600
 
-FIRST_SCRUB = 60.0
+FIRST_SCRUB_DELAY = 60.0
 """Seconds after a start in which the scrub leaves the disk to the requests."""
 MIN_SLICE_RECORDS, MAX_SLICE_RECORDS = 16, 1000
 """Records of a slice."""
 SLICE_TIME = 0.05
 """Seconds that a request should wait for a slice at most.  The scrub rests at least as long after each."""
-REST = 3
+REST_FACTOR = 3
 """How many times as long as a slice took the scrub rests after it, unless busy tables ask for more."""
 MIN_RATE = 1000
 """Records a second, below which the scrub does not slow down for clients.  A pass must end within its period."""
@@ -111,8 +111,8 @@ class OwnTables:
     def start(self, raft: RaftNode, database: Database) -> None:
         self._raft, self._database, self._logged = raft, database, raft.status().last_index
         self._saved_at = self._runtime.reactor.seconds()
-        self._scrub_from = self._saved_at + min(FIRST_SCRUB, self._config.scrub_period or FIRST_SCRUB)
-        self._tell()
+        self._scrub_from = self._saved_at + min(FIRST_SCRUB_DELAY, self._config.scrub_period or FIRST_SCRUB_DELAY)
+        self._update_alarm()
         self._ticker.start()
 
     def stop(self) -> None:
@@ -130,14 +130,14 @@ class OwnTables:
             self._is_scrubbing = True
             when(Deferred.fromCoroutine(self._scrub()), lambda _: None, self._failed)
 
-    def _tell(self, is_stalled: bool = False) -> None:
+    def _update_alarm(self, is_stalled: bool = False) -> None:
         node = self._config.node
         folder = self._config.folder
         if is_stalled:
-            sentence = f"{node} cannot lead, because the metadata in {folder} does not answer"
+            message = f"{node} cannot lead, because the metadata in {folder} does not answer"
         else:
-            sentence = f"{node} has found that the metadata in {folder} was damaged, and replaces it by itself"
-        self._alarms.replace(ProblemKind.METADATA_DAMAGED, {node: sentence} if is_stalled or self._has_aside else {})
+            message = f"{node} has found that the metadata in {folder} was damaged, and replaces it by itself"
+        self._alarms.replace(ProblemKind.METADATA_DAMAGED, {node: message} if is_stalled or self._has_aside else {})
 
     # ---- a call that does not return
 
@@ -166,7 +166,7 @@ class OwnTables:
             self._failed(Failure(TablesHang(f"{self._config.folder}/tables: one call {how}, and does not return")))
             return
         is_stalled = cpu >= STALL_CPU or self._ticks >= STALL_TICKS
-        self._tell(is_stalled and is_disk_sound)
+        self._update_alarm(is_stalled and is_disk_sound)
         if is_stalled:
             self._stalled()
 
@@ -208,7 +208,7 @@ class OwnTables:
                 if took > SLICE_TIME
                 else min(MAX_SLICE_RECORDS, 2 * self._limit)
             )
-            rest = min(max(SLICE_TIME, REST * took, for_clients), SAVE_INTERVAL)
+            rest = min(max(SLICE_TIME, REST_FACTOR * took, for_clients), SAVE_INTERVAL)
             rested: Deferred[None] = Deferred()
             self._resting = clock.callLater(rest, rested.callback, None)
             await rested

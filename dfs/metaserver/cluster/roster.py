@@ -74,13 +74,13 @@ class Opinions:
     """The states of the nodes as one server judges them, each judged when it is asked for: there may be thousands.  For
     any thread."""
 
-    def __init__(self, entries: Mapping[int, ChunkServerEntry], judge: Callable[[int], NodeState]) -> None:
+    def __init__(self, entries: Mapping[int, ChunkServerEntry], state_of: Callable[[int], NodeState]) -> None:
         self._entries = entries
-        self._judge = judge
+        self._state_of = state_of
 
     def get(self, number: int, default: NodeState) -> NodeState:
         """The state of a node, or ``default`` if the node is unknown."""
-        return self._judge(number) if number in self._entries else default
+        return self._state_of(number) if number in self._entries else default
 
 
 class Roster:
@@ -92,9 +92,9 @@ class Roster:
     :ivar slow: the nodes that count as slow by these reports.
     """
 
-    def __init__(self, suspect_after: float, marks: WatermarksOf = watermarks_of) -> None:
+    def __init__(self, suspect_after: float, watermarks: WatermarksOf = watermarks_of) -> None:
         self._suspect_after = suspect_after
-        self._marks = marks
+        self._watermarks = watermarks
         self.tables = 0
         self._entries: dict[int, ChunkServerEntry] = {}
         self._machines: dict[str, set[int]] = {}  # host -> its nodes that are not dead
@@ -169,7 +169,7 @@ class Roster:
             self.changed.update(nodes)
             nodes.add(number)
 
-    def neighbours(self, number: int) -> frozenset[int]:
+    def machine_peers(self, number: int) -> frozenset[int]:
         """The other nodes on its machine."""
         return frozenset(self._machines.get(_machine(self._entries[number].record), ())) - {number}
 
@@ -181,7 +181,7 @@ class Roster:
     def place(self, number: int) -> str:
         """See dfs.metaserver.placement.racks."""
         record = self._entries[number].record
-        return place_of(record.rack, _machine(record) if self.neighbours(number) else "")
+        return place_of(record.rack, _machine(record) if self.machine_peers(number) else "")
 
     def registered(self, number: int, request: Register, now: float) -> None:
         """Note a node's registration, and the space that it reported."""
@@ -252,8 +252,8 @@ class Roster:
         for number in numbers:
             entry = self._entries.get(number)
             if entry is not None:
-                takes_room = entry.promised_bytes % CHUNK_SIZE + length >= CHUNK_SIZE
-                if is_stream or takes_room:
+                takes_space = entry.promised_bytes % CHUNK_SIZE + length >= CHUNK_SIZE
+                if is_stream or takes_space:
                     self.changed.add(number)
                 entry.promised += is_stream
                 entry.promised_bytes += length
@@ -290,12 +290,12 @@ class Roster:
         entry = self._entries.get(number)
         return None if entry is None else Target(NodeNumber(number), entry.record.name, entry.record.address)
 
-    def states(self, judge: Callable[[int], NodeState]) -> Opinions:
-        """The states of all nodes for those who read replicas: as ``judge`` says, but a node whose disk has failed is
-        suspect even during a drain or maintenance."""
+    def states(self, state_of: Callable[[int], NodeState]) -> Opinions:
+        """The states of all nodes for those who read replicas: as ``state_of`` says, but a node whose disk has failed
+        is suspect even during a drain or maintenance."""
 
         def for_readers(number: int) -> NodeState:
-            state = judge(number)
+            state = state_of(number)
             entry = self._entries.get(number)
             has_failed = entry is not None and entry.disk_state is DiskState.FAILED
             return NodeState.SUSPECT if has_failed and state is not NodeState.DEAD else state
@@ -326,21 +326,21 @@ class Roster:
             return NodeState.SUSPECT if entry.disk_state is DiskState.FAILED else heard
         return NodeState(entry.record.standing)
 
-    def marks(self, entry: ChunkServerEntry) -> Watermarks:
+    def watermarks(self, entry: ChunkServerEntry) -> Watermarks:
         """The free-space thresholds of a node's disk."""
-        return self._marks(entry.total, self.tables)
+        return self._watermarks(entry.total, self.tables)
 
-    def room(self, entry: ChunkServerEntry) -> int:
+    def free_for_uploads(self, entry: ChunkServerEntry) -> int:
         """What uploads may still take there.  A disk that has no room for a chunk of the usual size gets none."""
-        room = entry.available - self.marks(entry).uploads
-        return room if room >= CHUNK_SIZE else 0
+        usable = entry.available - self.watermarks(entry).uploads
+        return usable if usable >= CHUNK_SIZE else 0
 
     def fullness(self, entry: ChunkServerEntry) -> Fullness:
         """ROOMY as long as the node has not told its space."""
         if not entry.total:
             return Fullness.ROOMY
-        passed = self.marks(entry).fullness(entry.available)
-        return passed if self.room(entry) else max(passed, Fullness.FULL)
+        passed = self.watermarks(entry).fullness(entry.available)
+        return passed if self.free_for_uploads(entry) else max(passed, Fullness.FULL)
 
     def view(self, number: int, state: NodeState, settled: bool = True) -> NodeView:
         """
@@ -353,7 +353,7 @@ class Roster:
             state = NodeState.DRAINED
         elif entry.trouble and state is NodeState.ALIVE:
             state = NodeState.SUSPECT
-        marks = self.marks(entry)
+        watermarks = self.watermarks(entry)
         left = entry.available - entry.promised_bytes
         # A chunk of any length needs room for a usual one, so less than that is promised without taking room away.
         for_uploads = left + entry.promised_bytes % CHUNK_SIZE
@@ -362,8 +362,8 @@ class Roster:
             rack=self.place(number),
             state=state,
             total=entry.total,
-            free=max(0, left - marks.healing),
-            room=max(0, for_uploads - marks.uploads),
+            free=max(0, left - watermarks.healing),
+            free_for_uploads=max(0, for_uploads - watermarks.uploads),
             streams=entry.streams + entry.promised,
             settled=settled,
             clients=entry.clients,
@@ -381,7 +381,7 @@ class Roster:
             state=state,
             rack=entry.record.rack,
             used=entry.used,
-            free=self.room(entry),
+            free=self.free_for_uploads(entry),
             chunks=entry.chunks,
             quarantined=entry.quarantined,
             quarantined_bytes=entry.quarantined_bytes,

@@ -42,7 +42,7 @@ class StateCheck:
 
         self._equal_at = -1
         self._skipped = 0
-        seen = {self._node: await self._database.look(self._own)}
+        seen = {self._node: await self._database.read_stale(self._own)}
         answers = await self._peers.ask_all(GetCheckpoints(), Checkpoints)
         for member, answer in answers.items():
             seen[member] = {each.index: each.state_hash for each in answer.checkpoints}

@@ -30,7 +30,7 @@ _log = Logger()
 
 INTERVAL = 1.0
 RETRY_TICKS = 300
-OVERDUE = 10
+OVERDUE_FACTOR = 10
 """A conversion that fails raises an alarm once the tables are so many times as large as they should have become."""
 
 
@@ -130,8 +130,8 @@ class StoreGrowth:
 
     def _put_off(self, count: int, error: NotConverted) -> None:
         self._rest, node = RETRY_TICKS, self._config.node
-        sentence = f"{node} cannot move its metadata out of the store semidbm, which needs RAM for each file: {error}"
-        if count > OVERDUE * self._config.convert_above:
-            self._alarms.set(ProblemKind.METADATA_STORE, node, sentence)
+        message = f"{node} cannot move its metadata out of the store semidbm, which needs RAM for each file: {error}"
+        if count > OVERDUE_FACTOR * self._config.convert_above:
+            self._alarms.set(ProblemKind.METADATA_STORE, node, message)
         else:
-            _log.warn("{sentence}", sentence=sentence)
+            _log.warn("{sentence}", sentence=message)

@@ -31,8 +31,8 @@ class BacklogEntry:
         return chunk.others if chunk.coded is not None and self.live <= chunk.coded.scheme.parity else chunk.nodes
 
 
-TOGETHER = 64  # nodes that take turns, so that a short plan need not look at all nodes
-SHARE = 4  # one node may fill only this part of the backlog with its single copies, for it may be slow
+NODES_PER_TURN = 64  # nodes that take turns, so that a short plan need not look at all nodes
+NODE_SHARE_DIVISOR = 4  # one node may fill only this part of the backlog with its single copies, for it may be slow
 ALL = 0  # beside the numbers of nodes: the queues of all chunks
 
 
@@ -42,11 +42,11 @@ _Queues = dict[int, OrderedDict[Key, None]]  # by urgency
 class Backlog:
     """An urgency is that of dfs.metaserver.placement.replication: the smaller, the sooner.
 
-    :param most: entries; when the backlog is full, less urgent ones make way for more urgent ones.
+    :param limit: entries; when the backlog is full, less urgent ones make way for more urgent ones.
     """
 
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
         self._entries: dict[Key, BacklogEntry] = {}
         self._all: _Queues = {}
         self._of_source: dict[int, _Queues] = {}
@@ -62,7 +62,7 @@ class Backlog:
     def put(self, key: Key, chunk: ChunkCopies, live: int, urgency: int) -> BacklogEntry | None:
         """Add a chunk that is not here yet.  Returns the entry that found no room: it, or another one."""
         evicted = None
-        if len(self._entries) >= self._most:
+        if len(self._entries) >= self._limit:
             worst = max(each for each, queue in self._all.items() if queue)
             if worst <= urgency:
                 return BacklogEntry(chunk, live, urgency)
@@ -79,15 +79,17 @@ class Backlog:
             queue[key] = None
         return evicted
 
-    def room(self, queue: int) -> tuple[int, int]:
+    def free_slots(self, queue: int) -> tuple[int, int]:
         """How many chunks could be added now, and how many to an empty backlog.
 
         :param queue: an urgency, for less urgent chunks make way; or, negative, a node: chunks of which it has the only
             copy.
         """
         if queue < 0:
-            return self._most // SHARE - len(self._of_source.get(-queue, {}).get(1, ())), self._most // SHARE
-        return self._most - sum(len(waiting) for each, waiting in self._all.items() if each <= queue), self._most
+            return self._limit // NODE_SHARE_DIVISOR - len(
+                self._of_source.get(-queue, {}).get(1, ())
+            ), self._limit // NODE_SHARE_DIVISOR
+        return self._limit - sum(len(waiting) for each, waiting in self._all.items() if each <= queue), self._limit
 
     def keys(self, urgency: int) -> Iterable[Key]:
         return self._all.get(urgency, ())
@@ -116,9 +118,9 @@ class Backlog:
                 del self._sources[entry.urgency][node]
         return True
 
-    def stuck(self, idle: Collection[int], upto: int, most: int) -> list[BacklogEntry]:
-        """The chunks that no idle node holds, among the first ``most`` up to the urgency ``upto``."""
-        keys = islice((key for urgency in sorted(self._all) if urgency <= upto for key in self._all[urgency]), most)
+    def stuck(self, idle: Collection[int], upto: int, limit: int) -> list[BacklogEntry]:
+        """The chunks that no idle node holds, among the first ``limit`` up to the urgency ``upto``."""
+        keys = islice((key for urgency in sorted(self._all) if urgency <= upto for key in self._all[urgency]), limit)
         return [self._entries[key] for key in keys if not any(n in idle for n in self._entries[key].holders)]
 
     def postpone(self, key: Key) -> None:
@@ -139,7 +141,7 @@ class Backlog:
         return found
 
     def candidates(
-        self, idle: Collection[int], draw: Callable[[], float], most: int, upto: int | None = None
+        self, idle: Collection[int], draw: Callable[[], float], limit: int, upto: int | None = None
     ) -> Iterator[tuple[Key, ChunkCopies, int]]:
         """Chunks that a node of ``idle`` holds (which may shrink meanwhile), and their urgency.  The most urgent come
         first; among equals the nodes take turns, beginning with one that is drawn, each with the chunk that waited
@@ -147,7 +149,7 @@ class Backlog:
 
         The caller drops or postpones each.
 
-        :param most: chunks, at each urgency.
+        :param limit: chunks, at each urgency.
         :param upto: the least urgent that count; None: all.
         """
         for urgency in sorted(self._all):
@@ -157,10 +159,10 @@ class Backlog:
             few, many = (idle, sources) if len(idle) <= len(sources) else (sources, idle)
             nodes = tuple(few)
             first = int(draw() * len(nodes))
-            left = most
+            left = limit
             nodes = nodes[first:] + nodes[:first]
-            for at in range(0, len(nodes), TOGETHER):
-                turns = deque((node, 0) for node in nodes[at : at + TOGETHER] if node in many)
+            for at in range(0, len(nodes), NODES_PER_TURN):
+                turns = deque((node, 0) for node in nodes[at : at + NODES_PER_TURN] if node in many)
                 while turns and left:
                     node, tried = turns.popleft()
                     queue = self._of_source[node].get(urgency)

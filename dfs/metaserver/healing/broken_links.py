@@ -13,7 +13,7 @@ from attrs import define
 
 AVOID_SECONDS = 60.0  # for which a pair is avoided after a failure
 FORGET_SECONDS = 900.0  # after which a failure does not count any more
-FAILURES = 2  # without a connection, one after the other, from which on a pair is reported
+FAILURES_TO_REPORT = 2  # without a connection, one after the other, from which on a pair is reported
 PROBE_SECONDS = 10.0  # between two probes of a reported pair
 MAX_LINKS = 1_000  # remembered
 MAX_REPORTED = 16
@@ -81,7 +81,7 @@ class BrokenLinks:
         for source, target in self._pairs():
             link = self._links[source][target]
             is_recent = now - link.last < FORGET_SECONDS
-            if link.unreachable >= FAILURES and is_recent and min(heard(source), heard(target)) > link.since:
+            if link.unreachable >= FAILURES_TO_REPORT and is_recent and min(heard(source), heard(target)) > link.since:
                 found.append((source, target))
         return sorted(found)[:MAX_REPORTED]
 

@@ -18,7 +18,7 @@ from dfs.metaserver.placement.replication import (
     counting,
     has_too_many,
     need,
-    room_of,
+    placement_key,
     shard_crowding,
     shard_need,
     staying,
@@ -176,7 +176,7 @@ class ChunkNeeds:
 
     def changed(self, former: NodeView | None, view: NodeView | None) -> None:
         """A node changed, and perhaps with it the racks that can take chunks."""
-        if former is None or view is None or room_of(former) != room_of(view):
+        if former is None or view is None or placement_key(former) != placement_key(view):
             self._racks = None
 
     def urgency(self, copies: ChunkCopies, balance: Balance | None = None) -> int:

@@ -25,7 +25,7 @@ MAX_FILES = 512  # worked on at a time
 MAX_READ = 64  # pages of files read by one request
 MAX_WAITING = 10_000  # files that are known to wait; more are found by the sweep
 ORDERS_PER_NODE = 128
-ORDER_SECONDS = 30.0
+ORDER_TIMEOUT = 30.0
 SWEEP_SECONDS = 60.0
 SOON_SECONDS = 5.0  # from the end of a sweep to the next one, where a node can be given orders that could not
 NOBODY = 0  # in place of a node: a chunk that no node holds needs no order
@@ -147,10 +147,10 @@ class Collector:
             return None
         return Request(after, pages)
 
-    def receive(self, reply: Reply, now: float, have_all_told: bool = False) -> None:
+    def receive(self, reply: Reply, now: float, has_all_inventories: bool = False) -> None:
         """The reply to the last request.
 
-        :param have_all_told: every node has told what it holds, so chunks that are recorded nowhere are gone.
+        :param has_all_inventories: every node has told what it holds, so chunks that are recorded nowhere are gone.
         """
         if reply.request.after is not None:
             for file_id in reply.files:
@@ -172,7 +172,7 @@ class Collector:
             work.was_committed = page.was_committed
             work.to_order = [(index, node) for index, nodes in page.chunks for node in nodes]
             work.is_empty = not page.chunks and work.first == 0
-            if have_all_told:
+            if has_all_inventories:
                 work.freed = [Freed(index, NOBODY) for index, nodes in page.chunks if not nodes]
 
     def plan(
@@ -213,7 +213,7 @@ class Collector:
 
     def _order(self, work: _Work, order: Delete, now: float) -> Delete:
         self._next_job += 1
-        self._orders[order.job] = (order, now + ORDER_SECONDS)
+        self._orders[order.job] = (order, now + ORDER_TIMEOUT)
         self._busy[order.node] = self._busy.get(order.node, 0) + 1
         work.ordered += 1
         return order
@@ -231,7 +231,7 @@ class Collector:
             work.freed.append(Freed(order.index, order.node))
         self._advance(order.file_id, work)
 
-    def commands(self, most: int = MAX_FILES, held: Container[int] = ()) -> list[CollectGarbage]:
+    def commands(self, limit: int = MAX_FILES, held: Container[int] = ()) -> list[CollectGarbage]:
         """What to propose now, about so many; each is answered by :meth:`collected`.  A file waits until all nodes that
         were told have answered, so that one command takes them all off its record.
 
@@ -239,7 +239,7 @@ class Collector:
         """
         found: list[CollectGarbage] = []
         for file_id, work in self._work.items():
-            if len(found) >= most:
+            if len(found) >= limit:
                 break
             if file_id in held or ((work.to_order or work.ordered) and len(work.freed) < MAX_COMMITS):
                 continue

@@ -29,16 +29,16 @@ class Nodes:
         """Whether a new scheme may rely on it."""
         return node in self.views and self.views[node].state is NodeState.ALIVE
 
-    def has_room(self, node: int, length: int, frees_space: bool = True) -> bool:
+    def has_free_space(self, node: int, length: int, frees_space: bool = True) -> bool:
         """A conversion that takes more space stops where uploads do.  One that frees space goes on as far as healing,
         so it still has room in a cluster that uploads or the other kind have filled."""
         if not self.is_sound(node):
             return False
-        return self.views[node].free >= length if frees_space else self.views[node].room >= size_for(length)
+        return self.views[node].free >= length if frees_space else self.views[node].free_for_uploads >= size_for(length)
 
     def can_hold(self, goal: Policy) -> bool:
         """Whether enough sound nodes have room for the pieces of a chunk."""
-        disks = Counter(self.machines[node] for node in self.views if self.has_room(node, 1))
+        disks = Counter(self.machines[node] for node in self.views if self.has_free_space(node, 1))
         return sum(min(goal.per_machine, count) for count in disks.values()) >= goal.scheme.pieces
 
     def fits(self, node: int, taken: Collection[int], goal: Policy) -> bool:
@@ -75,12 +75,12 @@ def targets(
     chosen = []
     length = piece_length(missing[0], chunk.chunk.length)
     frees_space = goal.scheme.overhead < chunk.scheme.overhead
-    roomy = [node for node in nodes.views if node not in avoid and nodes.has_room(node, length, frees_space)]
-    pool = NodePool(nodes.views[node] for node in roomy)
+    with_space = [node for node in nodes.views if node not in avoid and nodes.has_free_space(node, length, frees_space)]
+    pool = NodePool(nodes.views[node] for node in with_space)
     for index in missing:
         piece = chunk.by_index.get(index)
-        barred = {node for node in roomy if not nodes.fits(node, taken, goal) or (piece and node in piece.retired)}
-        tried = [node for node in piece.record.tried if node in roomy and node not in barred] if piece else []
+        barred = {node for node in with_space if not nodes.fits(node, taken, goal) or (piece and node in piece.retired)}
+        tried = [node for node in piece.record.tried if node in with_space and node not in barred] if piece else []
         drawn = tried[-1:] or pool.draw(1, barred, draw, [nodes.views[node].rack for node in taken])
         if not drawn:
             return None

@@ -20,7 +20,7 @@ from dfs.protocol.messages import Redundancy, RepairObstacle
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 
-WINDOW = 10.0
+RATE_WINDOW = 10.0
 """Seconds over which the present rate is measured."""
 MIN_SAMPLE_SECONDS = 2.0
 """Seconds of work from which on the usual rate is known."""
@@ -69,10 +69,10 @@ class Meter:
         self._forget(now)
         if self._began is None:
             return 0
-        return int(sum(length for _, length in self._copied) / max(1.0, min(WINDOW, now - self._began)))
+        return int(sum(length for _, length in self._copied) / max(1.0, min(RATE_WINDOW, now - self._began)))
 
     def _forget(self, now: float) -> None:
-        while self._copied and now - self._copied[0][0] >= WINDOW:
+        while self._copied and now - self._copied[0][0] >= RATE_WINDOW:
             self._copied.popleft()
         if not self._copied:
             self._began = None
@@ -146,7 +146,7 @@ def debt_of(tallies: Iterable[Tally], unplaceable: int, scanning: bool) -> Debt:
     return Debt(chunks, size, single, lost, unplaceable, scanning)
 
 
-NEARLY = 0.7
+NEAR_LIMIT_SHARE = 0.7
 """The share of the allowed rate from which on the setting is named as the limit."""
 
 
@@ -175,7 +175,7 @@ def limit_of(debt: Debt, work: Work, rate: int, limits: Allowed) -> str:
     if not debt.chunks:
         return "it is still being counted" if debt.scanning else ""
     if work.backlog or work.copying:
-        if limits.rate and rate >= NEARLY * limits.rate:
+        if limits.rate and rate >= NEAR_LIMIT_SHARE * limits.rate:
             return limits.setting + (", minus what clients use" if limits.yields else "")
         return "the chunk servers" + (", which serve clients too" if limits.yields else " and DFS_REPAIR_STREAMS")
     if work.retrying:

@@ -16,7 +16,7 @@ from dfs.metaserver.healing.scans import Reply
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.replication import staying
 
-SCAN_AGAIN = 60.0  # seconds after a scan that found something left, while copies of it still wait
+RESCAN_INTERVAL = 60.0  # seconds after a scan that found something left, while copies of it still wait
 
 
 @define
@@ -117,7 +117,7 @@ class Drains:
             return []
         ended = max(drain.ended for drain in drains)
         took = ended - min(drain.started for drain in drains)
-        return sorted(self._drains) if now >= ended + max(1.0 if is_idle else SCAN_AGAIN, took) else []
+        return sorted(self._drains) if now >= ended + max(1.0 if is_idle else RESCAN_INTERVAL, took) else []
 
     def left(self, node: int) -> Left | None:
         """What is left; None until all its replicas were scanned once: anything may be left."""

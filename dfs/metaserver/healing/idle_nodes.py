@@ -11,7 +11,7 @@ from heapq import heappop, heappush
 
 from dfs.metaserver.healing.streams import Streams
 from dfs.metaserver.placement.candidates import Candidates
-from dfs.metaserver.placement.policy import NodeView, has_room, takes, weigh
+from dfs.metaserver.placement.policy import NodeView, has_free_space, takes, weigh
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 
 MIN_WAIT = 0.001  # seconds until a node whose rate is used up is looked at again
@@ -72,10 +72,10 @@ class IdleNodes:
             self._asleep.discard(number)
             changed.add(number)
         for number in sorted(changed):
-            self._look(number, now)
+            self._update(number, now)
         changed.clear()
 
-    def _look(self, number: int, now: float) -> None:
+    def _update(self, number: int, now: float) -> None:
         view = self.living.get(number)
         streams = self._streams
         if view is None or not streams.has_free(view):
@@ -93,7 +93,7 @@ class IdleNodes:
         if is_idle:
             self.nodes.add(number)
             weight = weigh(view, view.streams + streams.busy.get(number, 0))
-            targets.put(number, view.rack, weight if has_room(view, CHUNK_SIZE) else 0)
+            targets.put(number, view.rack, weight if has_free_space(view, CHUNK_SIZE) else 0)
         else:
             self.nodes.discard(number)
             targets.drop(number)

@@ -116,11 +116,11 @@ def _found(
         if chunk is None:
             for each in replicas:
                 kind = None if chunk_of(index) else unused(state, file_id, each.generation)
-                told = _told(node, each)
-                is_forgotten = has_ended(state, told) and lineage.has_issued(state.head, runs(), file_id)
+                commit = _as_commit(node, each)
+                is_forgotten = has_ended(state, commit) and lineage.has_issued(state.head, runs(), file_id)
                 is_forgotten = is_forgotten and ((last := rebuild()) is None or file_id > last.file_id)
-                if ((kind is Unused.ABANDONED or is_forgotten) and not is_forked) or unrecorded_shard(state, told):
-                    found.append(told)
+                if ((kind is Unused.ABANDONED or is_forgotten) and not is_forked) or unrecorded_shard(state, commit):
+                    found.append(commit)
                 elif kind is None and not (is_shard(index) and _is_a_writers(store, each)):
                     unknown += 1
             continue
@@ -134,10 +134,10 @@ def _found(
             newer = each.number > recorded.get((file_id, index), 0)
             unlisted = ended and node not in chunk.nodes + chunk.tried
             if (same and newer and not ended) or unlisted:
-                found.append(_told(node, each))
+                found.append(_as_commit(node, each))
     return tuple(found), unknown
 
 
-def _told(node: int, held: HeldReplica) -> ChunkCommit:
+def _as_commit(node: int, held: HeldReplica) -> ChunkCommit:
     durable = (DurableReplica(NodeNumber(node), held.number),)
     return ChunkCommit(held.file_id, held.index, held.generation, held.length, held.sha256, durable)

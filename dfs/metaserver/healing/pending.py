@@ -34,12 +34,12 @@ class Copy:
     @property
     def seconds(self) -> float:
         """The time limit of this copy."""
-        return JOB_SECONDS + self.chunk.length * self.chunk.scheme.data / SLOWEST
+        return JOB_TIMEOUT + self.chunk.length * self.chunk.scheme.data / MIN_COPY_RATE
 
 
-JOB_SECONDS = 30.0  # a job's deadline, plus a second for each SLOWEST bytes
-SLOWEST = 1 << 20
-LATE_EVERY = 1.0  # seconds between two searches for copies that take too long
+JOB_TIMEOUT = 30.0  # a job's deadline, plus a second for each MIN_COPY_RATE bytes
+MIN_COPY_RATE = 1 << 20
+LATE_CHECK_INTERVAL = 1.0  # seconds between two searches for copies that take too long
 
 
 @define
@@ -57,7 +57,7 @@ class PendingCopies:
     def __init__(self) -> None:
         self._of_job: dict[int, PendingCopy] = {}
         self._of_key: dict[Key, PendingCopy] = {}
-        self._looked = float("-inf")
+        self._checked_at = float("-inf")
 
     def __len__(self) -> int:
         return len(self._of_job)
@@ -100,9 +100,9 @@ class PendingCopies:
 
     def late(self, now: float) -> list[int]:
         """Jobs whose time is over; looked for once in a while, for it takes a look at all."""
-        if now - self._looked < LATE_EVERY:
+        if now - self._checked_at < LATE_CHECK_INTERVAL:
             return []
-        self._looked = now
+        self._checked_at = now
         return [job for job, pending in self._of_job.items() if pending.deadline <= now]
 
     def tally(self, nodes: Mapping[int, NodeView]) -> Tally:

@@ -59,7 +59,7 @@ from dfs.protocol.messages import Healing
 from dfs.protocol.values import NodeState
 
 MAX_BACKLOG = 32_768
-MAX_LOOKS = 10_000
+MAX_TO_READ = 10_000
 STREAMS_PER_NODE = 2
 MAX_CANDIDATES = 1_000  # chunks of one urgency looked at by one call of plan
 RECOUNT_SECONDS = 3600.0  # between two counts of the lost chunks, of which files may have ended
@@ -70,12 +70,12 @@ REBALANCE_SECONDS = 5.0  # between two scans of overfull nodes
 class HealingState:
     """What is done about a chunk now.
 
-    :ivar words: a sentence in parts; the numbers in it are nodes.
+    :ivar parts: a sentence in parts; the numbers in it are nodes.
     :ivar seconds: until the planner acts again; 0 where it waits for an event.
     """
 
     healing: Healing
-    words: tuple[str | int, ...]
+    parts: tuple[str | int, ...]
     seconds: float = 0.0
 
 
@@ -96,7 +96,7 @@ class Planner:
         first_job: int,
         streams: int = STREAMS_PER_NODE,
         max_backlog: int = MAX_BACKLOG,
-        max_looks: int = MAX_LOOKS,
+        max_to_read: int = MAX_TO_READ,
         rate_limit: RateLimit | None = None,
         extra_streams: int = 0,
     ) -> None:
@@ -104,17 +104,17 @@ class Planner:
         self._next_job = first_job
         self._streams = Streams(streams, rate_limit if rate_limit is not None else RateLimit(), extra_streams)
         self._max_backlog = max_backlog
-        self._max_looks = max_looks
+        self._max_to_read = max_to_read
         self._nodes: dict[int, placement.NodeView] = {}
         self._idle = IdleNodes(self._streams)
         self._scans = Scans()
         self._open_scans = self._scans.open
         self._needs = ChunkNeeds(self._nodes, self._idle)
-        self._looks: OrderedDict[Key, None] = OrderedDict()
+        self._to_read: OrderedDict[Key, None] = OrderedDict()
         self._backlog = Backlog(max_backlog)
         self._pending = PendingCopies()
         self._retries = Retries()
-        self._unplaceable = Unplaceable(max_looks)
+        self._unplaceable = Unplaceable(max_to_read)
         self._attempts = Attempts()
         self._scan_again = False
         self._now = self.planned = self._next_rebalance = 0.0
@@ -196,9 +196,9 @@ class Planner:
         key = (file_id, index)
         if self._pending.doubt(key):
             return
-        self._looks[key] = None
-        if len(self._looks) > self._max_looks:
-            self._looks.popitem(last=False)
+        self._to_read[key] = None
+        if len(self._to_read) > self._max_to_read:
+            self._to_read.popitem(last=False)
             self._scan_again = True
 
     def result(
@@ -215,13 +215,13 @@ class Planner:
         copy = pending.copy
         self._streams.end(copy, now if succeeded else None)
         key = (copy.chunk.file_id, copy.chunk.index)
-        self._look_at_siblings(copy.chunk)
+        self._reread_siblings(copy.chunk)
         if succeeded:
             self._retries.forgive(key)
             self.links.succeeded(copy.source, copy.target)
             is_sure = is_recorded and not pending.is_doubtful and self.balance is None
             if not (is_sure and self._needs.is_whole_with(copy)):
-                self._looks[key] = None
+                self._to_read[key] = None
             for node in copy.chunk.nodes:
                 self.drains.copied(node, copy.chunk.length)
         else:
@@ -237,14 +237,14 @@ class Planner:
             return self._request
         for scan in self._unplaceable.begin(self._now, self._open_scans):
             self._open_scans.setdefault(scan, b"")
-        chunks = tuple(islice(self._looks, PAGE))
+        chunks = tuple(islice(self._to_read, PAGE))
         for key in chunks:
-            del self._looks[key]
+            del self._to_read[key]
         chunks += tuple(self._unplaceable.due(PAGE - len(chunks)))
         if self._scan_again and not self._open_scans:
             self._scan_again = False
             self.start(tuple(self._nodes.values()))
-        self._request = self._scans.next(chunks, self._backlog.room)
+        self._request = self._scans.next(chunks, self._backlog.free_slots)
         return self._request
 
     def receive(self, reply: Reply, now: float) -> None:
@@ -262,14 +262,14 @@ class Planner:
             if reply.after is None and scan == SWEEP:
                 self._unplaceable.recount()
         for key, copies in reply.found:
-            self._judge(key, copies, now, request if key in reply.listed else None)
+            self._classify(key, copies, now, request if key in reply.listed else None)
         if scan is not None and is_counted and reply.after is None:
             self._unplaceable.scan_ended(scan)
         if scan is not None and is_counted and scan in self.drains:
             left = left_behind(reply, self._nodes)
             self.drains.scanned(scan, reply.at, request.after == b"", left, reply.after is None, now)
 
-    def _judge(self, key: Key, copies: ChunkCopies | None, now: float, scan: Request | None = None) -> None:
+    def _classify(self, key: Key, copies: ChunkCopies | None, now: float, scan: Request | None = None) -> None:
         """Put a chunk where it belongs, after a look at it.
 
         :param scan: the request whose scan found it; None: the chunk itself was asked for.
@@ -286,25 +286,25 @@ class Planner:
         live = live_copies(copies, self._nodes)
         crowd = -holders[0] if urgency == 1 and holders else urgency
         if scan is not None and not holders:  # the other lost shards of its chunk have become more urgent
-            self._look_at_siblings(copies)
+            self._reread_siblings(copies)
         if scan is not None and scan.again is not None and not is_known:
             self._scans.found((crowd, urgency), copies, live)
         if reason := self._needs.obstacle(copies, live, urgency):
             self._put_unplaceable(copies, reason, now, scan)
         elif self._retries.holds(key, live):
             return
-        elif crowd < 0 and self._backlog.room(crowd)[0] <= 0:
+        elif crowd < 0 and self._backlog.free_slots(crowd)[0] <= 0:
             self._scans.missed(BacklogEntry(copies, live, urgency), self._nodes, crowd)
         else:
             missed = self._backlog.put(key, copies, live, urgency)
             if missed is not None:
                 self._scans.missed(missed, self._nodes, missed.urgency)
 
-    def _look_at_siblings(self, shard: ChunkCopies) -> None:
+    def _reread_siblings(self, shard: ChunkCopies) -> None:
         """What is known of the waiting shards of the same chunk is out of date."""
         for key in ((shard.file_id, index) for index in shard.siblings):
             if self._backlog.drop(key) or key in self._unplaceable.held:
-                self._looks[key] = None
+                self._to_read[key] = None
 
     def _urgency(self, key: Key, copies: ChunkCopies) -> int:
         """See dfs.metaserver.placement.replication; also reports surplus replicas."""
@@ -335,7 +335,7 @@ class Planner:
         for job in self._pending.late(now):
             self.result(job, False, now)
         for key in self._retries.due(now):
-            self._looks[key] = None
+            self._to_read[key] = None
         for node in self.drains.due(now, not (self._backlog or self._pending or self._retries.times)):
             self._open_scans.setdefault(node, b"")
         if not self._open_scans and len(self._backlog) <= self._max_backlog // 2:
@@ -360,7 +360,7 @@ class Planner:
             if not self._streams.is_open(now):
                 break
             if self._urgency(key, chunk) != counted:  # nodes changed since it was looked at
-                self._judge(key, chunk, now)
+                self._classify(key, chunk, now)
                 continue
             copy = self._try(key, chunk, counted, now)
             self._attempts.tried(now, copy is not None)
@@ -427,10 +427,10 @@ class Planner:
         """The files of which a chunk is being copied."""
         return self._pending.files()
 
-    def is_looking(self) -> bool:
+    def is_examining(self) -> bool:
         """Whether chunks that may lack copies, or have too many, are still to be judged."""
         is_reading = self._request is not None and bool(self._request.chunks)
-        return is_reading or bool(self._looks) or self._scans.is_counting() or self._scan_again
+        return is_reading or bool(self._to_read) or self._scans.is_counting() or self._scan_again
 
     def swept_to(self, since: bytes) -> bytes | None:
         """From where the next leader would have to sweep, if this sweep has come from the place ``since``.  That is
@@ -451,9 +451,9 @@ class Planner:
         counted yet."""
         known = (self._backlog.tally, self._pending.tally(self._nodes), self._retries.tally(self._nodes))
         tallies = (*known, *self._unplaceable.tallies(), *self._scans.beyond())
-        return debt_of(tallies, len(self._unplaceable), self._scans.is_counting() or bool(self._looks))
+        return debt_of(tallies, len(self._unplaceable), self._scans.is_counting() or bool(self._to_read))
 
-    def lacks_room(self) -> bool:
+    def lacks_free_space(self) -> bool:
         """Whether some chunk waits for a node with room."""
         return any(held.reason == NO_FREE_SPACE for held in self._unplaceable.held.values())
 
@@ -473,7 +473,7 @@ class Planner:
             failed = (f"{self._retries.failures.get(key, 0)} attempts in a row have failed",)
             return HealingState(Healing.BACKING_OFF, failed, self._retries.times[key] - now)
         is_waiting = key in self._backlog
-        is_due = key in self._looks
+        is_due = key in self._to_read
         held = self._unplaceable.held.get(key)
         reason = held.reason if held else "" if chunk is None or is_waiting or is_due else self._needs.reason(chunk)
         if reason:

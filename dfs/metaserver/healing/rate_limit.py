@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from attrs import define
 
-YIELD = 2
+MIN_SHARE_DIVISOR = 2
 """A node gives clients up to half of its rate."""
-BURST = 1.0
+BURST_SECONDS = 1.0
 """Seconds of the rate that an idle bucket saves up."""
 
 
@@ -52,7 +52,7 @@ class RateLimit:
         The bytes a second that a node may copy, or 0 for no limit.  It gets what clients leave, but at least a fixed
         share, so that repair never starves.
         """
-        return max(self.node_rate // YIELD, self.node_rate - client_rate)
+        return max(self.node_rate // MIN_SHARE_DIVISOR, self.node_rate - client_rate)
 
     def began(self, source: int, target: int, length: int, now: float) -> None:
         """A move of ``length`` bytes began: it counts for both nodes, and once for the cluster."""
@@ -68,7 +68,7 @@ class RateLimit:
         """The bytes that may go now.  0 is the cluster, nodes count from 1."""
         bucket = self._buckets.get(number)
         if bucket is None:
-            bucket = self._buckets[number] = _Bucket(rate * BURST, now)
-        bucket.level = min(rate * BURST, bucket.level + rate * (now - bucket.at))
+            bucket = self._buckets[number] = _Bucket(rate * BURST_SECONDS, now)
+        bucket.level = min(rate * BURST_SECONDS, bucket.level + rate * (now - bucket.at))
         bucket.at = now
         return bucket.level

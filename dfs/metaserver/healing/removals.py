@@ -20,7 +20,7 @@ from attrs import frozen
 
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 
-REMOVE_AGAIN = 10.0  # seconds after a scan of a node that is to be removed left something
+RESCAN_DELAY = 10.0  # seconds after a scan of a node that is to be removed left something
 
 
 class Objection(enum.Enum):
@@ -83,7 +83,7 @@ class Removals:
     def scanned(self, node: int, now: float) -> None:
         """The scan ended and left something."""
         self._after.pop(node, None)
-        self._next_scan[node] = now + REMOVE_AGAIN
+        self._next_scan[node] = now + RESCAN_DELAY
 
     def forget(self, node: int) -> None:
         """Stop tracking a node whose removal is complete, or was cancelled."""

@@ -26,10 +26,10 @@ class Retries:
     refused: set[Key] = field(factory=set)
     chunks: dict[Key, ChunkCopies] = field(factory=dict)  # those of ``times``
 
-    def failed(self, key: Key, now: float, most: int, copy: Copy) -> None:
-        """Let the chunk wait; at most ``most`` failures are remembered."""
+    def failed(self, key: Key, now: float, limit: int, copy: Copy) -> None:
+        """Let the chunk wait; at most ``limit`` failures are remembered."""
         failures = self.failures.get(key, 0)
-        if len(self.failures) >= most:
+        if len(self.failures) >= limit:
             self.failures.clear()  # they begin with the shortest delay again
             self.refused.clear()
         if copy.is_restore:
@@ -77,7 +77,7 @@ class Retries:
 BUSY = "every disk that has a copy is busy or away"
 STUCK_SECONDS = 5.0
 VAIN_SECONDS = 10.0
-WORTH = 16  # failed tries that one copy makes up for
+FAILED_TRIES_PER_COPY = 16  # failed tries that one copy makes up for
 
 
 @define
@@ -106,4 +106,4 @@ class Attempts:
         if now >= self.until:
             self.vain = 0
             self.until = now + VAIN_SECONDS
-        self.vain = max(0, self.vain - WORTH) if has_begun else self.vain + 1
+        self.vain = max(0, self.vain - FAILED_TRIES_PER_COPY) if has_begun else self.vain + 1

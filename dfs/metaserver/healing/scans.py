@@ -164,27 +164,27 @@ class Scans:
         has more of them there."""
         return min((queue for queue in self._again if queue >= 0), default=None)
 
-    def next(self, chunks: tuple[Key, ...], room: Callable[[int], tuple[int, int]]) -> Request | None:
+    def next(self, chunks: tuple[Key, ...], free_slots: Callable[[int], tuple[int, int]]) -> Request | None:
         """What to read: a page of a scan, and ``chunks``.
 
-        :param room: how many chunks of a queue the window can take, and how many if it were empty.
+        :param free_slots: how many chunks of a queue the window can take, and how many if it were empty.
         """
         scan = next(iter(self.open), None)
         if scan is not None:
             return Request(scan, self.open[scan], chunks)
         urgency = self.again()
         for queue in self._again:
-            if (queue == urgency or queue < 0) and self._has_room(queue, *room(queue)):
+            if (queue == urgency or queue < 0) and self._should_refill(queue, *free_slots(queue)):
                 scan, after = next(iter(self._again[queue].items()))
                 return Request(scan, after, chunks, queue)
         return Request(None, b"", chunks) if chunks else None
 
-    def _has_room(self, queue: int, room: int, most: int) -> bool:
+    def _should_refill(self, queue: int, free_slots: int, capacity: int) -> bool:
         """Whether a queue should be refilled.  That starts when it is half empty, and goes on while a page fits."""
-        least = min(PAGE, most // 2) if queue in self._filling else most // 2
-        has_room = room > 0 and room >= least
-        (self._filling.add if has_room else self._filling.discard)(queue)
-        return has_room
+        least = min(PAGE, capacity // 2) if queue in self._filling else capacity // 2
+        should_refill = free_slots > 0 and free_slots >= least
+        (self._filling.add if should_refill else self._filling.discard)(queue)
+        return should_refill
 
     def turned(self, request: Request, after: bytes | None) -> bool:
         """A page was read, and the next one is after ``after``, None: it was the last.  Whether the scan stands where

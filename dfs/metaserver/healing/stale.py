@@ -29,7 +29,7 @@ from dfs.protocol.values import HISTORY_SHIFT
 MAX_WAITING = 10_000
 MAX_ORDERED = 256
 PAGE = 64
-ORDER_SECONDS = 120.0
+ORDER_TIMEOUT = 120.0
 
 
 @frozen
@@ -96,13 +96,13 @@ class StaleReplicas:
 
     def request(self, may_delete: Callable[[int], bool]) -> tuple[Stale, ...]:
         """What to look at now: of nodes to which orders may go; the others wait, and cost one look a node."""
-        room = min(PAGE, MAX_ORDERED - len(self._ordered))
+        free_slots = min(PAGE, MAX_ORDERED - len(self._ordered))
         found: list[Stale] = []
         for node, waiting in list(self._waiting.items()):
-            if len(found) >= room:
+            if len(found) >= free_slots:
                 break
             if may_delete(node):
-                found += [waiting.popitem(last=False)[0] for _ in range(min(room - len(found), len(waiting)))]
+                found += [waiting.popitem(last=False)[0] for _ in range(min(free_slots - len(found), len(waiting)))]
             if not waiting:
                 del self._waiting[node]
         self._count -= len(found)
@@ -120,7 +120,7 @@ class StaleReplicas:
         orders = []
         for stale, copies in rows:
             if stale not in ordered and copies is not None and may_go(stale, copies, views):
-                self._ordered[self._next_job] = (stale, now + ORDER_SECONDS)
+                self._ordered[self._next_job] = (stale, now + ORDER_TIMEOUT)
                 orders.append(StaleOrder(self._next_job, stale, copies.generation))
                 self._next_job += 1
         return orders

@@ -8,33 +8,35 @@ from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.placement.policy import NodeView
 
-QUICK = 8.0  # seconds within which a copy shows that its nodes could take part in more
+QUICK_SECONDS = 8.0  # seconds within which a copy shows that its nodes could take part in more
 MAX_COPY_STREAMS = 48  # up to which more are allowed; a chunk server takes 64 puts, those of clients included
-AHEAD = 4  # jobs for each stream of a node: a job waits for a heartbeat of its source, and the stream should not
+JOBS_PER_STREAM = (
+    4  # jobs for each stream of a node: a job waits for a heartbeat of its source, and the stream should not
+)
 
 
 def first_streams(repair_streams: int) -> int:
     """In how many copies a node takes part to begin with.  Only a setting above MAX_COPY_STREAMS leaves clients
     less."""
-    return max(repair_streams, min(MAX_COPY_STREAMS, repair_streams * AHEAD))
+    return max(repair_streams, min(MAX_COPY_STREAMS, repair_streams * JOBS_PER_STREAM))
 
 
 class Streams:
     """Copies wait for heartbeats and share syncs at their target, so small ones need to be many.  Each quick copy
     therefore allows a busy node one more, and each slow or failed one takes half of these back.
 
-    :param most: copies of one node at a time, as source and target together, to begin with.
+    :param limit: copies of one node at a time, as source and target together, to begin with.
     :param extra: how many more may be allowed.
 
     :ivar busy: how many there are, by node.
     :ivar changed: nodes where one began or ended; the reader empties it.
     """
 
-    def __init__(self, most: int, rate_limit: RateLimit, extra: int = 0) -> None:
-        self._most_extra = extra
+    def __init__(self, limit: int, rate_limit: RateLimit, extra: int = 0) -> None:
+        self._max_extra = extra
         self._extra: dict[int, int] = {}
         self._began: dict[int, float] = {}  # by job
-        self._most = most
+        self._limit = limit
         self.rate_limit = rate_limit
         self.busy: dict[int, int] = {}
         self.changed: set[int] = set()
@@ -48,8 +50,8 @@ class Streams:
 
     def has_free(self, view: NodeView) -> bool:
         """Whether the node may take part in another copy; in fewer where clients come first."""
-        most = self._most + self._extra.get(view.number, 0)
-        return self.busy.get(view.number, 0) < (max(1, most // 2) if view.clients and self._yields else most)
+        limit = self._limit + self._extra.get(view.number, 0)
+        return self.busy.get(view.number, 0) < (max(1, limit // 2) if view.clients and self._yields else limit)
 
     def wait(self, view: NodeView, now: float) -> float:
         """Seconds until the node's rate allows another copy; 0: it does."""
@@ -83,12 +85,12 @@ class Streams:
         :param done_at: when it succeeded; None if it did not.
         """
         began = self._began.pop(copy.job, 0.0)
-        is_quick = done_at is not None and done_at - began <= QUICK
+        is_quick = done_at is not None and done_at - began <= QUICK_SECONDS
         for node in {copy.source, copy.target}:
             extra = self._extra.get(node, 0)
             if not is_quick:
                 self._extra[node] = extra // 2
-            elif 2 * self.busy[node] >= self._most // 2 + extra:
-                self._extra[node] = min(self._most_extra, extra + 1)
+            elif 2 * self.busy[node] >= self._limit // 2 + extra:
+                self._extra[node] = min(self._max_extra, extra + 1)
             self.busy[node] -= 1
             self.changed.add(node)

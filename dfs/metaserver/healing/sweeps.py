@@ -25,8 +25,8 @@ from dfs.metaserver.tables.walks import ROUTINE_MS
 from dfs.protocol.values import NodeState
 from dfs.runtime.rest import Rest
 
-PAUSE = 0.2  # seconds between two pages
-AGAIN = 3600.0  # seconds until the new chunks, or the surplus replicas, are swept again
+PAGE_PAUSE = 0.2  # seconds between two pages
+RESWEEP_INTERVAL = 3600.0  # seconds until the new chunks, or the surplus replicas, are swept again
 
 
 @define
@@ -65,7 +65,7 @@ class Sweeps:
     def read(self, reply: Reply, now: float) -> None:
         """A page of a sweep that has begun anew meanwhile does not count."""
         scan = reply.request.scan
-        self._when = now + PAUSE
+        self._when = now + PAGE_PAUSE
         if scan is not None and self.after.get(scan) == reply.request.after:
             del self.after[scan]
             if reply.after is not None:
@@ -74,7 +74,7 @@ class Sweeps:
     def begin_surplus_if_due(self, now: float) -> None:
         if SURPLUS in self.after:
             self._surplus_at = now
-        elif self.has_missed_surplus or (self.has_met_surplus and now >= self._surplus_at + AGAIN):
+        elif self.has_missed_surplus or (self.has_met_surplus and now >= self._surplus_at + RESWEEP_INTERVAL):
             self.after[SURPLUS], self._surplus_at, self._is_for_missed = b"", now, self.has_missed_surplus
             self.has_missed_surplus = self.has_met_surplus = False
 
@@ -108,13 +108,13 @@ def begin_if_due(
     racks = {view.rack for view in staying}
     usable = Racks(staying)
     nodes = _checksums([f"{view.number} {view.rack}" for view in staying])
-    with_room = _checksums([rack for rack in racks if usable.has(rack)])
+    with_space = _checksums([rack for rack in racks if usable.has(rack)])
     is_routine_due = walk.due_ms <= now_ms and not must_rest
     start = None
     owed = known.owed_from
     if not set(nodes) <= set(known.nodes) or (walk.stage is Stage.RESTING and is_routine_due):
         start = b""
-    elif owed is not None and not set(with_room) <= set(known.racks):
+    elif owed is not None and not set(with_space) <= set(known.racks):
         start = owed
     elif wants_new and len(racks) > 1 and walk.stage is Stage.RESTING:
         start = known.new_from
@@ -128,7 +128,7 @@ def begin_if_due(
         places = [known.new_from, *([walk.at] if walk.stage is Stage.WALKING else [])]
         owed = min(places if owed is None else [*places, owed])
     new_from = known.new_from if start is None else just_before((first_unfinished, 0))
-    return evolve(walk, sweep=SweepRecord(nodes, with_room, new_from, owed)), start is not None
+    return evolve(walk, sweep=SweepRecord(nodes, with_space, new_from, owed)), start is not None
 
 
 def _checksums(texts: Sequence[str]) -> tuple[int, ...]:

@@ -37,7 +37,7 @@ from dfs.protocol.values import NodeNumber, NodeState
 MAX_WORK = 64
 MAX_WAITING = 10_000
 PAGE = 64  # retired replicas read at once
-STEP_SECONDS = 120.0
+STEP_TIMEOUT = 120.0
 RETRY_SECONDS = 20.0
 SCAN_SECONDS = 60.0  # between two scans of the retired replicas
 
@@ -200,10 +200,10 @@ class Trimmer:
             self._waiting = OrderedDict(self._postponed)
             self._postponed = {}
             self._next_retry = now + RETRY_SECONDS
-        room = MAX_WORK - len(self._work)
-        keys = [self._waiting.popitem(last=False)[0] for _ in range(min(room, len(self._waiting)))]
+        free_slots = MAX_WORK - len(self._work)
+        keys = [self._waiting.popitem(last=False)[0] for _ in range(min(free_slots, len(self._waiting)))]
         self._reading = len(keys)
-        after = self._scan if room >= MAX_WORK // 2 else None
+        after = self._scan if free_slots >= MAX_WORK // 2 else None
         return Request(tuple(keys), after) if keys or after is not None else None
 
     def receive(
@@ -350,7 +350,7 @@ def _new(
         return None
     goes, others = found
     survivors = _survivors(row, others)
-    return Trim(copies, goes, row.numbers[goes], survivors, 0, now + STEP_SECONDS)
+    return Trim(copies, goes, row.numbers[goes], survivors, 0, now + STEP_TIMEOUT)
 
 
 def _again(
@@ -363,7 +363,7 @@ def _again(
     for node, record in row.retired.items():
         if not record.gone_ms and node in views and views[node].state is not NodeState.DEAD and may_delete(node):
             survivors = _survivors(row, others)
-            return Trim(copies, node, record.number, survivors, record.evidence, now + STEP_SECONDS)
+            return Trim(copies, node, record.number, survivors, record.evidence, now + STEP_TIMEOUT)
     return None
 
 

@@ -23,9 +23,9 @@ from dfs.metaserver.tables.queries import ChunkCopies, Key
 from dfs.protocol.messages import RepairObstacle
 
 ROUND_SECONDS = 60.0  # until the next round where nothing happened
-REST = 10.0  # times as long as the last round took, at least, until such a round
-REST_WOKEN = 3.0  # the same, until one that begins because something changed
-MAX_TOLD = 100_000  # chunks that are remembered as reported
+REST_FACTOR = 10.0  # times as long as the last round took, at least, until such a round
+WOKEN_REST_FACTOR = 3.0  # the same, until one that begins because something changed
+MAX_REPORTED = 100_000  # chunks that are remembered as reported
 
 
 @frozen
@@ -51,18 +51,18 @@ class Unplaceable:
     """
     The chunks that need a copy which no node can take.
 
-    :param most: chunks that are held.
+    :param limit: chunks that are held.
     :ivar held: in the order in which they are looked at.
     :ivar tally: their sums.
     """
 
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
         self.held: OrderedDict[Key, Held] = OrderedDict()
         self.tally = Tally()
         self._sums: dict[int, Sum] = {}
         self._counting: dict[int, Sum] = {}  # of scans that have not ended yet
-        self._told: set[Key] = set()
+        self._reported: set[Key] = set()
         self._round = 0
         self._scanning: list[int] = []  # of the present round
         self._began: float | None = None
@@ -87,19 +87,19 @@ class Unplaceable:
             self._ended = now
             self._took = 0.0
             self._may_help = False
-        if len(self.held) < self._most:
+        if len(self.held) < self._limit:
             self.held[key] = Held(chunk, live, reason, self._round)
             self.tally.count(chunk, live)
         else:
             self._count(chunk, live, home, met_by)
 
     def is_news(self, key: Key) -> bool:
-        """Whether to report a chunk.  Each is reported once until it has healed, up to MAX_TOLD chunks."""
-        if len(self._told) >= MAX_TOLD and len(self) < MAX_TOLD // 2:
-            self._told.clear()  # most of them are not here any more
-        is_new = key not in self._told and len(self._told) < MAX_TOLD
+        """Whether to report a chunk.  Each is reported once until it has healed, up to MAX_REPORTED chunks."""
+        if len(self._reported) >= MAX_REPORTED and len(self) < MAX_REPORTED // 2:
+            self._reported.clear()  # most of them are not here any more
+        is_new = key not in self._reported and len(self._reported) < MAX_REPORTED
         if is_new:
-            self._told.add(key)
+            self._reported.add(key)
         return is_new
 
     def _count(self, chunk: ChunkCopies, live: int, home: int, met_by: int | None) -> None:
@@ -120,7 +120,7 @@ class Unplaceable:
 
     def forgive(self, key: Key) -> None:
         """Forget that a chunk was reported, because it needs no repair any more.  Idempotent."""
-        self._told.discard(key)
+        self._reported.discard(key)
 
     # ---- scans
 
@@ -162,11 +162,11 @@ class Unplaceable:
         :param scans: those that have not ended yet.
         """
         if self._began is not None:
-            is_looking = bool(self.held) and next(iter(self.held.values())).round < self._round
-            if is_looking or any(scan in scans for scan in self._scanning):
+            is_examining = bool(self.held) and next(iter(self.held.values())).round < self._round
+            if is_examining or any(scan in scans for scan in self._scanning):
                 return []
             self._ended, self._took, self._began = now, now - self._began, None
-        due = self._ended + REST_WOKEN * self._took if self._may_help else self.next()
+        due = self._ended + WOKEN_REST_FACTOR * self._took if self._may_help else self.next()
         if now < due or not (self.held or self._sums):
             return []
         self._scanning = [scan for scan, each in self._sums.items() if each.is_due or self._has_returned]
@@ -177,11 +177,11 @@ class Unplaceable:
 
     def next(self) -> float:
         """When the next round begins where nothing happens; monotonic seconds."""
-        return self._ended + max(ROUND_SECONDS, REST * self._took)
+        return self._ended + max(ROUND_SECONDS, REST_FACTOR * self._took)
 
-    def due(self, most: int) -> list[Key]:
-        """Up to ``most`` held chunks that this round has not retried.  Each is returned once a round."""
-        found = list(islice(self._behind(), most))
+    def due(self, limit: int) -> list[Key]:
+        """Up to ``limit`` held chunks that this round has not retried.  Each is returned once a round."""
+        found = list(islice(self._behind(), limit))
         for key in found:
             held = self.held[key]
             self.held[key] = Held(held.chunk, held.live, held.reason, self._round)

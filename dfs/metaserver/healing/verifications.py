@@ -6,7 +6,7 @@ reports may use a small part of both.  Reports of chunk servers have as much aga
 
 from __future__ import annotations
 
-SECONDS = 300.0  # after which a replica that was not reported on may be asked for again
+VERIFY_TIMEOUT = 300.0  # after which a replica that was not reported on may be asked for again
 MAX_HINTS = 100  # of clients, asked for at one node and not reported on yet
 
 Replica = tuple[int, int, int]  # file id, index, generation
@@ -29,13 +29,13 @@ class Verifications:
         :param is_hint: a client reported it.
         """
         asked = self._asked.setdefault(node, {})
-        most = MAX_HINTS if is_hint else 2 * MAX_HINTS
-        if len(asked) >= most:
+        limit = MAX_HINTS if is_hint else 2 * MAX_HINTS
+        if len(asked) >= limit:
             for each in [each for each, until in asked.items() if until <= now]:
                 del asked[each]
-        if asked.get(replica, now) > now or len(asked) >= most:
+        if asked.get(replica, now) > now or len(asked) >= limit:
             return None
-        asked[replica] = now + SECONDS
+        asked[replica] = now + VERIFY_TIMEOUT
         self._next_job += 1
         return self._next_job - 1
 

@@ -96,7 +96,7 @@ async def rebalanced(database: Database) -> Rebalanced:
     found = Rebalanced()
     before = 0
     while before != 1:
-        before, events = await database.look(_page_before, before)
+        before, events = await database.read_stale(_page_before, before)
         for event in reversed(events):
             if event.kind == EventKind.REBALANCE and event.detail.startswith(_OFF):
                 return found
@@ -107,8 +107,8 @@ async def rebalanced(database: Database) -> Rebalanced:
 
 def _page_before(store: IKeyValueStore, before: int) -> tuple[int, list[EventRecord]]:
     """Where the page begins (1: nothing is before it) and its events, all below ``before``; 0: the newest."""
-    care = eventlog.care(store)
-    last = before or care.next
-    first = max(care.first, last - MAX_PAGE)
+    bounds = eventlog.care(store)
+    last = before or bounds.next
+    first = max(bounds.first, last - MAX_PAGE)
     pairs = store.scan(schema.EVENTS.key(first), schema.EVENTS.key(last), MAX_PAGE) if first < last else []
-    return (1 if first <= care.first else first), [schema.EVENTS.codec.decode(value) for _, value in pairs]
+    return (1 if first <= bounds.first else first), [schema.EVENTS.codec.decode(value) for _, value in pairs]

@@ -97,7 +97,7 @@ class Agenda:
 
             former_keep_ms = self._keep_ms
             self._keep_ms = None  # if this fails, the touched folders are forgotten
-            touched, keep_ms = await services.database.look(self._take_touched)
+            touched, keep_ms = await services.database.read_stale(self._take_touched)
             if touched is None or keep_ms != former_keep_ms or is_past_horizon:
                 await self._read_all()
             else:
@@ -113,7 +113,7 @@ class Agenda:
         self._history = DueTimes()
         self._expiry = DueTimes()
         after = ""
-        while folders := await self._services.database.look(_folders_after, after):
+        while folders := await self._services.database.read_stale(_folders_after, after):
             await self._read(folders)
             after = folders[-1]
 
@@ -121,7 +121,7 @@ class Agenda:
         services = self._services
         for first in range(0, len(folders), FOLDERS_AT_ONCE):
             page = folders[first : first + FOLDERS_AT_ONCE]
-            for due in await services.database.look(_due_times, page, services.clock.now_ms()):
+            for due in await services.database.read_stale(_due_times, page, services.clock.now_ms()):
                 self._history.set(due.folder, due.history_ms)
                 self._expiry.set(due.folder, due.expiry_ms)
 

@@ -30,8 +30,8 @@ from dfs.runtime.rest import Rest
 
 PAGES = 10  # of one step
 PAGES_WHILE_BUSY = 2  # of a step for which nobody waits, while the tables are busy
-WAIT = 1.5  # seconds for which a recount is waited for; clients give up after 2
-POLL = 0.02
+RECOUNT_TIMEOUT = 1.5  # seconds for which a recount is waited for; clients give up after 2
+POLL_INTERVAL = 0.02
 
 
 @define
@@ -80,9 +80,9 @@ class CensusTaker:
 
     async def begin_if_due(self, places: Mapping[int, Place], recount: bool) -> bool:
         """Start a count if one is due.  Returns whether a count is in its first step, which is worth waiting for."""
-        self._changes = await self._services.database.look(changes)
+        self._changes = await self._services.database.read_stale(changes)
         if self._kept is None:
-            rows = await self._services.database.look(schema.WALKS.page, len(Walker))
+            rows = await self._services.database.read_stale(schema.WALKS.page, len(Walker))
             self._kept = self._kept or {Walker(walker): row for walker, row in rows if row.census}
         if (last := self._running or self._finished) is None or last.places != places:
             self._resume(places, self._kept)
@@ -91,7 +91,7 @@ class CensusTaker:
         if last is None or last.places != places or last.is_due(self._changes, recount and not self._rest.left(now)):
             self._running = _Count(places, self._changes, now)
         if recount and self._running is not None:
-            self._running.hurries_until = self._running.began + WAIT
+            self._running.hurries_until = self._running.began + RECOUNT_TIMEOUT
         return self._running is not None and not self._running.steps
 
     def _resume(self, places: Mapping[int, Place], kept: Mapping[Walker, WalkRecord]) -> None:
@@ -141,7 +141,7 @@ class CensusTaker:
         while count is not None and count is self._running:
             if self._services.seconds() >= min(until, count.hurries_until):
                 return
-            await deferLater(self._services.runtime.reactor, POLL)
+            await deferLater(self._services.runtime.reactor, POLL_INTERVAL)
 
     @property
     def is_running(self) -> bool:
@@ -165,7 +165,7 @@ class CensusTaker:
         if gives_way and began < count.rests_until:
             return False
         for _ in range(min(PAGES, PAGES_WHILE_BUSY) if gives_way else PAGES):
-            page, count.after = await database.look(count_page, count.after, count.places)
+            page, count.after = await database.read_stale(count_page, count.after, count.places)
             count.tally.add(page)
             if count is not self._running:
                 break

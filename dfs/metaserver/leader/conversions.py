@@ -12,11 +12,14 @@ from dfs.metaserver.tables.records import Check, Stage
 from dfs.protocol.messages import JobResult
 
 MAX_WAITING = 20_000  # chunks, and as many new files; a later review finds the others
-DELAY = 10.0  # seconds for which a new file is left alone, because many are deleted at once
-RESTORE_AGAIN = 60.0  # seconds; a disk that was full may have room by then
-REVIEW_EVERY = 3600.0  # seconds, while files may be marked
-SOONEST, LATEST = 2.0, 600.0  # seconds until the next review while something is left; doubled each time
-REST = 10.0  # the pause before it is at least so many times as long as the reads of the last one took
+NEW_FILE_DELAY = 10.0  # seconds for which a new file is left alone, because many are deleted at once
+RESTORE_INTERVAL = 60.0  # seconds; a disk that was full may have room by then
+REVIEW_INTERVAL = 3600.0  # seconds, while files may be marked
+MIN_REVIEW_PAUSE, MAX_REVIEW_PAUSE = (
+    2.0,
+    600.0,
+)  # seconds until the next review while something is left; doubled each time
+REST_FACTOR = 10.0  # the pause before it is at least so many times as long as the reads of the last one took
 
 
 @define
@@ -66,7 +69,7 @@ class Conversions:
     :ivar has_marks: files may be marked.  Otherwise no review is made.
     :ivar review, last_review: the one that is under way, and the last that ended.
     :ivar is_incomplete: something was left out, so another review is needed soon.
-    :ivar is_looking: files that were taken from the queues are being read.
+    :ivar is_examining: files that were taken from the queues are being read.
     :ivar writing: files of which shards are being written.  Their garbage is not collected meanwhile.
     :ivar busy: how many of these jobs each node has.
     """
@@ -89,11 +92,11 @@ class Conversions:
     writing: Counter[int] = field(factory=Counter)
     busy: Counter[int] = field(factory=Counter)
     is_incomplete: bool = False
-    is_looking: bool = False
+    is_examining: bool = False
     _has_missed_files: bool = True
     _restore_at: float = 0.0
     _reviewed: float = float("-inf")
-    _rest: float = SOONEST
+    _rest: float = MIN_REVIEW_PAUSE
     _jobs: dict[int, tuple[int, float, Deferred[JobResult | None]]] = field(factory=dict)
     _sleeping: list[Deferred[None]] = field(factory=list)
 
@@ -104,7 +107,7 @@ class Conversions:
         queue = self.running if key in self.running else self.waiting
         if queue is self.waiting and key not in queue and len(queue) >= MAX_WAITING * (1 + is_first):
             self.is_incomplete = True
-            self._rest = SOONEST
+            self._rest = MIN_REVIEW_PAUSE
             return False
         queue[key] = max(length, queue.get(key, 0))
         if is_first and queue is self.waiting:
@@ -125,7 +128,7 @@ class Conversions:
 
     def restore_again_if_due(self, now: float) -> None:
         if now >= self._restore_at:
-            self._restore_at = now + RESTORE_AGAIN
+            self._restore_at = now + RESTORE_INTERVAL
             for key in sorted(self.unrestored - self.running.keys()):
                 self.unrestored.remove(key)
                 self.doubt(key)
@@ -147,7 +150,7 @@ class Conversions:
     def file_stored(self, file_id: int, now: float) -> None:
         self.has_marks = True
         if len(self.new_files) < MAX_WAITING:
-            self.new_files.setdefault(file_id, now + DELAY)
+            self.new_files.setdefault(file_id, now + NEW_FILE_DELAY)
         else:
             self.review_soon()
 
@@ -162,7 +165,7 @@ class Conversions:
     def review_soon(self) -> None:
         """Files are marked that are in no queue."""
         self._has_missed_files = True
-        self._rest = SOONEST
+        self._rest = MIN_REVIEW_PAUSE
 
     def events_missed(self) -> None:
         """Moved files may be among them, so a review that is under way begins anew."""
@@ -175,7 +178,7 @@ class Conversions:
 
     def policy_changed(self) -> None:
         """What waited may have another goal now."""
-        self.has_policies, self.review, self.last_review, self._rest = True, Review(), Review(), SOONEST
+        self.has_policies, self.review, self.last_review, self._rest = True, Review(), Review(), MIN_REVIEW_PAUSE
         self.waiting.clear()
         self.exposed.clear()
 
@@ -192,7 +195,7 @@ class Conversions:
     def done(self, key: Key) -> None:
         """Progress may have made room for what was left, so the next review comes soon."""
         if self.last_review.left.pop(key, None) is not None:
-            self._rest = SOONEST
+            self._rest = MIN_REVIEW_PAUSE
         self.exposed.discard(key)
 
     def was_converted(self, key: Key) -> None:
@@ -205,16 +208,16 @@ class Conversions:
 
     def nodes_changed(self) -> None:
         """What could not be converted may have a place now."""
-        self._rest = SOONEST
+        self._rest = MIN_REVIEW_PAUSE
 
     def begin_review_if_due(self, now: float) -> None:
         if self.review is not None:
             return
         rest = now - self._reviewed
         is_wanted = (self.is_incomplete or self._has_missed_files) and len(self.waiting) < MAX_WAITING // 10
-        is_retry = is_wanted and rest >= max(self._rest, REST * self.last_review.seconds)
-        if is_retry or (self.has_marks and rest >= REVIEW_EVERY):
-            self._rest = min(2 * self._rest, LATEST) if self.is_incomplete else SOONEST
+        is_retry = is_wanted and rest >= max(self._rest, REST_FACTOR * self.last_review.seconds)
+        if is_retry or (self.has_marks and rest >= REVIEW_INTERVAL):
+            self._rest = min(2 * self._rest, MAX_REVIEW_PAUSE) if self.is_incomplete else MIN_REVIEW_PAUSE
             self.review = Review()
             self.is_incomplete = False
             self._has_missed_files = False
@@ -256,7 +259,7 @@ class Conversions:
     @property
     def is_counting(self) -> bool:
         """Whether more may wait than is known, apart from what a walk may yet find."""
-        has_files = bool(self.new_files or self.moved or self.converted) or self.is_looking or self._has_missed_files
+        has_files = bool(self.new_files or self.moved or self.converted) or self.is_examining or self._has_missed_files
         return self.has_policies is None or self.review is not None or has_files
 
     # ---- jobs

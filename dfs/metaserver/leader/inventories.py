@@ -18,12 +18,12 @@ from attrs import define, field
 from dfs.metaserver.tables.schema import LAST_PLACE
 from dfs.runtime.rest import rest_after
 
-AT_ONCE = 4  # nodes that send an inventory at a time
-GIVE_UP = 120.0  # seconds without a page until its turn is over
-EVERY = 6 * 3600.0  # seconds between two inventories of one node
-EVERY_IDLE = 30 * 86_400.0  # the same while it holds what it held, and that is as recorded
-QUIET = 2.0  # seconds from the last file that a rebuild recorded until inventories are asked for
-SETTLING = 600.0  # seconds for which healing waits for these inventories at most
+MAX_CONCURRENT = 4  # nodes that send an inventory at a time
+PAGE_TIMEOUT = 120.0  # seconds without a page until its turn is over
+INTERVAL = 6 * 3600.0  # seconds between two inventories of one node
+IDLE_INTERVAL = 30 * 86_400.0  # the same while it holds what it held, and that is as recorded
+QUIET_SECONDS = 2.0  # seconds from the last file that a rebuild recorded until inventories are asked for
+SETTLE_TIMEOUT = 600.0  # seconds for which healing waits for these inventories at most
 FIRST_PLACE = bytes(12)  # where every inventory begins
 
 
@@ -93,7 +93,7 @@ class InventoryTurns:
 
     def recovered(self, now: float) -> None:
         """A rebuild recorded files, at no node yet: once it is quiet every node is asked what it holds of them."""
-        self._quiet_at = now + QUIET
+        self._quiet_at = now + QUIET_SECONDS
         self._all_are_due = self._is_recovering = True
         self._seen.clear()
 
@@ -101,8 +101,8 @@ class InventoryTurns:
         """Whether all of ``nodes`` have told what they hold of the files that a rebuild recorded: copies that are made
         before would be of chunks that only seem to lack them.  It is not waited for without end."""
         if self._is_recovering:
-            told = not self._all_are_due and all(node in self._seen for node in nodes)
-            self._is_recovering = not told and now < self._quiet_at + SETTLING
+            has_all = not self._all_are_due and all(node in self._seen for node in nodes)
+            self._is_recovering = not has_all and now < self._quiet_at + SETTLE_TIMEOUT
         return not self._is_recovering
 
     def may_delete(self, node: int) -> bool:
@@ -118,7 +118,7 @@ class InventoryTurns:
 
         :param number: of the last replica that the node has added or removed.
         """
-        for other in [other for other, turn in self._turns.items() if now - turn.heard >= GIVE_UP]:
+        for other in [other for other, turn in self._turns.items() if now - turn.heard >= PAGE_TIMEOUT]:
             del self._turns[other]
             self._due[other] = now
         turn = self._turns.get(node)
@@ -133,7 +133,7 @@ class InventoryTurns:
             self._due.clear()
             self._agreed.clear()
             self._seen.clear()
-        if node in self._turns or now < self._due.get(node, 0.0) or len(self._turns) >= AT_ONCE:
+        if node in self._turns or now < self._due.get(node, 0.0) or len(self._turns) >= MAX_CONCURRENT:
             return False
         if node in self._seen and now < self._rests_until.get(node, 0.0):
             return False
@@ -141,7 +141,7 @@ class InventoryTurns:
             return False
         self._agreed.pop(node, None)
         self._turns[node] = Turn(now, number=number)
-        self._due[node] = now + EVERY
+        self._due[node] = now + INTERVAL
         return True
 
     def turn(self, node: int, now: float) -> Turn:
@@ -161,5 +161,5 @@ class InventoryTurns:
         # The inventories of all nodes read the same tables, so together they are one job.
         self._rests_until[node] = turn.heard + rest_after(turn.worked * len(self._due))
         if turn.number is not None:
-            self._agreed[node] = turn.number, turn.heard + EVERY_IDLE
+            self._agreed[node] = turn.number, turn.heard + IDLE_INTERVAL
         return True

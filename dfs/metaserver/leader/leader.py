@@ -78,8 +78,8 @@ class PresentHead:
         self._clock = services.clock
         self._cached = Cached(services.database, queries.head)
 
-    async def look(self) -> Head | None:
-        head = await self._cached.look()
+    async def read_stale(self) -> Head | None:
+        head = await self._cached.read_stale()
         return None if head is None else evolve(head, time_ms=self._clock.now_ms())
 
 
@@ -89,13 +89,14 @@ class Leader:
     :ivar is_backing_up: a client has read its tables for a backup, and has not had that kept yet.
     :ivar followed: the log entry up to which it has heard of every change of the tables; unless ``is_current``, some
         are missing.
-    :ivar copies, trims, stale, garbage: which copies to make, which surplus, outdated and deleted replicas to remove.
+    :ivar repair_planner, trims, stale, garbage: which copies to make, which surplus, outdated and deleted replicas to
+        remove.
     :ivar conversions: chunks that are to get another scheme.
     :ivar verifications: replicas that nodes are asked to read again.
     :ivar machine_reports: by host, when its `dfs serve` last reported, and what.
     :ivar space_samples: those of the used space that are not in the tables yet.
     :ivar last_inherited_id: the file ids up to this one were issued or reserved before this leadership.
-    :ivar most_files: with and without a name, while the tables have no room to grow.
+    :ivar max_files: with and without a name, while the tables have no room to grow.
     :ivar agenda: when which top folder needs upkeep.
     :ivar periodic: its periodic jobs by name.
     :ivar pace: slows them down while it is idle.
@@ -126,7 +127,7 @@ class Leader:
         streams = first_streams(config.repair_streams)
         first = first_job(term, JobKind.COPY)
         extra = max(0, MAX_COPY_STREAMS - streams)
-        self.copies = Planner(random, first, streams, rate_limit=self.rate_limit, extra_streams=extra)
+        self.repair_planner = Planner(random, first, streams, rate_limit=self.rate_limit, extra_streams=extra)
         self.trims = Trimmer(first_job(term, JobKind.TRIM))
         self.stale = StaleReplicas(first_job(term, JobKind.TRIM) + (1 << 29))  # the upper half of these numbers
         self.garbage = Collector(first_job(term, JobKind.DELETE))
@@ -138,10 +139,10 @@ class Leader:
         self.space_samples: deque[SpaceSample] = deque(maxlen=SPACE_HOURS)
         self.machine_reports: dict[str, tuple[float, ReportDisks]] = {}
         self.returning = ReturningSpace()
-        self.most_files: int | None = None
+        self.max_files: int | None = None
         self.last_inherited_id = last_id(services.machine.head)
-        self.copies.on_surplus = self.trims.offer
-        self.copies.on_unplaceable = self._unplaceable
+        self.repair_planner.on_surplus = self.trims.offer
+        self.repair_planner.on_unplaceable = self._unplaceable
         self.kept_walk = Cached(services.database, walks.read_conversions_walk)
         self.walk_rest = Rest()
         self.first_unfinished = Cached(services.database, walks.first_unfinished)
@@ -152,7 +153,7 @@ class Leader:
         self.ended_lists = Cached(services.database, lambda store: queries.ended_lists(store, MAX_LISTS))
         self.half_moved = Cached(services.database, import_notes.half_moved)
         self.head = PresentHead(services)
-        self.care = Cached(services.database, eventlog.care)
+        self.events_and_balance = Cached(services.database, eventlog.care)
         database = services.database
         peers = services.peers
         members = services.members
@@ -189,14 +190,14 @@ class Leader:
         """Whether a fork is open.  A job need not ask: Database.propose and Jobs.due hold back what would erase."""
         return self.services.database.is_forked
 
-    async def note_evidence(self, witness: Fork) -> None:
+    async def note_evidence(self, evidence: Fork) -> None:
         """Open a fork if it has changes that the tables lack.  Raises DFSError."""
         machine = self.services.machine
-        witness = evolve(witness, lineage=witness.lineage.tail())
+        evidence = evolve(evidence, lineage=evidence.lineage.tail())
         if not self.feature_level.has(TALLY_LEVEL):
-            witness = witness.without_tallies()
-        if with_evidence(forks := machine.lineage_record.forks, machine.lineage, witness) != forks:
-            await self.services.database.propose(ReportWitness(witness), Changed)
+            evidence = evidence.without_tallies()
+        if with_evidence(forks := machine.lineage_record.forks, machine.lineage, evidence) != forks:
+            await self.services.database.propose(ReportWitness(evidence), Changed)
             self.check()
             self.wake("forks")
 
@@ -215,7 +216,7 @@ class Leader:
 
     def has_work(self) -> bool:
         """Whether a job is in the middle of something, and needs its next round soon."""
-        is_healing = self.copies.is_busy() or self.copies.is_looking() or self.is_anyone_silent()
+        is_healing = self.repair_planner.is_busy() or self.repair_planner.is_examining() or self.is_anyone_silent()
         is_removing = self.garbage.busy() or self.trims.unfinished() or self.stale.busy()
         is_reading = self.census.is_running or self.conversions.is_under_way()
         return bool(is_healing or is_removing or is_reading or len(self.jobs) or self.services.descent.parted)
@@ -261,7 +262,7 @@ class Leader:
 
     def is_freeing_space(self) -> bool:
         """Whether work is under way that gives space back, on some disks at least."""
-        is_moving = self.copies.is_busy() and not self.copies.is_short()
+        is_moving = self.repair_planner.is_busy() and not self.repair_planner.is_short()
         if self.garbage.busy() or self.trims.busy() or self.conversions.running or is_moving:
             return True
         roster = self.services.roster
@@ -328,9 +329,9 @@ class Leader:
         """
         changed = self.services.machine.changes.policies  # before the look, as in Cached
         if self._policies is None or self._policies[0] != changed:
-            found, after = await self.services.database.look(conversions.policies, None)
+            found, after = await self.services.database.read_stale(conversions.policies, None)
             while after is not None and len(found) < MAX_POLICIES:
-                more, after = await self.services.database.look(conversions.policies, after)
+                more, after = await self.services.database.read_stale(conversions.policies, after)
                 found += more
             self._policies = changed, found[:MAX_POLICIES]
         return self._policies[1]
@@ -344,8 +345,8 @@ class Leader:
         former = self._states.get(number)
         self._states[number] = state
         self.services.roster.changed.add(number)
-        for each in (number, *self.services.roster.neighbours(number)):  # whose place it may have changed
-            self.copies.node(self.view(each))
+        for each in (number, *self.services.roster.machine_peers(number)):  # whose place it may have changed
+            self.repair_planner.node(self.view(each))
         if state is not former:
             self.pace.note_activity()
             self.conversions.nodes_changed()
@@ -358,7 +359,7 @@ class Leader:
     def node_removed(self, number: int) -> None:
         """Forget a chunk server that was removed from the cluster."""
         self._node_gone(number)
-        self.copies.forget(number)
+        self.repair_planner.forget(number)
         self.liveness.forget(number)
         self.removals.forget(number)
         self._states.pop(number, None)
@@ -369,7 +370,7 @@ class Leader:
         self.jobs.drop(number)
         self.trims.node_died(number)
         self.stale.forget(number)
-        self.copies.links.forget(number)
+        self.repair_planner.links.forget(number)
         self.verifications.forget(number)
 
     def check_states(self) -> None:
@@ -388,7 +389,7 @@ class Leader:
         self.conversions.ended(job.job, None)
         match job.kind:
             case JobKind.COPY | JobKind.RESTORE | JobKind.RECODE:
-                self.copies.result(job.job, False, self.services.seconds())
+                self.repair_planner.result(job.job, False, self.services.seconds())
             case JobKind.DELETE:
                 self.garbage.result(job.job, False)
             case JobKind.VERIFY | JobKind.TRIM:

@@ -51,7 +51,7 @@ class Liveness:
         self._suspect_after = suspect_after
         self._dead_after = dead_after
         self._nodes: dict[int, _Node] = {}
-        self._next_look: float | None = None
+        self._next_check: float | None = None
 
     def known(self, number: int, dead: bool, now: float) -> None:
         """The tables say this of the node.  A new leader calls it for each node, which gets a full time-out, and for
@@ -123,19 +123,19 @@ class Liveness:
         node = self._nodes.get(number)
         return 0.0 if node is None else node.heard
 
-    def look(self, now: float) -> float:
+    def begin_check(self, now: float) -> float:
         """A look at all nodes begins.  If it is late this process was stopped, swapped out or busy, and heartbeats are
         unread in its sockets: every node gets that time back.  For how many seconds it stood still."""
-        late = now - self._next_look if self._next_look is not None else 0.0
+        late = now - self._next_check if self._next_check is not None else 0.0
         if late <= GRACE:
             return 0.0
         for node in self._nodes.values():
             node.heard = min(now, node.heard + late)
         return late
 
-    def next_look(self, when: float) -> None:
+    def next_check(self, when: float) -> None:
         """When the next look is due."""
-        self._next_look = when
+        self._next_check = when
 
     def may_become_suspect(self, by: float) -> bool:
         """Whether a node that is not dead will be suspect at that time, unless it is heard before."""

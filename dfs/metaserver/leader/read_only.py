@@ -56,14 +56,14 @@ async def begin(services: Services) -> None:
     """Tell from when the state is, and record every chunk server as dead and without an address.  Those of the named
     disks then register again.  It must come before any other command.  Raises DFSError, RaftError."""
     database = services.database
-    head = await database.look(queries.head)
+    head = await database.read_stale(queries.head)
     if not any(alarm.kind == m.ProblemKind.READ_ONLY for alarm in services.alarms.present(services.roster)):
         when = "an unknown time"
         if head is not None and head.wall_offset_ms:
             when = f"{datetime.fromtimestamp((head.time_ms + head.wall_offset_ms) / 1000).astimezone():%F %T %Z}"
         services.alarms.set(m.ProblemKind.READ_ONLY, "", f"the disks are served read-only, in their state of {when}")
     nodes: list[tuple[int, NodeRecord]] = []
-    while page := await database.look(queries.nodes_page, nodes[-1][0] if nodes else 0):
+    while page := await database.read_stale(queries.nodes_page, nodes[-1][0] if nodes else 0):
         nodes += page
     for number, _ in nodes:  # first, because a name is taken only from the dead
         await database.propose(EndMaintenance(number, lapsed=False), Changed)

@@ -15,10 +15,10 @@ from dfs.metaserver.tables.records import Head
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import CHUNK_SIZE, MAX_CHUNK_SIZE, NodeState
 
-SETTLE = 3.0
+SETTLE_SECONDS = 3.0
 """Seconds from the end of work that frees space until the heartbeats have certainly told of it."""
 
-ASKING = 10.0
+NEED_LIFETIME = 10.0
 """Seconds for which the need of a writer that waits is remembered.  It asks again sooner."""
 
 
@@ -36,7 +36,7 @@ class Need:
 
 class _Disk(NamedTuple):
     free: int
-    marks: Watermarks
+    watermarks: Watermarks
     trash: int
     used: int
 
@@ -55,7 +55,7 @@ class Margins:
         total = sum(entry.total for entry in entries)
         copies = DEFAULT_COPIES * trash
         self._disks = [
-            _Disk(each.available, roster.marks(each), min(trash, copies * each.total // total), each.used)
+            _Disk(each.available, roster.watermarks(each), min(trash, copies * each.total // total), each.used)
             for each in entries
         ]
 
@@ -64,7 +64,7 @@ class Margins:
 
     @property
     def is_any_short(self) -> bool:
-        return any(free < marks.trash for free, marks, *_ in self._disks)
+        return any(free < watermarks.trash for free, watermarks, *_ in self._disks)
 
     def for_writer(self, need: Need) -> int:
         """The bytes to free for a writer that was refused, or 0 if the trash cannot help."""
@@ -78,8 +78,10 @@ class Margins:
 
     def for_healing(self) -> int:
         """The bytes to free so that each disk too full for repairs is above the trash threshold."""
-        full = (disk for disk in self._disks if disk.free < disk.marks.healing + MAX_CHUNK_SIZE)
-        return sum(max(0, marks.trash - free) for free, marks, trash, _ in full if free + trash > marks.healing)
+        full = (disk for disk in self._disks if disk.free < disk.watermarks.healing + MAX_CHUNK_SIZE)
+        return sum(
+            max(0, watermarks.trash - free) for free, watermarks, trash, _ in full if free + trash > watermarks.healing
+        )
 
     def could_help(self, length: int, stored: int, disks: int) -> bool:
         """
@@ -87,18 +89,20 @@ class Margins:
         disk is taken to get back the same part of what it holds.  Holes count as stored, and take no space.
         """
         part = length / max(1, min(stored, sum(disk.used for disk in self._disks)))
-        rooms = (free + min(length, used * part) - marks.uploads for free, marks, _, used in self._disks)
-        return sum(room >= CHUNK_SIZE for room in rooms) >= disks
+        usable_by_disk = (
+            free + min(length, used * part) - watermarks.uploads for free, watermarks, _, used in self._disks
+        )
+        return sum(usable >= CHUNK_SIZE for usable in usable_by_disk) >= disks
 
-    def has_room(self, disks: int) -> bool:
+    def has_free_space(self, disks: int) -> bool:
         """Whether at least ``disks`` disks still take uploads."""
         return self.could_help(0, 0, disks)
 
     def _helped(self, size: int) -> list[int]:
         return [
-            free - max(marks.trash, marks.uploads + size)
-            for free, marks, trash, _ in self._disks
-            if free + trash >= marks.uploads + size
+            free - max(watermarks.trash, watermarks.uploads + size)
+            for free, watermarks, trash, _ in self._disks
+            if free + trash >= watermarks.uploads + size
         ]
 
 
@@ -117,7 +121,7 @@ class ReturningSpace:
 
     def expect(self, now: float) -> None:
         """Note that space will soon be freed by a deletion."""
-        self._until = now + SETTLE
+        self._until = now + SETTLE_SECONDS
 
     def is_expected(self, now: float) -> bool:
         return now < self._until
@@ -126,7 +130,7 @@ class ReturningSpace:
         """A writer waits for that room."""
         former = self.needed(now)
         if (need.disks, need.size) >= (former.disks, former.size):
-            self._needed = need, now + ASKING
+            self._needed = need, now + NEED_LIFETIME
 
     def needed(self, now: float) -> Need:
         need, until = self._needed

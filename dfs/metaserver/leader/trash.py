@@ -36,11 +36,11 @@ def limit(leader: Leader, head: Head) -> Limit | None:
         limits.append(Limit(config.trash_files, TrashCause.SETTING))
     is_in_memory = config.store == SEMIDBM or leader.services.machine.is_provisional
     if not (is_in_memory or leader.disk_space.is_tight()):
-        leader.most_files = None
-    elif leader.most_files is None:
-        leader.most_files = head.files + head.waiting + head.stand_ins
-    if leader.most_files is not None:
-        limits.append(Limit(max(MIN_TRASH_FILES, leader.most_files - head.files), TrashCause.TABLES))
+        leader.max_files = None
+    elif leader.max_files is None:
+        leader.max_files = head.files + head.waiting + head.stand_ins
+    if leader.max_files is not None:
+        limits.append(Limit(max(MIN_TRASH_FILES, leader.max_files - head.files), TrashCause.TABLES))
     return min(limits, default=None)
 
 
@@ -52,18 +52,18 @@ async def end_early(leader: Leader, files: tuple[int, ...], cause: TrashCause) -
 
 async def state(leader: Leader, head: Head) -> TrashState:
     """Raises DFSError."""
-    look = leader.services.database.look
+    read_stale = leader.services.database.read_stale
     files = head.waiting + head.stand_ins
-    most = limit(leader, head) if head.keep_ms > SPARED_MS else None
+    bound = limit(leader, head) if head.keep_ms > SPARED_MS else None
     threat = None
     if await _lacks_disks(leader):
         threat = TrashCause.DISKS
-    elif most and files > most.files:
-        oldest = await look(queries.next_in_trash, 1)  # none if a restore has spared them all
-        threat = most.cause if oldest else None
-    cut = await leader.trash_cut.look()
+    elif bound and files > bound.files:
+        oldest = await read_stale(queries.next_in_trash, 1)  # none if a restore has spared them all
+        threat = bound.cause if oldest else None
+    cut = await leader.trash_cut.read_stale()
     is_recent = cut is not None and cut.until_ms > leader.now_ms()
-    return TrashState(files, most.files if most else None, threat, cut if is_recent else None)
+    return TrashState(files, bound.files if bound else None, threat, cut if is_recent else None)
 
 
 async def _lacks_disks(leader: Leader) -> bool:
@@ -72,4 +72,4 @@ async def _lacks_disks(leader: Leader) -> bool:
     alive = [roster.entry(view.number) for view in leader.views() if view.state is NodeState.ALIVE]
     if not (short := sum(roster.fullness(entry) >= Fullness.YIELDING for entry in alive if entry)):
         return False
-    return len(alive) - short < (await leader.services.database.look(space.scheme_for, "")).written_copies
+    return len(alive) - short < (await leader.services.database.read_stale(space.scheme_for, "")).written_copies

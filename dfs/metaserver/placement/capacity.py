@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dfs.protocol.redundancy import PACKING, Scheme, room
 
 
-def most_that_fits(scheme: Scheme, quorum: int, free: Sequence[int]) -> int:
+def max_file_size(scheme: Scheme, quorum: int, free: Sequence[int]) -> int:
     """The bytes of one file that disks with so much room take at best.  What the scheme cannot use is left to chunks
     with as few copies as the write quorum allows."""
     whole = int(room(scheme, [[each] for each in free]) / PACKING) if len(free) >= scheme.pieces else 0

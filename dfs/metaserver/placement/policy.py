@@ -33,12 +33,11 @@ _PLACEABLE = (NodeState.ALIVE, NodeState.SUSPECT)
 @frozen
 class NodeView:
     """A node as the leader sees it now.  ``rack``: its place, see dfs.metaserver.placement.racks.
-    ``free``: the bytes that healing may still take there, and ``room`` those that uploads may (dfs.disk.watermarks).
-    ``streams``: transfers that run there or were promised lately.  ``weight``: see :func:`weigh`.
-    ``settled``: it did not come back from the dead only a moment ago.
-    ``clients``: transfers of clients there, ``client_rate`` their bytes/s.
-    ``held``: bytes of the replicas that are recorded there, without what waits in quarantine; what is used where nobody
-    says.  ``is_slow``: other nodes say so of its link."""
+    ``free``: the bytes that healing may still take there, and ``free_for_uploads`` those that uploads may
+    (dfs.disk.watermarks).  ``streams``: transfers that run there or were promised lately.  ``weight``: see
+    :func:`weigh`.  ``settled``: it did not come back from the dead only a moment ago.  ``clients``: transfers of
+    clients there, ``client_rate`` their bytes/s.  ``held``: bytes of the replicas that are recorded there, without what
+    waits in quarantine; what is used where nobody says.  ``is_slow``: other nodes say so of its link."""
 
     number: int
     rack: str
@@ -52,9 +51,9 @@ class NodeView:
     client_rate: int = 0
     is_slow: bool = False
     held: int = field(eq=False)
-    room: int = field(eq=False)
+    free_for_uploads: int = field(eq=False)
 
-    @room.default
+    @free_for_uploads.default
     def _free(self) -> int:
         return self.free
 
@@ -76,9 +75,9 @@ def weigh(view: NodeView, streams: int) -> int:
     return max(1, (view.free >> 16) ** 2 // max(view.total >> 16, 1) * 16 // (1 + streams))
 
 
-def has_room(view: NodeView, need: int, is_upload: bool = False) -> bool:
+def has_free_space(view: NodeView, need: int, is_upload: bool = False) -> bool:
     """Whether ``need`` bytes could be placed there."""
-    return (view.room if is_upload else view.free) >= need and view.state in _PLACEABLE
+    return (view.free_for_uploads if is_upload else view.free) >= need and view.state in _PLACEABLE
 
 
 def size_for(length: int) -> int:
@@ -88,7 +87,7 @@ def size_for(length: int) -> int:
 
 def takes(view: NodeView) -> int:
     """For how many of SIZES the node has room."""
-    return sum(has_room(view, size) for size in SIZES)
+    return sum(has_free_space(view, size) for size in SIZES)
 
 
 class NodePool:

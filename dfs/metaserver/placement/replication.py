@@ -107,7 +107,7 @@ def _fullness(view: NodeView) -> int:
     return view.held * 1000 // max(view.total, 1)
 
 
-def room_of(view: NodeView) -> tuple[str, NodeState, bool]:
+def placement_key(view: NodeView) -> tuple[str, NodeState, bool]:
     """What decides whether chunks could find a better place there: its rack, its state, whether any chunk fits."""
     return view.rack, view.state, view.free >= MAX_CHUNK_SIZE
 
@@ -120,7 +120,7 @@ def may_have_surplus(former: NodeView, view: NodeView) -> bool:
 
 
 @frozen
-class Stand:
+class RecordedReplica:
     """A recorded replica as the state machine sees it: ``sound`` where its node is neither dead nor leaving."""
 
     number: int
@@ -131,7 +131,7 @@ def retirement_refusal(
     node: int,
     number: int,
     survivors: Collection[DurableReplica],
-    recorded: Mapping[int, Stand],
+    recorded: Mapping[int, RecordedReplica],
     wanted: int,
 ) -> str:
     """Why the replica of ``number`` at ``node`` may not be taken off the record as surplus; "" if it may.

@@ -13,7 +13,7 @@ from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, Forbidden
 
-NAMED = 8
+MAX_NAMED = 8
 
 
 class AtRestRequests:
@@ -53,12 +53,13 @@ class AtRestRequests:
         disks = [(entry.record.name, entry.disk) for number in roster.numbers() if (entry := roster.entry(number))]
         if plain := [name for name, disk in disks if disk is not None and not disk.encrypted]:
             raise BadRequest(
-                f"these chunk servers have disks that are not encrypted: {', '.join(plain[:NAMED])}",
+                f"these chunk servers have disks that are not encrypted: {', '.join(plain[:MAX_NAMED])}",
                 hint="convert them as doc/security.md says; on dm-crypt, start them with --disk-is-encrypted yes",
             )
         if unknown := [name for name, disk in disks if disk is None]:
+            names = ", ".join(unknown[:MAX_NAMED])
             raise BadRequest(
-                f"these chunk servers have not said whether their disks are encrypted: {', '.join(unknown[:NAMED])}",
+                f"these chunk servers have not said whether their disks are encrypted: {names}",
                 hint="start them, or remove them with `dfs retire` or `dfs node remove`",
             )
 

@@ -22,7 +22,7 @@ from dfs.protocol.levels import LINEAGE_LEVEL
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.backups import MAX_LOST
 
-GIVE_UP = 10.0  # seconds without a read, after which another reader may take over
+READER_TIMEOUT = 10.0  # seconds without a read, after which another reader may take over
 STALLED_AFTER = 600.0  # seconds without a read, after which a backup makes no progress
 
 
@@ -70,12 +70,12 @@ class BackupRequests:
         time_ms = leader.now_ms()
         reach = self._reach()
 
-        def look(store: IKeyValueStore) -> tuple[m.Backups, bool]:
+        def describe(store: IKeyValueStore) -> tuple[m.Backups, bool]:
             changes = services.machine.changes
             found = backups.describe(store, changes, wall_ms, key_number, time_ms, reach)
             return found, 0 < backups.newest_index(store) < changes.urgent
 
-        found, lacks_urgent_change = await self._database.look(look)
+        found, lacks_urgent_change = await self._database.read_stale(describe)
         superseded = [folder for _, report in leader.machine_reports.values() for folder in report.superseded]
         found = evolve(found, superseded=tuple(superseded[: m.MAX_SUPERSEDED]))
         if not found.is_due and not lacks_urgent_change:  # behind a long backup, such a change may wait for days
@@ -104,7 +104,7 @@ class BackupRequests:
     def _open(self, store: IKeyValueStore, reader: bytes, now: float) -> tuple[Lineage, int, bytes]:
         machine = self._services.machine
         other = self._reading
-        if other is not None and other.reader != reader and other.source.is_open and now - other.heard < GIVE_UP:
+        if other is not None and other.reader != reader and other.source.is_open and now - other.heard < READER_TIMEOUT:
             raise Busy("another backup of the metadata is under way")
         self._reading = _Reading(reader, machine.open_backup(), now)
         return machine.lineage, machine.head.time_ms, machine.state_hash()
@@ -112,7 +112,7 @@ class BackupRequests:
     async def read(self, request: m.ReadTables) -> m.TablesPiece:
         self._leading()
         now = self._services.seconds()
-        piece = await self._database.look(self._read, request, now)
+        piece = await self._database.read_stale(self._read, request, now)
         if self._progress is not None:
             began = self._progress.began
             reading_back = 0.0 if piece else 2 * (now - began)  # the leader sees nothing of that

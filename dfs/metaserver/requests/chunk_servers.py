@@ -44,10 +44,10 @@ from dfs.protocol.messages import Fork, Heartbeat, HeartbeatAnswer, ProblemKind,
 from dfs.protocol.messages.keys import GetProtection, Protection
 from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState
 
-SOON = 0.5  # seconds between heartbeats while something is to be healed
+BUSY_INTERVAL = 0.5  # seconds between heartbeats while something is to be healed
 IDLE_BEATS = 3  # an idle follower gets one of so many heartbeats (doc/adr/idle-servers.md)
 MAX_BEATS = 1_000  # heartbeats a second that are asked for, of all nodes together
-MAX_LOOKS = 20_000  # at nodes, a second, by rounds of repair that heartbeats ask for
+MAX_NODE_CHECKS = 20_000  # at nodes, a second, by rounds of repair that heartbeats ask for
 
 
 class ChunkServerRequests:
@@ -86,9 +86,9 @@ class ChunkServerRequests:
         if request.position is not None:  # before it gets any order
             await leader.note_evidence(Fork(request.position, request.name))
         is_first = services.config.fast_shards and not services.roster.numbers()
-        if is_first and await services.database.look(_is_unused):
+        if is_first and await services.database.read_stale(_is_unused):
             await leader.feature_level.pin(FAST_SHARDS)
-        known = await services.database.look(_known, request.incarnation)
+        known = await services.database.read_stale(_known, request.incarnation)
         leader.check()
         if known is None:
             self._refuse_removed(leader, request)
@@ -135,11 +135,11 @@ class ChunkServerRequests:
         if not was_heard and services.seconds() - since >= services.config.heartbeat_interval:
             return  # this member has never heard the old process: all were started again, at a new address
         if entry is None or entry.heard is None or entry.heard <= since:
-            sentence = f"{request.name} is at {request.address} now, and the cluster still knows it at {former}"
-            raise Unavailable(sentence, hint="a node that moved is accepted once its old process has stopped")
-        sentence = f"the folder of {request.name} is in use at {former} and was also started at {request.address}"
-        services.alarms.set(ProblemKind.CLONE, request.name, sentence, server=number)
-        raise Forbidden(sentence, hint="stop one of the two, and give each node a folder of its own")
+            message = f"{request.name} is at {request.address} now, and the cluster still knows it at {former}"
+            raise Unavailable(message, hint="a node that moved is accepted once its old process has stopped")
+        message = f"the folder of {request.name} is in use at {former} and was also started at {request.address}"
+        services.alarms.set(ProblemKind.CLONE, request.name, message, server=number)
+        raise Forbidden(message, hint="stop one of the two, and give each node a folder of its own")
 
     async def _record(self, leader: Leader, request: Register) -> int:
         roster = self._services.roster
@@ -148,7 +148,7 @@ class ChunkServerRequests:
             raise Forbidden(f"the limit of {MAX_CHUNK_SERVERS} chunk servers is reached")
         command = RegisterNode(request.name, request.incarnation, request.address, request.rack)
         registered = await database.propose(command, NodeRegistered)
-        record = await database.look(queries.node, registered.node)
+        record = await database.read_stale(queries.node, registered.node)
         leader.check()
         assert record is not None  # the command was applied here
         roster.recorded(registered.node, record)
@@ -163,7 +163,7 @@ class ChunkServerRequests:
         leader.inventories.registered(number, is_new_process)
         if is_new_process:
             leader.jobs.restarted(number)
-            leader.copies.links.forget(number)
+            leader.repair_planner.links.forget(number)
         leader.node_changed(number)
 
     # ---- heartbeats
@@ -184,7 +184,7 @@ class ChunkServerRequests:
         """Say whether the cluster is protected.  Any member answers, once it has caught up."""
         await self._services.clock.follow()
         head = await self._services.database.read(queries.head)
-        if head is None or not await self._services.database.look(founding.is_begun):  # so long it looks open
+        if head is None or not await self._services.database.read_stale(founding.is_begun):  # so long it looks open
             raise NotReady("the cluster is still being created")
         return self._protection(self._services.clock.now_ms())
 
@@ -221,9 +221,9 @@ class ChunkServerRequests:
         if heard is Beat.REGISTER or node not in services.roster:
             return self._answer(leader, register=True)
         if heard is Beat.CONFLICT:
-            sentence = f"the folder of {peer.name} is used by two processes at once, one of them at {peer.address}"
-            services.alarms.set(ProblemKind.CLONE, peer.name, sentence, server=node)
-            raise Forbidden(sentence, hint="stop one of the two immediately")
+            message = f"the folder of {peer.name} is used by two processes at once, one of them at {peer.address}"
+            services.alarms.set(ProblemKind.CLONE, peer.name, message, server=node)
+            raise Forbidden(message, hint="stop one of the two immediately")
         if heard is Beat.RETURNED:
             try:
                 await services.database.propose(NodeReturned(node), Changed)
@@ -245,12 +245,12 @@ class ChunkServerRequests:
         and relies on jobs given in advance.
         """
         nodes = len(self._services.roster.numbers())
-        return self._services.seconds() - leader.copies.planned >= nodes / MAX_LOOKS
+        return self._services.seconds() - leader.repair_planner.planned >= nodes / MAX_NODE_CHECKS
 
     def _answer(self, leader: Leader, beat: Heartbeat | None = None, register: bool = False) -> HeartbeatAnswer:
         now = self._services.seconds()
-        most = self._services.config.jobs_per_answer
-        jobs = () if beat is None else leader.jobs.due(beat.node, most, now, leader.is_forked)
+        limit = self._services.config.jobs_per_answer
+        jobs = () if beat is None else leader.jobs.due(beat.node, limit, now, leader.is_forked)
         return HeartbeatAnswer(
             leads=True,
             term=leader.term,
@@ -266,11 +266,11 @@ class ChunkServerRequests:
         """Seconds until the node's next heartbeat: few while a node is silent, something is to be healed or deleted, so
         that jobs reach their nodes within a second.  A full disk reports as often, so uploads soon see its room."""
         usual = self._services.config.heartbeat_interval
-        is_busy = leader.copies.is_busy() or leader.garbage.busy() or leader.conversions.running
+        is_busy = leader.repair_planner.is_busy() or leader.garbage.busy() or leader.conversions.running
         is_full = beat is not None and (beat.is_freeing or beat.free < CHUNK_SIZE)
         if not (is_busy or is_full or leader.is_anyone_silent()):
             return usual
-        return min(usual, max(SOON, len(self._services.roster.numbers()) / MAX_BEATS))
+        return min(usual, max(BUSY_INTERVAL, len(self._services.roster.numbers()) / MAX_BEATS))
 
 
 @frozen

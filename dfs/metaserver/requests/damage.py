@@ -23,7 +23,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import Lost, NoteEvent, RemoveReplicas
 from dfs.metaserver.cluster.disk_alarms import disk_alarm
-from dfs.metaserver.healing.verifications import SECONDS
+from dfs.metaserver.healing.verifications import VERIFY_TIMEOUT
 from dfs.metaserver.leader.jobs import make_job
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
@@ -66,7 +66,7 @@ class DamageRequests:
         leader = self._leading()
         name = self._services.roster.name(report.node)
         self._services.roster.check_speaker(peer, report.node, report.incarnation)
-        found = await self._database.look(find, report)
+        found = await self._database.read_stale(find, report)
         leader.check()
         _log.error(
             "{node}: {piece} of {file} (file {file_id}, generation {generation}) {what} at offset {offset}",
@@ -106,8 +106,8 @@ class DamageRequests:
         roster.health(report)
         roster.note_version(report)
         name = peer.name  # a member that has just joined may not know its number yet
-        if sentence := disk_alarm(name, report, self._services.config.dead_after):
-            alarms.set(m.ProblemKind.DISK, name, sentence, server=report.node)
+        if message := disk_alarm(name, report, self._services.config.dead_after):
+            alarms.set(m.ProblemKind.DISK, name, message, server=report.node)
         else:
             alarms.clear(m.ProblemKind.DISK, name)  # also that of the disk which this one has replaced
         leader = self._leader()
@@ -122,7 +122,7 @@ class DamageRequests:
         roster.check_speaker(peer, request.node, request.incarnation)
         alive = frozenset(number for number in roster.numbers() if leader.state(number) is NodeState.ALIVE)
         proven = frozenset(filter(leader.may_delete, alive))
-        verdicts = await self._database.read(judge, request, alive, proven)
+        verdicts = await self._database.read(quarantine_verdicts, request, alive, proven)
         leader.check()
         return m.QuarantineJudged(verdicts)
 
@@ -134,7 +134,9 @@ def verify(
     now = leader.services.seconds()
     number = leader.verifications.ask(node, (file_id, index, generation), is_hint, now)
     if number is not None:
-        leader.jobs.put(node, make_job(number, JobKind.VERIFY, file_id, index, generation, 0, sha256), now + SECONDS)
+        leader.jobs.put(
+            node, make_job(number, JobKind.VERIFY, file_id, index, generation, 0, sha256), now + VERIFY_TIMEOUT
+        )
 
 
 # ---- damage
@@ -174,7 +176,7 @@ def _event(report: m.ReportDamage, found: _Found) -> NoteEvent:
 # ---- quarantine
 
 
-def judge(
+def quarantine_verdicts(
     store: IKeyValueStore, request: m.JudgeQuarantined, alive: Collection[int], proven: Collection[int]
 ) -> tuple[QuarantineVerdict, ...]:
     """
@@ -185,10 +187,10 @@ def judge(
     """
     head = queries.head(store)
     issued = Generation(head.generation if head is not None else 0)
-    return tuple(_judge_one(store, request.node, issued, each, alive, proven) for each in request.replicas)
+    return tuple(_verdict_on(store, request.node, issued, each, alive, proven) for each in request.replicas)
 
 
-def _judge_one(
+def _verdict_on(
     store: IKeyValueStore,
     node: int,
     issued: Generation,
@@ -217,5 +219,5 @@ def _judge_one(
 
 def _is_wanted(aside: m.SetAside, copies: ChunkCopies) -> bool:
     """Whether a quarantined replica is intact and has the committed bytes."""
-    told = (aside.index, aside.generation, aside.length, aside.sha256)
-    return aside.whole and told == (copies.index, copies.generation, copies.length, copies.sha256)
+    reported = (aside.index, aside.generation, aside.length, aside.sha256)
+    return aside.whole and reported == (copies.index, copies.generation, copies.length, copies.sha256)

@@ -69,8 +69,8 @@ class ExplainRequests:
         if chunk.coded is not None:
             live = sum(bool(counting(shard.nodes, views)) for shard in chunk.coded.shards)
             chunk = await self._most_urgent(chunk, views)
-        state = leader.copies.state_of((chunk.file_id, chunk.index), services.seconds(), chunk)
-        verdicts = judge(chunk, views, name)
+        state = leader.repair_planner.state_of((chunk.file_id, chunk.index), services.seconds(), chunk)
+        verdicts = node_verdicts(chunk, views, name)
         return Explanation(
             name=info.name,
             file_id=FileId(chunk.file_id),
@@ -82,7 +82,7 @@ class ExplainRequests:
             counting=live,
             need=lack(chunk, views),
             healing=state.healing,
-            sentence="".join(word if isinstance(word, str) else name(word) for word in state.words),
+            sentence="".join(word if isinstance(word, str) else name(word) for word in state.parts),
             next_ms=max(0, int(state.seconds * 1000)),
             verdicts=tuple(verdicts[:MAX_VERDICTS]),
             others=max(0, len(verdicts) - MAX_VERDICTS),
@@ -92,8 +92,8 @@ class ExplainRequests:
     async def _most_urgent(self, first: ChunkCopies, views: Mapping[int, NodeView]) -> ChunkCopies:
         """The shard of a coded chunk that the planner will turn to first."""
         racks = placement.Racks(views.values())
-        look = self._services.database.look
-        others = [await look(queries.copies, first.file_id, index) for index in first.siblings]
+        read_stale = self._services.database.read_stale
+        others = [await read_stale(queries.copies, first.file_id, index) for index in first.siblings]
         return min([first, *filter(None, others)], key=lambda shard: urgency_of(shard, views, racks))
 
 
@@ -112,7 +112,7 @@ def lack(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> str:
     }.get(Need(urgency), "nothing")
 
 
-def judge(chunk: ChunkCopies, views: Mapping[int, NodeView], name: Callable[[int], str]) -> list[Verdict]:
+def node_verdicts(chunk: ChunkCopies, views: Mapping[int, NodeView], name: Callable[[int], str]) -> list[Verdict]:
     """A verdict on each node: first the holders, then those that could take a replica, then the others."""
     near = [views[node].rack for node in staying(chunk.others or chunk.nodes, views)]
     holders = {node: index for index, each in chunk.siblings.items() for node in each.nodes}
@@ -125,14 +125,14 @@ def judge(chunk: ChunkCopies, views: Mapping[int, NodeView], name: Callable[[int
         if number in holders:
             which = f"shard {position_of(holders[number])}: " if chunk.coded else ""
             rank = 0
-            sentence = which + HOLDS[view.state]
+            message = which + HOLDS[view.state]
         elif number in chunk.former:
             rank = 0
-            sentence = FORMER
+            message = FORMER
         else:
-            rank, sentence = _candidate(view, chunk, near, best)
+            rank, message = _candidate(view, chunk, near, best)
         held = number in holders
-        ranked.append((rank, name(number), Verdict(name(number), view.state, rack_of(view.rack), held, sentence)))
+        ranked.append((rank, name(number), Verdict(name(number), view.state, rack_of(view.rack), held, message)))
     return [verdict for _, _, verdict in sorted(ranked, key=lambda each: each[:2])]
 
 

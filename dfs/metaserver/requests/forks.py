@@ -14,7 +14,7 @@ from dfs.protocol.levels import LEVEL
 from dfs.protocol.rights.evaluation import Principal
 from dfs.raft.interfaces import RaftStatus
 
-RIVALS_LAST = 20.0  # seconds; a machine that follows other members asks more often
+FOREIGN_MEMBERS_LIFETIME = 20.0  # seconds; a machine that follows other members asks more often
 
 
 class ForkRequests:
@@ -34,7 +34,7 @@ class ForkRequests:
         self._leading = leading
         self._leader = leader
         self._raft = raft
-        self._rivals: tuple[float, tuple[str, ...]] = 0.0, ()
+        self._foreign_members: tuple[float, tuple[str, ...]] = 0.0, ()
 
     async def lineage(self, request: m.GetLineage, user: Principal) -> m.LineageReport:
         services = self._services
@@ -47,14 +47,14 @@ class ForkRequests:
         if not user.admin:
             return evolve(report, lineage=evolve(report.lineage, tallies=()))
         if not set(request.rivals) <= set(members.values()):
-            self._rivals = now + RIVALS_LAST, request.rivals
+            self._foreign_members = now + FOREIGN_MEMBERS_LIFETIME, request.rivals
         return evolve(
             report,
             forks=machine.lineage_record.forks,
             overruled=machine.lineage_record.overruled,
             members=tuple(m.MetaMember(name, address) for name, address in members.items()),
             parted=tuple(services.descent.parted),
-            rivals=self._rivals[1] if now < self._rivals[0] else (),
+            rivals=self._foreign_members[1] if now < self._foreign_members[0] else (),
             level=LEVEL,
         )
 

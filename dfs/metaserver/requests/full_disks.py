@@ -14,7 +14,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import EndMultipart, ExpireUpload
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.space import Margins, Need
-from dfs.metaserver.placement.capacity import most_that_fits
+from dfs.metaserver.placement.capacity import max_file_size
 from dfs.metaserver.placement.policy import size_for
 from dfs.metaserver.requests.space_use import SpaceCount, unfinished
 from dfs.metaserver.tables import queries, space
@@ -35,11 +35,11 @@ MAX_ENDED = 256  # uploads in one request
 async def refusal(leader: Leader, replication: int, length: int) -> DFSError | None:
     """Why a chunk of this length got too few nodes.  None unless enough disks work for the write quorum."""
     quorum = leader.write_quorum(replication)
-    rooms = _rooms(leader)
-    if len(rooms) < quorum:
+    usable_by_disk = _free_for_uploads(leader)
+    if len(usable_by_disk) < quorum:
         return None
-    if sum(room >= size_for(length) for room in rooms) >= quorum:
-        is_promised = sum(view.room >= size_for(length) for view in leader.views()) < quorum
+    if sum(usable >= size_for(length) for usable in usable_by_disk) >= quorum:
+        is_promised = sum(view.free_for_uploads >= size_for(length) for view in leader.views()) < quorum
         return Unavailable("other uploads were promised the last room", hint="try again") if is_promised else None
     return await _full(leader, FULL, Need(quorum, size_for(length)))
 
@@ -47,8 +47,8 @@ async def refusal(leader: Leader, replication: int, length: int) -> DFSError | N
 async def check_members(leader: Leader) -> None:
     """Refuse a new file while the metadata servers are short of space.  Raises ClusterFull, Unavailable."""
     if short := leader.disk_space.short:
-        sentence = f"the disks of the metadata members {', '.join(short)} are full"
-        raise await _full(leader, sentence, Need(len(_rooms(leader))))
+        message = f"the disks of the metadata members {', '.join(short)} are full"
+        raise await _full(leader, message, Need(len(_free_for_uploads(leader))))
 
 
 async def explained(leader: Leader, replication: int, length: int, granted: m.UploadsGranted) -> m.UploadsGranted:
@@ -63,28 +63,28 @@ async def explained(leader: Leader, replication: int, length: int, granted: m.Up
     return evolve(granted, outcomes=tuple(outcomes))
 
 
-def _rooms(leader: Leader) -> list[int]:
+def _free_for_uploads(leader: Leader) -> list[int]:
     """What uploads may take of each disk that works, as its server last told."""
     roster = leader.services.roster
     entries = [roster.entry(view.number) for view in leader.views() if view.state is NodeState.ALIVE]
-    return [roster.room(entry) for entry in entries if entry and entry.total]
+    return [roster.free_for_uploads(entry) for entry in entries if entry and entry.total]
 
 
-async def _full(leader: Leader, sentence: str, need: Need) -> DFSError:
+async def _full(leader: Leader, message: str, need: Need) -> DFSError:
     """
     The error for a write that full disks refuse.
 
     :param need: the trash yields until it is met, if it can meet it.
     """
     if leader.disk_space.is_read_only or leader.is_forked:  # nothing can be freed
-        return ClusterFull(sentence)
-    if will_yield := Margins(leader.services.roster, leader.views(), await leader.head.look()).for_writer(need):
+        return ClusterFull(message)
+    if will_yield := Margins(leader.services.roster, leader.views(), await leader.head.read_stale()).for_writer(need):
         leader.returning.need(need, leader.services.seconds())
     if will_yield or await _is_returning(leader):
         is_erasing = will_yield or leader.garbage.busy()  # otherwise chunks move, or a disk has not reported yet
         doing = "space is being freed" if is_erasing else "dfs is still looking for room"
-        return Unavailable(f"{sentence}, and {doing}", hint="try again in a moment")
-    return ClusterFull(sentence)
+        return Unavailable(f"{message}, and {doing}", hint="try again in a moment")
+    return ClusterFull(message)
 
 
 async def _is_returning(leader: Leader) -> bool:
@@ -94,7 +94,7 @@ async def _is_returning(leader: Leader) -> bool:
     """
     leader.pace.note_activity()  # the jobs that give space back may have work now
     await leader.run("table changes")
-    ended_lists = await leader.services.database.look(queries.ended_lists, 1)
+    ended_lists = await leader.services.database.read_stale(queries.ended_lists, 1)
     if leader.is_freeing_space() or ended_lists:
         leader.returning.expect(leader.services.seconds())
     is_unheard = any(view.state is NodeState.ALIVE and not view.total for view in leader.views())
@@ -102,7 +102,7 @@ async def _is_returning(leader: Leader) -> bool:
 
 
 async def _trash_length(leader: Leader) -> int:
-    head = await leader.head.look()
+    head = await leader.head.read_stale()
     return 0 if head is None else head.waiting_bytes
 
 
@@ -170,17 +170,23 @@ class SpaceRequests:
         if not 1 <= copies <= MAX_REPLICATION:
             raise BadRequest(f"replication {copies} is not from 1 to {MAX_REPLICATION}")
         services = leader.services
-        scheme = await leader.services.database.look(space.scheme_for, request.name)
+        scheme = await leader.services.database.read_stale(space.scheme_for, request.name)
         roster = services.roster
         quorum = leader.write_quorum(copies)
         usable = [view.number for view in leader.views() if view.state in (NodeState.ALIVE, NodeState.SUSPECT)]
-        rooms = [roster.room(entry) + entry.quarantined_bytes for entry in map(roster.entry, usable) if entry]
+        usable_by_disk = [
+            roster.free_for_uploads(entry) + entry.quarantined_bytes for entry in map(roster.entry, usable) if entry
+        ]
         schemes = (scheme, Scheme.copies(copies)) if scheme.is_coded else (Scheme.copies(copies),)
-        fits = max(most_that_fits(each, quorum, rooms) for each in schemes)
+        fits = max(max_file_size(each, quorum, usable_by_disk) for each in schemes)
         fits += int(await _trash_length(leader) * max(1, scheme.written_copies / min(scheme.overhead, quorum)))
-        if request.length <= fits or len(_rooms(leader)) < max(quorum, len(rooms)) or await _is_returning(leader):
+        if (
+            request.length <= fits
+            or len(_free_for_uploads(leader)) < max(quorum, len(usable_by_disk))
+            or await _is_returning(leader)
+        ):
             return m.Done()
-        if sum(map(bool, _rooms(leader))) < quorum:
+        if sum(map(bool, _free_for_uploads(leader))) < quorum:
             raise ClusterFull(FULL)
         raise _Shortfall(request.length, fits)
 

@@ -35,7 +35,7 @@ from dfs.protocol.messages import (
 
 MAX_RANGE = 8192  # replicas in a range that is compared; a longer one is listed
 LARGE_RANGE = 512  # replicas in a range that takes the tables' thread long enough to delay clients
-REST = 0.25  # seconds after such a range, while the tables have other work
+RANGE_PAUSE = 0.25  # seconds after such a range, while the tables have other work
 MAX_REST_SECONDS = 18.0  # seconds to which rests may stretch a request, because the node waits for 30
 MIN_SUMMED = 4096  # replicas in a run of ranges that is compared by sums; that reads about a thousand
 
@@ -63,28 +63,28 @@ class InventoryRequests:
         began = self._services.seconds()
         traffic = self._database.traffic
         ranges = request.ranges
-        starts = [request.after, *(told.upto for told in ranges)]
+        starts = [request.after, *(digest.upto for digest in ranges)]
         if request.after == FIRST_PLACE:
             turn.begin()
 
         equal = await self._equal_by_sums(request.node, starts, ranges)
         leader.check()
-        for at, told in enumerate(ranges):
+        for at, digest in enumerate(ranges):
             if at in equal:
                 continue
-            fits = starts[at] < told.upto and told.count <= MAX_RANGE
-            look_began = self._services.seconds()
-            if fits and await self._database.look(self._is_recorded, request.node, starts[at], told):
+            fits = starts[at] < digest.upto and digest.count <= MAX_RANGE
+            read_began = self._services.seconds()
+            if fits and await self._database.read_stale(self._is_recorded, request.node, starts[at], digest):
                 equal.add(at)
-            is_large = told.count >= LARGE_RANGE
+            is_large = digest.count >= LARGE_RANGE
             if is_large:
-                turn.worked += self._services.seconds() - look_began
+                turn.worked += self._services.seconds() - read_began
 
             has_traffic = traffic != self._database.traffic
             traffic = self._database.traffic
             is_early = self._services.seconds() - began < MAX_REST_SECONDS * (at + 1) / len(ranges)
             if has_traffic and is_large and is_early:
-                await deferLater(self._services.runtime.reactor, REST)
+                await deferLater(self._services.runtime.reactor, RANGE_PAUSE)
             leader.check()
 
         for at in sorted(equal):
@@ -99,14 +99,14 @@ class InventoryRequests:
         if not is_ascending or _count(ranges) < MIN_SUMMED:
             return equal
 
-        known = await self._database.look(lambda _: self._services.machine.replica_sums.known_upto(node))
-        runs = [range(sum(told.upto <= known for told in ranges))]
+        known = await self._database.read_stale(lambda _: self._services.machine.replica_sums.known_upto(node))
+        runs = [range(sum(digest.upto <= known for digest in ranges))]
         while runs:
             run = runs.pop()
-            told = ranges[run.start : run.stop]
-            if len(run) < 2 or _count(told) < MIN_SUMMED:
+            digest = ranges[run.start : run.stop]
+            if len(run) < 2 or _count(digest) < MIN_SUMMED:
                 continue
-            if await self._database.look(self._are_recorded, node, starts[run.start], told):
+            if await self._database.read_stale(self._are_recorded, node, starts[run.start], digest):
                 equal.update(run)
             else:
                 runs += run[: len(run) // 2], run[len(run) // 2 :]
@@ -114,11 +114,11 @@ class InventoryRequests:
 
     # The machine has other sums after a snapshot, so these two ask for them on the tables' thread.
 
-    def _is_recorded(self, store: IKeyValueStore, node: int, after: bytes, told: RangeDigest) -> bool:
-        return self._services.machine.replica_sums.is_recorded(store, node, after, told)
+    def _is_recorded(self, store: IKeyValueStore, node: int, after: bytes, digest: RangeDigest) -> bool:
+        return self._services.machine.replica_sums.is_recorded(store, node, after, digest)
 
-    def _are_recorded(self, store: IKeyValueStore, node: int, after: bytes, told: Sequence[RangeDigest]) -> bool:
-        return self._services.machine.replica_sums.are_recorded(store, node, after, told)
+    def _are_recorded(self, store: IKeyValueStore, node: int, after: bytes, digest: Sequence[RangeDigest]) -> bool:
+        return self._services.machine.replica_sums.are_recorded(store, node, after, digest)
 
     async def take(self, peer: PeerInfo, page: Inventory) -> InventoryTaken:
         """See Inventory: compare a page, a bounded part of it at a time, and propose the differences.  Raises
@@ -127,7 +127,7 @@ class InventoryRequests:
         missing = added = unknown = 0
         after: bytes | None = None
         while True:
-            found = await self._database.look(compare, page, after, leader.is_forked)
+            found = await self._database.read_stale(compare, page, after, leader.is_forked)
             leader.check()
             for first in range(0, len(found.missing), MAX_COMMITS):
                 items = found.missing[first : first + MAX_COMMITS]
@@ -173,9 +173,9 @@ class InventoryRequests:
             return
         name = self._services.roster.name(node)
         if turn.unknown:
-            sentence = f"{name} holds {turn.unknown} copies or shards that belong to no known file; they are kept"
+            message = f"{name} holds {turn.unknown} copies or shards that belong to no known file; they are kept"
             if turn.unknown == 1:
-                sentence = f"{name} holds 1 copy or shard that belongs to no known file; it is kept"
-            self._services.alarms.set(ProblemKind.UNKNOWN_REPLICAS, name, sentence, server=node)
+                message = f"{name} holds 1 copy or shard that belongs to no known file; it is kept"
+            self._services.alarms.set(ProblemKind.UNKNOWN_REPLICAS, name, message, server=node)
         else:
             self._services.alarms.clear(ProblemKind.UNKNOWN_REPLICAS, name)

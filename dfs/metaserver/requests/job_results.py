@@ -38,7 +38,7 @@ async def record(leader: Leader, beat: Heartbeat) -> None:
     copied = [result for result in beat.results if result.kind in _COPIES and result.file_id != PROBE_FILE]
     for result in beat.results:
         if result.kind is JobKind.COPY and result.file_id == PROBE_FILE and result.code == 0:
-            leader.copies.links.connected(beat.node, result.node)
+            leader.repair_planner.links.connected(beat.node, result.node)
     if copied:
         await _copied(leader, beat.node, copied)
         leader.check()
@@ -66,12 +66,12 @@ async def _recoded(leader: Leader, results: Sequence[JobResult]) -> None:
         await database.propose(AddReplicas(written[first : first + MAX_COMMITS]), Changed)
     for result in results:
         for failed in result.recoded.failed if result.recoded else ():
-            piece = await database.look(queries.chunk, result.file_id, failed.index)
+            piece = await database.read_stale(queries.chunk, result.file_id, failed.index)
             if failed.code in _DAMAGED and piece is not None and failed.node in piece.nodes:
                 verify(leader, failed.node, result.file_id, failed.index, result.generation, False, piece.sha256)
         leader.check()
         now = leader.services.seconds()
-        copy = leader.copies.result(result.job, result.code == 0, now)
+        copy = leader.repair_planner.result(result.job, result.code == 0, now)
         if copy is not None and result.code == 0:
             leader.activity.copied(copy, now)
     leader.wake("repair")
@@ -85,7 +85,7 @@ async def _copied(leader: Leader, node: int, results: Sequence[JobResult]) -> No
     for result in results:
         if result.code in _DAMAGED and result.kind is JobKind.COPY:
             verify(leader, node, result.file_id, result.index, result.generation, is_hint=False)
-        copy = leader.copies.result(result.job, result.code == 0, now, is_recorded, result.code in _UNREACHABLE)
+        copy = leader.repair_planner.result(result.job, result.code == 0, now, is_recorded, result.code in _UNREACHABLE)
         if copy is not None and result.code == 0:
             leader.activity.copied(copy, now)
     leader.wake("repair")
@@ -97,7 +97,7 @@ async def _record_copies(leader: Leader, results: Sequence[JobResult]) -> bool:
     files are noted too, so that their node deletes them.
     """
     database = leader.services.database
-    commits = await database.look(_commits, results) if results else ()
+    commits = await database.read_stale(_commits, results) if results else ()
     recorded = 0
     for first in range(0, len(commits), MAX_COMMITS):
         recorded += (await database.propose(AddReplicas(commits[first : first + MAX_COMMITS]), Changed)).count
@@ -126,7 +126,7 @@ async def _verified(leader: Leader, node: int, result: JobResult) -> None:
     if result.code not in _DAMAGED:
         return
     database = leader.services.database
-    replica = await database.look(queries.replica, node, result.file_id, result.index)
+    replica = await database.read_stale(queries.replica, node, result.file_id, result.index)
     if replica is not None and replica.number <= result.number:
         lost = Lost(result.file_id, result.index, replica.number)
         await database.propose(RemoveReplicas(node, result.number, (lost,)), Changed)
@@ -144,4 +144,4 @@ def _trimmed(leader: Leader, node: int, result: JobResult) -> None:
         leader.wake("trims")
         if trim.copies.coded:  # a surplus replica hides that its siblings are crowded, and may have misled the choice
             for index in (trim.copies.index, *trim.copies.siblings):
-                leader.copies.short(trim.copies.file_id, index)
+                leader.repair_planner.short(trim.copies.file_id, index)

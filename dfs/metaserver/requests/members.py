@@ -39,7 +39,7 @@ CHANGES: dict[MemberChange, Callable[[str, str], Change]] = {
     MemberChange.REMOVE: lambda name, address: Remove(name),
 }
 
-TOLD = 12.0
+ANNOUNCE_SECONDS = 12.0
 """Seconds after which all have heard of a new member: they ask every 5 s, and may have to ask twice."""
 
 
@@ -77,7 +77,7 @@ class MemberRequests:
             await self._check_pinned(request.name)
             await self._check_understands(request.name)
         else:
-            self._check_told(request.name)
+            self._check_others_announced(request.name)
         await self._raft.change(CHANGES[request.change](request.name, address))
         return self._members()
 
@@ -96,25 +96,27 @@ class MemberRequests:
     async def _check_pinned(self, name: str) -> None:
         """A voter's incarnation must be recorded before it votes: if its folder were lost before, it could vote twice.
         Raises Unavailable."""
-        if self._services.members.get(name) is not None and name not in await self._services.database.look(pinned):
+        if self._services.members.get(name) is not None and name not in await self._services.database.read_stale(
+            pinned
+        ):
             raise NotReady(f"the version of {name} is not known yet", hint="try again in a few seconds")
 
     async def _check_understands(self, name: str) -> None:
         """A voter that does not know the commands of the others stops at the first one, and the majority may be lost
         with it.  Raises BadRequest, Unavailable."""
-        needed = level_of(await self._services.database.look(pinned))
+        needed = level_of(await self._services.database.read_stale(pinned))
         if needed <= OLDEST_LEVEL or self._services.members.get(name) is None:
             return
         if (await self._services.peers.ask(name, GetUnderstood(), Understood)).level < needed:
             raise BadRequest(f"{name} runs an older version than the others", hint="upgrade it, then promote it")
 
-    def _check_told(self, name: str) -> None:
+    def _check_others_announced(self, name: str) -> None:
         """Chunk servers and clients ask now and then who the members are.  If the last one that they know is removed
         before that, nobody can tell them.  Raises Unavailable."""
         members = self._services.members
         now = self._services.seconds()
         others = [each for each in members if each != name]
-        if name in members and others and all(now - members.since(each) < TOLD for each in others):
+        if name in members and others and all(now - members.since(each) < ANNOUNCE_SECONDS for each in others):
             raise NotReady(
                 f"chunk servers may not have heard of {' and '.join(others)} yet", hint="try again in a few seconds"
             )

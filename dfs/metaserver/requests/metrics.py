@@ -151,7 +151,7 @@ class MetricsRequests:
 
     async def trends(self, _: GetTrends) -> Trends:
         waiting = tuple(self._leading().space_samples)
-        stored = await self._services.database.look(schema.SPACE.get)
+        stored = await self._services.database.read_stale(schema.SPACE.get)
         first: dict[int, SpaceSample] = {}  # of each hour
         for sample in (*(stored.samples if stored else ()), *waiting):
             first.setdefault(sample.hour, sample)
@@ -161,7 +161,7 @@ class MetricsRequests:
     async def overview(self, _: GetOverview) -> Overview:
         leader = self._leading()
         services = self._services
-        head = await services.database.look(lambda _: services.machine.head)
+        head = await services.database.read_stale(lambda _: services.machine.head)
         trash_state = await trash.state(leader, head)
         leader.check()
         roster = services.roster

@@ -73,7 +73,7 @@ class NodeRequests:
             return None
         recorded = Left(entry.record.chunks, entry.record.bytes)
         is_removing = entry.life.wish == DesiredState.REMOVE
-        left = recorded if is_removing else leader.copies.drains.left(number) or recorded
+        left = recorded if is_removing else leader.repair_planner.drains.left(number) or recorded
         return NodeInfo(
             node=NodeNumber(number),
             name=entry.record.name,
@@ -82,7 +82,7 @@ class NodeRequests:
             state=leader.state(number),
             removing=is_removing,
             total=entry.total,
-            free=self._services.roster.room(entry),
+            free=self._services.roster.free_for_uploads(entry),
             used=entry.used,
             chunks=entry.record.chunks,
             bytes=entry.record.bytes,
@@ -91,7 +91,7 @@ class NodeRequests:
             until_ms=entry.life.until_ms,
             left_chunks=left.chunks,
             left_bytes=left.bytes,
-            rate=leader.copies.drains.rate(number, self._services.seconds()),
+            rate=leader.repair_planner.drains.rate(number, self._services.seconds()),
             disk=entry.disk,
             fullness=self._services.roster.fullness(entry),
         )
@@ -101,7 +101,7 @@ class NodeRequests:
         leader = self._leading()
         await leader.run("table changes")  # so that the request is judged by the present state
         number, entry = self._find(leader, request)
-        sentences = await self._consequences(leader, number, entry, request)
+        messages = await self._consequences(leader, number, entry, request)
         if request.change is NodeChange.REMOVE_WITH_UNKNOWN and not request.dry_run:
             leader.removals.allow_discarding(number, leader.liveness.boot(number))
 
@@ -115,7 +115,7 @@ class NodeRequests:
                 leader.removals.forget(number)
         info = self._info(leader, number)
         assert info is not None  # a node is forgotten by a later step
-        return NodeAnswer(info, sentences)
+        return NodeAnswer(info, messages)
 
     def _find(self, leader: Leader, request: ChangeNode) -> tuple[int, ChunkServerEntry]:
         """The node of that name.  Raises FileNotFound where there is none, BadRequest where several had the name and
@@ -172,18 +172,18 @@ class NodeRequests:
         if places < wanted:
             lacking = f"some chunks need {wanted} disks, but there are only {places} other chunk servers"
             return (f"the drain cannot finish: {lacking}; add one, or run `dfs node undrain {record.name}`",)
-        sentences = [f"{record.chunks} chunks ({record.bytes} bytes) will be copied; {record.name} keeps its replicas"]
+        messages = [f"{record.chunks} chunks ({record.bytes} bytes) will be copied; {record.name} keeps its replicas"]
         if free < record.bytes:
-            sentences.append(f"the other nodes have only {free} bytes free, so some chunks will wait for space")
-        return tuple(sentences)
+            messages.append(f"the other nodes have only {free} bytes free, so some chunks will wait for space")
+        return tuple(messages)
 
     # ---- balance
 
     async def rebalance(self, request: Rebalance) -> Rebalanced:
         leader = self._leading()
-        care = await self._services.database.look(eventlog.care)
-        wished = _wished(request, care)
-        if wished != (care.balancing, care.threshold) and not request.dry_run:
+        balance_setting = await self._services.database.read_stale(eventlog.care)
+        wished = _wished(request, balance_setting)
+        if wished != (balance_setting.balancing, balance_setting.threshold) and not request.dry_run:
             await self._services.database.propose(commands.SetBalancing(*wished), Changed, request)
             leader.check()
         balancing, threshold = wished
@@ -210,19 +210,19 @@ class NodeRequests:
 
     async def redundancy(self, request: GetRedundancy) -> Redundancy:
         leader = self._leading()
-        planner = leader.copies
+        planner = leader.repair_planner
         now = self._services.seconds()
         limits = allowed(leader.rate_limit, leader.views())
         meter = leader.activity.healing
-        care = await leader.care.look()
+        balance_setting = await leader.events_and_balance.read_stale()
         leader.check()
-        paused = self._paused(leader, care, await leader.head.look())
+        paused = self._paused(leader, balance_setting, await leader.head.read_stale())
         return redundancy(planner.debt(), planner.work(), meter.rate(now), meter.usual, limits, paused)
 
-    def _paused(self, leader: Leader, care: EventsAndBalance, head: Head | None) -> tuple[str, ...]:
+    def _paused(self, leader: Leader, balance_setting: EventsAndBalance, head: Head | None) -> tuple[str, ...]:
         """What is paused, and why."""
         found = []
-        if care.balancing == Balancing.PAUSED:
+        if balance_setting.balancing == Balancing.PAUSED:
             found.append("rebalancing is paused: dfs rebalance --resume")
         waits = 0
         for number in self._services.roster.numbers():
@@ -256,13 +256,13 @@ def _removal_consequences(leader: Leader, number: int, entry: ChunkServerEntry, 
     name = record.name
     has_begun = entry.life.wish == DesiredState.REMOVE
     if record.standing == Standing.DRAINING and not has_begun:
-        left = leader.copies.drains.left(number) or Left(record.chunks, record.bytes)
+        left = leader.repair_planner.drains.left(number) or Left(record.chunks, record.bytes)
         hint = f"wait until it is drained: dfs node drain {name} --wait"
         raise BadRequest(f"{name} is still being drained (chunks left: {left.chunks})", hint=hint)
     if record.standing not in (Standing.DRAINING, Standing.DRAINED, Standing.DEAD):
         raise BadRequest(f"{name} is neither drained nor dead", hint=f"run `dfs node drain {name}`")
 
-    sentence = f"{name} will be removed once each of its {record.chunks} chunks has all its copies elsewhere"
+    message = f"{name} will be removed once each of its {record.chunks} chunks has all its copies elsewhere"
     objection = None if record.standing == Standing.DEAD else leader.objection_to_removal(number)
     if objection is Objection.FORK:
         reason = f"the removal of {name} waits, because the cluster's history has forked"
@@ -271,14 +271,14 @@ def _removal_consequences(leader: Leader, number: int, entry: ChunkServerEntry, 
         reason = f"the removal of {name} waits, because it holds data of files that the cluster does not know"
         hint = "add these files with `dfs rebuild`, or give them up by adding --discard-unknown to this command"
     else:
-        return (sentence,)
+        return (message,)
 
     if has_begun:  # so that `dfs retire`, which asks again and again, does not wait for ever
         raise BadRequest(reason, hint=hint)
-    return sentence, f"{reason}; {hint}"
+    return message, f"{reason}; {hint}"
 
 
-def _wished(request: Rebalance, care: EventsAndBalance) -> tuple[int, int]:
+def _wished(request: Rebalance, balance_setting: EventsAndBalance) -> tuple[int, int]:
     """(balancing, threshold) after the request.  Raises BadRequest."""
     match request.action:
         case RebalanceAction.START:
@@ -286,13 +286,13 @@ def _wished(request: Rebalance, care: EventsAndBalance) -> tuple[int, int]:
                 raise BadRequest(f"the threshold must be from 0.1 to {MAX_THRESHOLD / 10:g} per cent")
             return int(Balancing.ON), request.threshold
         case RebalanceAction.STOP:
-            return int(Balancing.OFF), care.threshold
-        case RebalanceAction.PAUSE if care.balancing == Balancing.ON:
-            return int(Balancing.PAUSED), care.threshold
-        case RebalanceAction.RESUME if care.balancing == Balancing.PAUSED:
-            return int(Balancing.ON), care.threshold
+            return int(Balancing.OFF), balance_setting.threshold
+        case RebalanceAction.PAUSE if balance_setting.balancing == Balancing.ON:
+            return int(Balancing.PAUSED), balance_setting.threshold
+        case RebalanceAction.RESUME if balance_setting.balancing == Balancing.PAUSED:
+            return int(Balancing.ON), balance_setting.threshold
         case _:
-            return care.balancing, care.threshold
+            return balance_setting.balancing, balance_setting.threshold
 
 
 def _check_limit(limit: int) -> None:

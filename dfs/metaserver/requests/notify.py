@@ -90,7 +90,7 @@ class NotifyRequests:
         leader = self._leading()
         if request.test:  # numbered by time, so that a new leader does not repeat the number of a finished test
             self._test = max(self._test + 1, int(1000 * self._services.runtime.wall_time()))
-        progress = await self._progress.look()
+        progress = await self._progress.read_stale()
         found = await self._notifications(peer)
         deliveries = tuple(_with_skipped(each, progress, leader.now_ms()) for each in found.deliveries)
         return evolve(found, deliveries=deliveries)
@@ -111,7 +111,7 @@ class NotifyRequests:
     async def backlog(self, request: m.GetBacklog) -> m.Backlog:
         """The sender asks twice a second.  A cluster at rest reads nothing for that."""
         self._leading()
-        found = await self._progress.look()
+        found = await self._progress.read_stale()
         return m.Backlog(tuple(each.folder for each in found if each.target == request.target and each.waiting))
 
     async def poll(self, peer: PeerInfo, request: m.PollNotifications) -> m.Notifications:
@@ -136,7 +136,7 @@ class NotifyRequests:
 
     async def _notifications(self, peer: PeerInfo) -> m.Notifications:
         """An older peer gets only the kinds that it knows.  It would take others for webhooks, and post problems."""
-        stored = await self._targets.look() or NotifyRecord()
+        stored = await self._targets.read_stale() or NotifyRecord()
         targets = [each for each in stored.targets if peer.level >= HEARTBEAT_LEVEL or not each.is_heartbeat]
         targets = [each for each in targets if peer.level >= EVENTS_LEVEL or not each.name]
         deliveries = tuple(self._sender.delivery(each) for each in targets)

@@ -21,9 +21,9 @@ from dfs.protocol.levels import LARGE_CHUNKS_LEVEL, SHARDS_LEVEL
 from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, does_not_fit, policy_for, room
 from dfs.protocol.values import BLOCK, NodeState
 
-BACKLOG = 1000  # chunks that wait for their conversion before writers are asked to help
+MAX_BACKLOG = 1000  # chunks that wait for their conversion before writers are asked to help
 AUTOMATIC_SHARE = 0.9  # of each disk's room, for a scheme that no person has chosen; uploads get the rest
-ROOMY = 32  # large chunks that must fit on a disk
+MIN_LARGE_CHUNKS = 32  # large chunks that must fit on a disk
 
 
 class PolicyRequests:
@@ -44,10 +44,10 @@ class PolicyRequests:
         state = leader.conversions
         if state.has_policies is False:
             return m.FolderPolicy("", None)
-        found: m.FolderPolicy = await self._database.look(conversions.policy_of, request.folder)
+        found: m.FolderPolicy = await self._database.read_stale(conversions.policy_of, request.folder)
         large = _large_chunk(leader, found.policy.scheme) if found.policy and peer.level >= LARGE_CHUNKS_LEVEL else 0
         fast_shards = leader.feature_level.has_fast_shards
-        return evolve(found, is_behind=len(state.waiting) > BACKLOG, large_chunk=large, fast_shards=fast_shards)
+        return evolve(found, is_behind=len(state.waiting) > MAX_BACKLOG, large_chunk=large, fast_shards=fast_shards)
 
     async def use_fast_shards(self, request: m.UseFastShards) -> m.Done:
         await self._leading().feature_level.pin(FAST_SHARDS)
@@ -58,7 +58,7 @@ class PolicyRequests:
         leader = self._leading()
         if request.policy is not None:
             self._check(leader, request.policy)
-        await self._check_room(leader, request)
+        await self._check_free_space(leader, request)
         if request.policy is not None:
             leader.conversions.has_policies = True  # before any writer can be told that it is set
         try:
@@ -72,11 +72,11 @@ class PolicyRequests:
         if policy.per_machine < least:
             raise BadRequest(f"{policy.scheme} would need {least} pieces on one machine, not {policy.per_machine}")
 
-    async def _check_room(self, leader: Leader, request: m.SetPolicy) -> None:
+    async def _check_free_space(self, leader: Leader, request: m.SetPolicy) -> None:
         """A scheme that takes less space is never refused, because each chunk that is converted helps."""
         policy = request.policy
         if policy is None and request.folder:
-            policy = (await self._database.look(conversions.policy_of, "")).policy
+            policy = (await self._database.read_stale(conversions.policy_of, "")).policy
         if policy is not None:
             former, size = await self._stored(leader, request.folder)
             excess = _excess(leader, former, size, policy.scheme, AUTOMATIC_SHARE if policy.automatic else 1.0)
@@ -86,10 +86,10 @@ class PolicyRequests:
     async def _stored(self, leader: Leader, folder: str) -> tuple[Scheme, int]:
         """The present scheme of a folder, and about how many bytes follow it.  The sizes of files count shared bytes
         several times, so what the disks hold is a second bound."""
-        policy = (await self._database.look(conversions.policy_of, folder)).policy
+        policy = (await self._database.read_stale(conversions.policy_of, folder)).policy
         scheme = policy.scheme if policy else Scheme.copies(max(1, min(DEFAULT_COPIES, sum(machines(leader)))))
         others = [each.folder for each in await leader.policies()]
-        size = await self._database.look(conversions.size_of, folder, others)
+        size = await self._database.read_stale(conversions.size_of, folder, others)
         return scheme, min(size, int(sum(view.held for view in leader.views()) / scheme.overhead))
 
     async def coding(self, request: m.GetCoding) -> m.Coding:
@@ -101,8 +101,8 @@ class PolicyRequests:
             excess = _excess(leader, former, size, scheme)
         policies = await leader.policies()
         state = leader.conversions
-        walk = await leader.kept_walk.look()
-        head = await leader.head.look()
+        walk = await leader.kept_walk.read_stale()
+        head = await leader.head.read_stale()
         is_walking = bool(state.has_policies and walk and walk.stage is not Stage.RESTING and not walk.is_routine)
         await leader.run("table changes")  # so that files which were just stored or moved are counted
         review = state.review if state.review and state.review.left else state.last_review
@@ -128,17 +128,17 @@ def _large_chunk(leader: Leader, scheme: Scheme) -> int:
         return 0
     if size >= (row := scheme.data * BLOCK):
         size = -(-size // row) * row  # shards of whole blocks are coded without a copy
-    roomy = sum(roster.room(entry) >= ROOMY * size for entry in entries)
+    roomy = sum(roster.free_for_uploads(entry) >= MIN_LARGE_CHUNKS * size for entry in entries)
     return size if roomy >= max(1, min(scheme.pieces, sum(bool(entry.total) for entry in entries))) else 0
 
 
 def _healing(leader: Leader) -> m.HealingLeft:
-    copies = leader.copies
+    copies = leader.repair_planner
     trims = leader.trims
     chunks = copies.debt().chunks + trims.unfinished()
     is_stuck = chunks and not (copies.is_busy() or trims.busy())
     obstacle = (copies.work().reason or "a disk that they need does not answer") if is_stuck else ""
-    return m.HealingLeft(chunks, copies.is_looking() or copies.sweeps.is_counting, obstacle[:500])
+    return m.HealingLeft(chunks, copies.is_examining() or copies.sweeps.is_counting, obstacle[:500])
 
 
 def _excess(leader: Leader, former: Scheme, size: int, scheme: Scheme, usable: float = 1.0) -> int:
@@ -150,7 +150,7 @@ def _excess(leader: Leader, former: Scheme, size: int, scheme: Scheme, usable: f
     free: dict[str, list[int]] = {}
     for view in views:
         if view.state not in (NodeState.DEAD, *LEAVING) and (entry := roster.entry(view.number)):
-            free.setdefault(entry.record.machine, []).append(int(usable * (view.room + share * view.held)))
+            free.setdefault(entry.record.machine, []).append(int(usable * (view.free_for_uploads + share * view.held)))
     excess = max(0, size - room(scheme, list(free.values())))
     if excess and any(view.state is NodeState.ALIVE and not view.total for view in views):
         raise NotReady("some disks have not reported their free space yet")

@@ -17,19 +17,19 @@ from dfs.metaserver.database import Database
 from dfs.metaserver.tables.records import FileState
 from dfs.metaserver.tables.schema import FILES
 
-STEP = 256  # stand-ins in one log entry
+MAX_STAND_INS = 256  # stand-ins in one log entry
 
 
 @asynccontextmanager
 async def with_stand_ins(database: Database, file_ids: Iterable[int | None]) -> AsyncIterator[None]:
     """Around the proposal that deletes the files with these ids.  Raises DFSError."""
     by_id = [file_id for file_id in file_ids if file_id]
-    left = await database.look(_beyond_chain, by_id) if by_id else {}
+    left = await database.read_stale(_beyond_chain, by_id) if by_id else {}
     yield
     for file_id, older in left.items():
-        if await database.look(_is_purged, file_id):  # a batch can refuse one of its files
+        if await database.read_stale(_is_purged, file_id):  # a batch can refuse one of its files
             while older and not database.is_forked:
-                files, older = await database.look(_stand_ins, older, STEP)
+                files, older = await database.read_stale(_stand_ins, older, MAX_STAND_INS)
                 await database.propose(PurgeTrash(files, True), Changed)
 
 

@@ -77,4 +77,4 @@ class RightsRequests:
 
     async def list_changes(self, request: m.ListAuditedChanges) -> m.AuditedChangePage:
         """It needs no leader, so the log can be read on a bad day too."""
-        return await self._services.database.look(list_changes, request.position)
+        return await self._services.database.read_stale(list_changes, request.position)

@@ -32,11 +32,11 @@ class SafetyRequests:
     async def safety(self, request: m.GetSafety) -> m.Safety:
         leader = self._leading()
         asked = self._services.seconds()
-        policy = (await self._database.look(conversions.policy_of, "")).policy
-        labels = await self._database.look(queries.labels)
-        await _count(leader, labels, request.recount, asked + census.WAIT)
+        policy = (await self._database.read_stale(conversions.policy_of, "")).policy
+        labels = await self._database.read_stale(queries.labels)
+        await _count(leader, labels, request.recount, asked + census.RECOUNT_TIMEOUT)
         if request.recount and leader.census.is_older_than(asked):  # the count that was waited for may be outdated
-            await _count(leader, labels, True, asked + census.WAIT)
+            await _count(leader, labels, True, asked + census.RECOUNT_TIMEOUT)
         scheme = policy.scheme if policy else None
         copies = request.replication or (scheme.written_copies if scheme else DEFAULT_COPIES)
         counted = leader.census.result(_places(leader, labels))
@@ -52,7 +52,7 @@ class SafetyRequests:
         if own:
             leader.machine_reports[report.host] = self._services.seconds(), report
         _give_up_missing(leader, report)
-        known = await self._database.look(queries.labels)
+        known = await self._database.read_stale(queries.labels)
         new = [label for label in report.present if label != known.get(label.name)]
         new += [label for label in report.absent if label.name not in known]
         command = LabelDisks(tuple(label for label in new if label.name in own)[: m.MAX_LABELS])

@@ -130,7 +130,7 @@ class ShortCircuitRequests:
         database = self._services.database
         roster = self._services.roster
         ref = ChunkRef(request.file_id, request.index, request.generation)
-        upload, chunk = await database.look(
+        upload, chunk = await database.read_stale(
             lambda store: (queries.upload(store, ref.file_id), queries.chunk(store, ref.file_id, ref.index))
         )
         if upload is None or chunk is None or chunk.committed or chunk.generation != ref.generation:

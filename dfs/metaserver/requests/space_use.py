@@ -19,7 +19,7 @@ from dfs.runtime.local_cluster import disk_of, disk_path
 from dfs.runtime.locks import Lock
 from dfs.runtime.rest import rest_after
 
-WORTH = 100
+MIN_GAIN_DIVISOR = 100
 """A remedy is advised if it frees at least one part in so many of all that is stored."""
 
 
@@ -35,11 +35,11 @@ class Unfinished:
 
 async def unfinished(leader: Leader) -> AsyncIterator[Unfinished]:
     """Yield all unfinished uploads.  An upload is idle if nobody has written to it for the length of a lease."""
-    look = leader.services.database.look
+    read_stale = leader.services.database.read_stale
     leases = leader.leases
     start = 0
     busy: set[int] = set()  # multipart uploads of which a part is being written
-    while rows := await look(space.uploads, start):
+    while rows := await read_stale(space.uploads, start):
         for file_id, upload in rows:
             is_idle = upload.epoch != RECOVERED and leases.has_lapsed(file_id, leader.now_ms())
             if upload.part is not None and not is_idle:
@@ -48,7 +48,7 @@ async def unfinished(leader: Leader) -> AsyncIterator[Unfinished]:
         start = rows[-1][0] + 1
     next_id: int | None = 0
     while next_id is not None:
-        multiparts, next_id = await look(space.open_multiparts, next_id)
+        multiparts, next_id = await read_stale(space.open_multiparts, next_id)
         for upload_id, active_ms in multiparts:
             is_idle = upload_id not in busy and active_ms <= leader.now_ms() - leases.lease_ms
             yield Unfinished(upload_id, None, await _parts_length(leader, upload_id), is_idle)
@@ -58,7 +58,7 @@ async def _parts_length(leader: Leader, upload_id: int) -> int:
     total = 0
     number: int | None = 0
     while number is not None:
-        length, number = await leader.services.database.look(space.parts_length, upload_id, number)
+        length, number = await leader.services.database.read_stale(space.parts_length, upload_id, number)
         total += length
     return total
 
@@ -85,7 +85,7 @@ class SpaceCount:
 
 
 async def _count(leader: Leader) -> SpaceUse:
-    head = await leader.head.look()
+    head = await leader.head.read_stale()
     if head is None:
         return SpaceUse()
     versions = snapshots = uploads = idle = 0
@@ -93,7 +93,7 @@ async def _count(leader: Leader) -> SpaceUse:
     drop = locked_drop = 0, Remedy.DROP_HISTORY, ""
     folder: str | None = ""
     while folder is not None:
-        pasts, folder = await leader.services.database.look(space.folder_pasts, folder)
+        pasts, folder = await leader.services.database.read_stale(space.folder_pasts, folder)
         for past in pasts:
             versions = versions + past.usage.version_bytes
             snapshots = snapshots + past.usage.held_bytes
@@ -104,7 +104,7 @@ async def _count(leader: Leader) -> SpaceUse:
         uploads = uploads + each.bytes
         idle = idle + each.bytes * each.is_idle
     use = SpaceUse(head.file_bytes, head.waiting_bytes, versions, snapshots, uploads)
-    least = (use.files + use.trash + versions + snapshots + uploads) // WORTH
+    least = (use.files + use.trash + versions + snapshots + uploads) // MIN_GAIN_DIVISOR
     # Of steps that free the same, the one that gives up the least comes first.
     steps = (least, Remedy.DELETE_FILES, ""), (trash, Remedy.EMPTY_TRASH, ""), (trash + idle, Remedy.END_UPLOADS, "")
     frees, remedy, place = max((*steps, drop), key=lambda each: each[0])
@@ -184,7 +184,7 @@ def _other_files(leader: Leader, numbers: list[int]) -> Counter[FilledDisk]:
     machines = {entry.record.machine for entry in entries}
     for device, entry in {entry.device: entry for entry in entries}.items():
         rest = entry.total - entry.available - ours[device]
-        unsure = entry.total // 8 + 2 * roster.marks(entry).member + roster.tables
+        unsure = entry.total // 8 + 2 * roster.watermarks(entry).member + roster.tables
         if entry.disk and roster.fullness(entry) >= Fullness.NEARLY_FULL and rest > unsure:
             path = _path(leader, entry.disk.folder)
             folder = f"{path} at {device[0]}" if len(machines) > 1 else path

@@ -49,18 +49,18 @@ from dfs.raft.interfaces import RaftStatus
 from dfs.runtime.cleanup import Afterwards
 from dfs.runtime.ticker import Ticker
 
-REFRESH = 1.0
-FRESH = 0.2
+REFRESH_INTERVAL = 1.0
+FRESH_SECONDS = 0.2
 """Seconds that a view counts as fresh."""
-LOOK_AGAIN = 10.0
+REREAD_INTERVAL = 10.0
 """Seconds after which the tables are read even if nothing was applied, so that a failure of theirs is noticed."""
-MOMENT = 0.1
+FRESH_VIEW_TIMEOUT = 0.1
 """Seconds that a request waits for a fresh view at most."""
 
-UNLED = 15.0
+NO_LEADER_ALARM_AFTER = 15.0
 """Seconds without a leader until that is an alarm."""
 
-OUTAGE_LASTS = 30.0
+OUTAGE_LIFETIME = 30.0
 """Seconds for which a machine's report of an outage counts."""
 
 NO_DEBT = Debt(chunks=0, bytes=0, single=0, lost=0, unplaceable=0, scanning=False)
@@ -98,7 +98,7 @@ class StatusRequests:
         self._raft = raft
         self._leader = leader
         self._view: View | None = None
-        self._read_at = self._looked_at = 0.0
+        self._read_at = self._tables_read_at = 0.0
         self._as_of = -1
         self._reading: Deferred[None] | None = None
         self._waiting: list[Deferred[None]] = []
@@ -106,7 +106,7 @@ class StatusRequests:
         self._led_at: float | None = None
         self._stopped: dict[str, str] = {}  # why, by member
         self._outages: dict[str, tuple[float, ServeOutage]] = {}  # by host, with the time of the report
-        self.ticker = Ticker(services.runtime.reactor, REFRESH, self._tick, "status")
+        self.ticker = Ticker(services.runtime.reactor, REFRESH_INTERVAL, self._tick, "status")
 
     def start(self) -> None:
         self.ticker.start(now=True)
@@ -125,17 +125,17 @@ class StatusRequests:
 
     def _tick(self, _ticks: int) -> None:
         leader = self._leader()
-        self._debt = leader.copies.debt() if leader is not None else NO_DEBT
+        self._debt = leader.repair_planner.debt() if leader is not None else NO_DEBT
         raft = self._raft()
-        self._tell_unserved(raft)
-        self._tell_unled(raft)
-        self._tell_stopped(raft)
+        self._update_behind_alarms(raft)
+        self._update_no_leader_alarm(raft)
+        self._update_stopped_alarms(raft)
         self._expire_outages(raft)
         self._gateways()
         review_paths(self._services.roster, self._services.alarms, self._services.seconds())
         self._refresh()
 
-    def _tell_unserved(self, raft: RaftStatus) -> None:
+    def _update_behind_alarms(self, raft: RaftStatus) -> None:
         """Members that need a snapshot and do not get one fall behind, or stop everything: that is an alarm (S33)."""
         now = {
             each.name: f"{each.name} is behind, and sending it the metadata keeps failing: {each.trouble}"
@@ -146,13 +146,13 @@ class StatusRequests:
             now[raft.node] = f"{raft.node} has lost its metadata and needs a copy from the others"
         self._services.alarms.replace(ProblemKind.METADATA_BEHIND, now)
 
-    def _tell_unled(self, raft: RaftStatus) -> None:
+    def _update_no_leader_alarm(self, raft: RaftStatus) -> None:
         """An election takes a moment; what takes longer needs an operator, who may see this server alone."""
         now = self._services.seconds()
         if raft.leader is not None or self._led_at is None:
             self._led_at = now
             self._services.alarms.clear(ProblemKind.NO_LEADER, raft.node)
-        elif now - self._led_at >= UNLED and raft.members:
+        elif now - self._led_at >= NO_LEADER_ALARM_AFTER and raft.members:
             self._services.alarms.set(
                 ProblemKind.NO_LEADER,
                 raft.node,
@@ -162,7 +162,7 @@ class StatusRequests:
 
     async def report_stop(self, peer: PeerInfo, report: ReportStop) -> Done:
         self._stopped[peer.name] = report.sentence
-        self._tell_stopped(self._raft())
+        self._update_stopped_alarms(self._raft())
         return Done()
 
     async def report_outage(self, report: ReportOutage) -> Done:
@@ -176,13 +176,13 @@ class StatusRequests:
         if raft.leader is not None:
             self._outages.clear()
         for host, (reported_at, _) in list(self._outages.items()):
-            if self._services.seconds() - reported_at > OUTAGE_LASTS:
+            if self._services.seconds() - reported_at > OUTAGE_LIFETIME:
                 del self._outages[host]
 
     def member_connected(self, name: str) -> None:
         self._stopped.pop(name, None)
 
-    def _tell_stopped(self, raft: RaftStatus) -> None:
+    def _update_stopped_alarms(self, raft: RaftStatus) -> None:
         """A member that stopped on an error is an alarm until it runs again or is removed."""
         self._stopped = {name: why for name, why in self._stopped.items() if name in (*raft.members, *raft.learners)}
         self._services.alarms.replace(ProblemKind.MEMBER, self._stopped)
@@ -205,10 +205,10 @@ class StatusRequests:
         now = self._services.seconds()
         with Afterwards(self._end_reading):
             try:
-                if self._view is None or applied != self._as_of or now - self._looked_at >= LOOK_AGAIN:
-                    self._view = await self._services.database.look(self._look)
+                if self._view is None or applied != self._as_of or now - self._tables_read_at >= REREAD_INTERVAL:
+                    self._view = await self._services.database.read_stale(self._read_view)
                     self._as_of = applied
-                    self._looked_at = now
+                    self._tables_read_at = now
             except (RaftError, StoreError):
                 return  # starting or stopping: the last view counts
         self._read_at = self._services.seconds()
@@ -219,7 +219,7 @@ class StatusRequests:
         if self._leader() is None:  # a leader follows its tables by itself
             self._services.roster.keep({number for number, _ in self._view.nodes})
 
-    def _look(self, store: IKeyValueStore) -> View:
+    def _read_view(self, store: IKeyValueStore) -> View:
         """Read what the status needs from the tables.  Runs on their thread."""
         machine = self._services.machine
         length = store.length() // MIB * MIB
@@ -229,8 +229,8 @@ class StatusRequests:
 
     async def status(self, _: GetStatus, user: Principal) -> Status:
         """A gateway gets all alarms, because it sends the notifications."""
-        if self._view is None or self._services.seconds() - self._read_at > FRESH:
-            await self._moment()
+        if self._view is None or self._services.seconds() - self._read_at > FRESH_SECONDS:
+            await self._wait_for_view()
         raft = self._raft()
         view = self._view
         services = self._services
@@ -270,7 +270,9 @@ class StatusRequests:
 
     async def checkpoints(self, _: GetCheckpoints) -> Checkpoints:
         """See GetCheckpoints."""
-        found = await self._services.database.look(lambda _: self._services.machine.latest_hashes(MAX_CHECKPOINTS))
+        found = await self._services.database.read_stale(
+            lambda _: self._services.machine.latest_hashes(MAX_CHECKPOINTS)
+        )
         return Checkpoints(tuple(Checkpoint(index, state_hash) for index, state_hash in found.items()))
 
     def _chunk_servers(self) -> tuple[ChunkServerInfo, ...]:
@@ -280,7 +282,7 @@ class StatusRequests:
         opinion = leader.state if leader is not None and leader.loaded else (lambda number: roster.opinion(number, now))
         return tuple(roster.info(number, opinion(number)) for number in sorted(roster.numbers()))
 
-    async def _moment(self) -> None:
+    async def _wait_for_view(self) -> None:
         """A fresh view, or a moment, whichever comes first."""
         waiter: Deferred[None] = Deferred()
         self._waiting.append(waiter)
@@ -290,7 +292,7 @@ class StatusRequests:
             if not waiter.called:
                 waiter.callback(None)
 
-        timer = self._services.runtime.reactor.callLater(MOMENT, enough)
+        timer = self._services.runtime.reactor.callLater(FRESH_VIEW_TIMEOUT, enough)
         try:
             await waiter
         finally:

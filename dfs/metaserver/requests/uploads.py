@@ -244,7 +244,9 @@ class UploadRequests:
         """The policy by which the writer should code its chunks.  None unless the writer offers the folder's scheme."""
         if offered is None:
             return None
-        policy = await self._database.look(lambda store: policy_for_writer(Transaction.for_reading(store), upload))
+        policy = await self._database.read_stale(
+            lambda store: policy_for_writer(Transaction.for_reading(store), upload)
+        )
         leader.check()
         return policy if policy is not None and policy.scheme == offered else None
 

@@ -56,7 +56,7 @@ class AgendaTests(WalkCase):
             wait(services.database.propose(kind(self.cluster.operation(), *fields), m.Done))
 
         def backlog():
-            return tuple(each.folder for each in wait(self.leader.feed_progress.look()) if each.waiting)
+            return tuple(each.folder for each in wait(self.leader.feed_progress.read_stale()) if each.waiting)
 
         do(m.ChangeNotifyTarget, m.NotifyTarget("http://target/", name="target"), False)
         for number in range(FOLDERS):

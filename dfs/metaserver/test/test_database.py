@@ -50,7 +50,7 @@ class FailureTests(SynchronousTestCase):
         self.patch(tables, "query", lambda *_: fail(StoreFailed("the disk is gone")))
         database = Database(tables, cast(MetadataMachine, tables), Clock(), lambda: 0, {}, told.append)
         self.failureResultOf(Deferred.fromCoroutine(database.read(repr)), Unavailable)
-        self.failureResultOf(Deferred.fromCoroutine(database.look(repr)), Stopped)
+        self.failureResultOf(Deferred.fromCoroutine(database.read_stale(repr)), Stopped)
         self.assertEqual([each.type for each in told], [StoreFailed, StoreFailed])
 
 
@@ -62,7 +62,7 @@ class CachedTests(SynchronousTestCase):
         self.cached = Cached(database, lambda store: cast(Tables, store).number)
 
     def look(self) -> int:
-        return self.successResultOf(Deferred.fromCoroutine(self.cached.look()))
+        return self.successResultOf(Deferred.fromCoroutine(self.cached.read_stale()))
 
     def test_asked_when_something_was_applied(self) -> None:
         """The tables are read once for each index that is applied, and what is found is never older than that."""
@@ -85,7 +85,7 @@ class CachedTests(SynchronousTestCase):
     def test_a_look_that_failed(self) -> None:
         """A look that failed counts as none."""
         self.tables.stopped = True
-        self.failureResultOf(Deferred.fromCoroutine(self.cached.look()), Stopped)
+        self.failureResultOf(Deferred.fromCoroutine(self.cached.read_stale()), Stopped)
         self.tables.stopped = False
         self.tables.number = 3
         self.assertEqual(self.look(), 3)

@@ -13,7 +13,7 @@ from dfs.kv.interfaces import Batch
 from dfs.metaserver.database import Database
 from dfs.metaserver.leader.inventories import FIRST_PLACE
 from dfs.metaserver.requests import inventories
-from dfs.metaserver.requests.inventories import LARGE_RANGE, REST
+from dfs.metaserver.requests.inventories import LARGE_RANGE, RANGE_PAUSE
 from dfs.metaserver.tables import replica_sums
 from dfs.metaserver.tables.queries import replicas_page
 from dfs.metaserver.tables.records import ReplicaRecord
@@ -95,21 +95,21 @@ class CompareTests(SynchronousTestCase):
     def test_clients_come_first(self) -> None:
         """The leader rests after each large range, but only while it has other work, and not beyond the node's wait."""
         assert self.term is not None
-        self.assertLess(self.seconds_for(20, LARGE_RANGE), 3 * REST)
+        self.assertLess(self.seconds_for(20, LARGE_RANGE), 3 * RANGE_PAUSE)
         reading = LoopingCall(self.cluster.asking, self.cluster.leader(), m.GetFile("a", None))
         reading.clock = self.term.services.runtime.reactor
         reading.start(0.001)
-        self.assertLess(self.seconds_for(20, LARGE_RANGE - 1), REST)
-        self.assertGreater(self.seconds_for(20, LARGE_RANGE), 5 * REST)
-        self.patch(inventories, "MAX_REST_SECONDS", 2 * REST)
-        self.assertLess(self.seconds_for(20, LARGE_RANGE), 4 * REST)
+        self.assertLess(self.seconds_for(20, LARGE_RANGE - 1), RANGE_PAUSE)
+        self.assertGreater(self.seconds_for(20, LARGE_RANGE), 5 * RANGE_PAUSE)
+        self.patch(inventories, "MAX_REST_SECONDS", 2 * RANGE_PAUSE)
+        self.assertLess(self.seconds_for(20, LARGE_RANGE), 4 * RANGE_PAUSE)
         reading.stop()
 
     def test_slow_tables(self) -> None:
         """Resting never makes a comparison miss the node's wait, which would begin its inventory again."""
         assert self.term is not None
         database, clock = self.term.services.database, self.term.services.runtime.reactor
-        look = database.look
+        look = database.read_stale
 
         async def slowly(question: Callable[..., Any], *arguments: Any, by_key: bool = False) -> Any:
             if question.__name__ == "_is_recorded":
@@ -117,7 +117,7 @@ class CompareTests(SynchronousTestCase):
                 await deferLater(clock, 0.4)
             return await look(question, *arguments, by_key=by_key)
 
-        self.patch(database, "look", slowly)
+        self.patch(database, "read_stale", slowly)
         self.assertLess(self.seconds_for(64, LARGE_RANGE), 27.0)
 
     def test_agreeing_reads_little(self) -> None:

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver.apply.commands import DrainNode, NodeDrained
 from dfs.metaserver.background import repair
 from dfs.metaserver.healing import planner
-from dfs.metaserver.healing.drains import SCAN_AGAIN, Drains
+from dfs.metaserver.healing.drains import RESCAN_INTERVAL, Drains
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.planner import Planner
 from dfs.metaserver.healing.scans import SWEEP
@@ -95,7 +95,7 @@ class DrainTests(StallCase):
         drains.begin(3)
         drains.scanned(3, 10, True, (5,), True, now)
         drains.begin(4)
-        self.assertEqual(drains.due(now + SCAN_AGAIN, False), [3, 4])
+        self.assertEqual(drains.due(now + RESCAN_INTERVAL, False), [3, 4])
 
 
 class SourceTests(StallCase):
@@ -163,28 +163,28 @@ class LateWordTests(SynchronousTestCase):
         told = bench.index
         leader = self.leader(bench, told)
         for number in range(1, 6):
-            leader.copies.node(view(number, NodeState.DRAINING if number == 1 else NodeState.ALIVE))
+            leader.repair_planner.node(view(number, NodeState.DRAINING if number == 1 else NodeState.ALIVE))
         bench.do(DrainNode(2))
-        while leader.copies.request() is not None:
+        while leader.repair_planner.request() is not None:
             self.successResultOf(Deferred.fromCoroutine(repair.round(leader)))
-        self.assertEqual(leader.copies.drains.clean(), [(1, told)])
+        self.assertEqual(leader.repair_planner.drains.clean(), [(1, told)])
         self.assertEqual(bench.do(NodeDrained(1, told)).count, 0)
 
     def leader(self, bench: Bench, told: int) -> Leader:
         """Over the bench's tables; it heard of what happened up to ``told``."""
 
-        async def look(question: Any, *arguments: Any) -> Any:
+        async def read_stale(question: Any, *arguments: Any) -> Any:
             return question(bench.machine.store, *arguments)
 
         services = SimpleNamespace(
             roster=SimpleNamespace(numbers=lambda: range(1, 6)),
-            database=SimpleNamespace(look=look),
+            database=SimpleNamespace(read_stale=read_stale),
             seconds=lambda: 0.0,
         )
         leader = SimpleNamespace(
             services=services,
             active=True,
-            copies=Planner(random.Random(1).random, 1 << 32),
+            repair_planner=Planner(random.Random(1).random, 1 << 32),
             has_inventories=lambda: True,
             liveness=SimpleNamespace(heard_last=lambda number: 0.0),
             followed=told,

@@ -141,7 +141,7 @@ class ConversionTests(WalkCase):
 
     def test_walk_keeps_its_place(self):
         """The next leader goes on with the walk for a new policy, and passes no file by."""
-        for module, name, value in ((conversions, "ROWS", 2), (walk, "PAGES", 1), (walk, "KEEP_EVERY", 1.0)):
+        for module, name, value in ((conversions, "ROWS", 2), (walk, "MAX_PAGES", 1), (walk, "KEEP_EVERY", 1.0)):
             self.patch(module, name, value)
         self.fill_many()
         self.set_policy("", "2")
@@ -175,7 +175,7 @@ class SweepTests(WalkCase):
         self.elect()
         self.until(lambda: len(queries.chunk(self.tables, files[1].file_id, 0).nodes) == 2, 30.0)
         self.assertEqual(schema.OVER_REPLICATED.scan(self.tables, 1), [])
-        self.assertNotIn(scans.SWEEP, self.leader.copies.sweeps.after)
+        self.assertNotIn(scans.SWEEP, self.leader.repair_planner.sweeps.after)
 
     def test_sweep_keeps_its_place(self):
         """The sweep for a node in a new rack is finished by the next leader, which does not read its beginning."""
@@ -201,13 +201,13 @@ class SweepTests(WalkCase):
         self.patch(sweep, "KEEP_EVERY", 0.5)
         self.cluster.chunks[0].rack, self.cluster.chunks[0].node = "new", 0
         self.until(lambda: schema.WALKS.get(self.tables, Walker.SWEEP).at > schema.place(files[0], 0))
-        pages, read, knows_room = [], queries.all_chunks_page, sweep._knows_room
-        self.patch(sweep, "_knows_room", lambda views: knows_room([evolve(view, total=0) for view in views]))
+        pages, read, knows_room = [], queries.all_chunks_page, sweep._knows_free_space
+        self.patch(sweep, "_knows_free_space", lambda views: knows_room([evolve(view, total=0) for view in views]))
         self.elect()
         self.patch(queries, "all_chunks_page", lambda *words: pages.append(words[1]) or read(*words))
         self.run_for(5.0)
         self.assertEqual(pages, [])
-        self.patch(sweep, "_knows_room", knows_room)
+        self.patch(sweep, "_knows_free_space", knows_room)
         self.until(lambda: pages)
 
 

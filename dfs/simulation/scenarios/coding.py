@@ -239,7 +239,7 @@ async def through_crashes(env: Environment) -> None:
     def is_at_work() -> bool:
         leader = env.cluster.leader()
         state = leader and leader_of(leader.program)
-        return bool(state and (state.conversions.running or state.copies.is_busy()))
+        return bool(state and (state.conversions.running or state.repair_planner.is_busy()))
 
     for scheme in ("2+2", "3+2", "3", "2+2"):
         await (await env.client.enter()).folders.set_redundancy("d", scheme)

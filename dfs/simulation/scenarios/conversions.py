@@ -232,7 +232,7 @@ def coding_servers(env: Environment) -> list[SimulatedNode]:
     node = env.cluster.leader()
     if node is None or (leader := leader_of(node.program)) is None:
         return []
-    numbers = (+leader.conversions.busy).keys() | (+Counter(leader.copies._streams.busy)).keys()
+    numbers = (+leader.conversions.busy).keys() | (+Counter(leader.repair_planner._streams.busy)).keys()
     return [env.cluster.chunks[leader.services.roster.name(number)] for number in sorted(numbers)]
 
 

@@ -8,7 +8,7 @@ from functools import partial
 from attrs import evolve
 
 from dfs.client.errors import DFSError
-from dfs.metaserver.cluster.own_tables import FIRST_SCRUB, HANG_TICKS
+from dfs.metaserver.cluster.own_tables import FIRST_SCRUB_DELAY, HANG_TICKS
 from dfs.metaserver.damaged_tables import ASIDE
 from dfs.metaserver.tables.scrub import Scrub
 from dfs.protocol.messages import ProblemKind
@@ -91,7 +91,7 @@ async def scrub_over_restarts(env: Environment) -> None:
         machine = member.program._machine
         machine.scrub_next = partial(lambda read, limit, _: read(limit), machine.scrub_next, machine.store.count() // 4)
         has_read = partial(has_moved, machine.scrub, machine.scrub.position)
-        await env.cluster.until(has_read, 2 * FIRST_SCRUB, "the scrub reads", interval=0.01)
+        await env.cluster.until(has_read, 2 * FIRST_SCRUB_DELAY, "the scrub reads", interval=0.01)
         await member.stop()
         member.start()
         await env.leader()
@@ -101,7 +101,7 @@ async def scrub_over_restarts(env: Environment) -> None:
         check(False, "no pass was completed")
     reads: list[int] = []
     member.program._machine.scrub_next = reads.append
-    await env.sleep(2 * FIRST_SCRUB)
+    await env.sleep(2 * FIRST_SCRUB_DELAY)
     check(not reads, "another pass has begun")
 
 

@@ -144,7 +144,7 @@ class ErasingTests(test_history.HistoryCase):
 
     def check_ends_all(self, line):
         """The file has more stand-ins than two log entries end."""
-        self.change(MAX_CHAIN + purging.STEP + 10)
+        self.change(MAX_CHAIN + purging.MAX_STAND_INS + 10)
         self.dfs("rm p/x")
         self.lose()
         self.dfs(line.format(self.frail[0]["file_id"]))

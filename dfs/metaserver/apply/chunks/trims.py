@@ -12,7 +12,7 @@ from attrs import evolve
 from dfs.metaserver.apply.answers import Changed, Retired
 from dfs.metaserver.apply.chunks.chunks import tried_with, wanted
 from dfs.metaserver.apply.commands import Retirement, RetireReplicas, TrimmedReplicas
-from dfs.metaserver.placement.replication import Stand, retirement_refusal
+from dfs.metaserver.placement.replication import RecordedReplica, retirement_refusal
 from dfs.metaserver.tables.records import ChunkRecord, DesiredState, RetiredRecord, Standing
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.redundancy import chunk_of, is_shard
@@ -65,15 +65,17 @@ def _nodes_of_other_shards(state: Transaction, file_id: int, index: int) -> set[
     return {node for each in indexes if each != index and (shard := state.chunk(file_id, each)) for node in shard.nodes}
 
 
-def _recorded(state: Transaction, item: Retirement, chunk: ChunkRecord) -> dict[int, Stand]:
+def _recorded(state: Transaction, item: Retirement, chunk: ChunkRecord) -> dict[int, RecordedReplica]:
     """The replica that goes and those that are said to stay, as they are recorded now.  A shard does not
     leave a disk of its own for one that holds another shard of its chunk."""
-    recorded: dict[int, Stand] = {}
+    recorded: dict[int, RecordedReplica] = {}
     shared = _nodes_of_other_shards(state, item.file_id, item.index)
     for node in (item.node, *(survivor.node for survivor in item.survivors)):
         replica = state.replica(node, item.file_id, item.index)
         if replica is not None and node in chunk.nodes:
-            recorded[node] = Stand(replica.number, stays(state, node) and (node not in shared or item.node in shared))
+            recorded[node] = RecordedReplica(
+                replica.number, stays(state, node) and (node not in shared or item.node in shared)
+            )
     return recorded
 
 

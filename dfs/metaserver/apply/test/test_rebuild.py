@@ -13,7 +13,7 @@ from dfs.kv.memory import MemoryStore
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.files.uploads import LEAP
 from dfs.metaserver.healing import inventory_diff as inventories
-from dfs.metaserver.leader.inventories import QUIET
+from dfs.metaserver.leader.inventories import QUIET_SECONDS
 from dfs.metaserver.tables import queries
 from dfs.metaserver.test.bench import CHUNK, Bench, sha
 from dfs.metaserver.test.cluster import Cluster
@@ -113,7 +113,7 @@ class SettlingTests(SynchronousTestCase):
             cluster.world.run(1.0 if patient else 0.0)
             _ = answer.addErrback(lambda failure: failure.trap(CancelledError) and None)
             answer.cancel()
-        cluster.world.run(QUIET)
+        cluster.world.run(QUIET_SECONDS)
         self.assertFalse(leader.inventories.is_settled(nodes, leader.services.seconds()))
 
 

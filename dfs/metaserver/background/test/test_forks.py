@@ -6,7 +6,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands
-from dfs.metaserver.background.forks import sentence
+from dfs.metaserver.background.forks import fork_message
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound
@@ -22,7 +22,7 @@ class SentenceTests(SynchronousTestCase):
         """Each of its entries counts as a change, although it may be none.  So no change is claimed or counted."""
         served = Lineage((Run(0), Run(1, 5, 4)), 9, 6)
         for epoch in 0, 7:
-            said = sentence(served, Fork(without_runs(epoch, 6), "nas:/old", has_member=True))
+            said = fork_message(served, Fork(without_runs(epoch, 6), "nas:/old", has_member=True))
             self.assertRegex(said, r"may have forked: nas:/old .* before 0\.5\.0, and may have changes [a-z ]*$")
 
 
@@ -47,7 +47,7 @@ class DifferenceTests(SynchronousTestCase):
     def said(self, lineage=None):
         """What each side is said to have done: the other one, and the served one."""
         fork = Fork(lineage or self.other.machine.lineage, "nas:/old", has_member=True)
-        told = sentence(self.served.machine.lineage, fork)
+        told = fork_message(self.served.machine.lineage, fork)
         return re.search(r"only there: (.*)\. Done only in the served metadata: (.*)", told).groups()
 
     def test_kinds(self):

@@ -78,7 +78,7 @@ class LoadingTests(SynchronousTestCase):
         cluster.start(3)
         leadership = cluster.leader().server._leadership
         assert leadership is not None
-        self.patch(leadership.leader.services.database, "look", lambda question: Deferred())
+        self.patch(leadership.leader.services.database, "read_stale", lambda question: Deferred())
         leadership.leader.loaded = False
         loading = Deferred.fromCoroutine(leadership._load_until_done())
         loading.cancel()

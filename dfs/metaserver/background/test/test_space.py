@@ -34,14 +34,14 @@ class RoomTests(SynchronousTestCase):
             propose=lambda command, _: succeed(bench.do(command)),
         )
         disk = SimpleNamespace(total=TOTAL, used=5 * CHUNK, available=MARKS.trash - missing * CHUNK)
-        roster = SimpleNamespace(entry=lambda number: disk, marks=lambda entry: MARKS)
+        roster = SimpleNamespace(entry=lambda number: disk, watermarks=lambda entry: MARKS)
         leader = SimpleNamespace(
             active=True,
             views=lambda: (SimpleNamespace(number=1, state=NodeState.ALIVE),),
             services=SimpleNamespace(database=database, roster=roster, seconds=lambda: 1.0),
             write_quorum=lambda copies: 1,
-            head=SimpleNamespace(look=lambda: database.look(queries.head)),
-            copies=SimpleNamespace(lacks_room=lambda: False),
+            head=SimpleNamespace(read_stale=lambda: database.read_stale(queries.head)),
+            repair_planner=SimpleNamespace(lacks_free_space=lambda: False),
             returning=ReturningSpace(),
             feature_level=SimpleNamespace(has=lambda level: True),
             is_freeing_space=lambda: False,
@@ -53,7 +53,7 @@ class RoomTests(SynchronousTestCase):
         """With two copies a small disk holds as much as a large one, and gets as much back."""
         disks = [SimpleNamespace(total=total, used=400 << 20, available=0) for total in (512 << 20, TOTAL)]
         disks[1].available = TOTAL // 2
-        roster = SimpleNamespace(entry=disks.__getitem__, marks=lambda entry: watermarks_of(entry.total))
+        roster = SimpleNamespace(entry=disks.__getitem__, watermarks=lambda entry: watermarks_of(entry.total))
         margins = Margins(roster, [SimpleNamespace(number=each, state=NodeState.ALIVE) for each in (0, 1)], None)
         self.assertEqual([margins.could_help(length << 20, 400 << 20, 2) for length in (50, 100)], [False, True])
         self.assertTrue(margins.could_help(200 << 20, 1 << 40, 2), "a sparse file hides what the disks get back")

@@ -14,7 +14,7 @@ class SingleCopyTests(SynchronousTestCase):
     def found(self, single, unplaceable, copying=0):
         debt = Debt(chunks=5, bytes=5, single=single, lost=0, unplaceable=unplaceable, scanning=False)
         work = Work(0, copying, 0, unplaceable, 5, "all other chunk servers are dead")
-        return warnings._singles(SimpleNamespace(copies=SimpleNamespace(debt=lambda: debt, work=lambda: work)))
+        return warnings._singles(SimpleNamespace(repair_planner=SimpleNamespace(debt=lambda: debt, work=lambda: work)))
 
     def test_alarm(self):
         """It says how many, why, and what to do; not while copies are made, nor where two copies are left."""

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver.apply.machine import MAX_STEP_MS
 from dfs.metaserver.background import clock as job
 from dfs.metaserver.cluster.clock import ClusterClock
-from dfs.metaserver.cluster.own_tables import FIRST_SCRUB
+from dfs.metaserver.cluster.own_tables import FIRST_SCRUB_DELAY
 from dfs.metaserver.test.cluster import Cluster, Meta
 from dfs.protocol import messages as m
 
@@ -52,7 +52,7 @@ class ClusterClockTests(SynchronousTestCase):
         """A later leader's command sets the count back, or what it stored would age at once.  Its no-op does not."""
         clock = ClusterClock(0.0)
         clock.applied(1_000, 2, 0.0)
-        clock.told(900_000, 2, 0.0)
+        clock.synchronize(900_000, 2, 0.0)
         clock.applied(1_000, 3, 0.0)
         self.assertEqual(clock.now_ms(0.0), 900_000)
         clock.applied(leading(1_000, 0.0).now_ms(0.0), 3, 0.0)
@@ -84,7 +84,7 @@ class IdleTests(SynchronousTestCase):
 
     def test_new_tables_are_not_scrubbed(self) -> None:
         """The scrub of the tables leaves a new cluster's disks alone."""
-        self.world.run(FIRST_SCRUB + 5.0)
+        self.world.run(FIRST_SCRUB_DELAY + 5.0)
         self.assertEqual([meta for meta in self.cluster.metas if meta.host.disk.exists("/data/tables/SCRUB")], [])
 
     def test_recorded_after_a_probe(self) -> None:
@@ -142,7 +142,7 @@ class IdleTests(SynchronousTestCase):
         self.cluster.done(m.RecordSpace(sample), m.Done)
         self.world.run(5.0)
         self.assertEqual((self.cluster.done(m.GetTrends(), m.Trends).space, self.entries()), ((sample,), self.index))
-        self.patch(job, "LONGEST_LAG_MS", 10_000)
+        self.patch(job, "MAX_UNRECORDED_MS", 10_000)
         self.world.run(5.0)
         self.leader.host.crash()
         self.cluster.leader()

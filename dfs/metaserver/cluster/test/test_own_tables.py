@@ -13,7 +13,7 @@ from dfs.simulation.world.host import World
 class PaceTests(SynchronousTestCase):
     def rates(self, slice_seconds):
         """The records a second of a pass without end, beside a quiet client and beside a busy one."""
-        self.patch(own_tables, "FIRST_SCRUB", 0.0)
+        self.patch(own_tables, "FIRST_SCRUB_DELAY", 0.0)
         world, slices, rates = World(1), [], []
         cluster = SimulatedCluster(world, ClusterSettings(meta_nodes=1))
         cluster.start()

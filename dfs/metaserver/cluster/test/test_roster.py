@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.cluster.roster import Roster
-from dfs.metaserver.placement.policy import has_room
+from dfs.metaserver.placement.policy import has_free_space
 from dfs.metaserver.tables.records import NodeRecord, Standing
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 
@@ -42,10 +42,10 @@ class RoomTests(SynchronousTestCase):
         roster.recorded(1, NodeRecord("a", "h:1", "", bytes(16), 1, 0, 0, 0, 0))
         entry = roster.entry(1)
         entry.total = 1 << 30
-        entry.available = roster.marks(entry).uploads + CHUNK_SIZE + 1000
+        entry.available = roster.watermarks(entry).uploads + CHUNK_SIZE + 1000
         for length, is_left in ((60_000, True), (CHUNK_SIZE, False)):
             roster.promise((1,), length)
-            self.assertEqual(has_room(roster.view(1, NodeState.ALIVE), CHUNK_SIZE, is_upload=True), is_left)
+            self.assertEqual(has_free_space(roster.view(1, NodeState.ALIVE), CHUNK_SIZE, is_upload=True), is_left)
 
     def test_short_appends(self) -> None:
         """Short appends are no streams, and a node counts as changed just when they take its room away."""
@@ -58,4 +58,6 @@ class RoomTests(SynchronousTestCase):
             roster.changed.clear()
             roster.promise((1,), 60_000, is_stream=False)
             after = roster.view(1, NodeState.ALIVE)
-            self.assertEqual((after.streams, 1 in roster.changed), (0, after.room != before.room))
+            self.assertEqual(
+                (after.streams, 1 in roster.changed), (0, after.free_for_uploads != before.free_for_uploads)
+            )

@@ -10,7 +10,7 @@ from dfs.metaserver.apply.test.test_rebuild import FILE, GENERATION
 from dfs.metaserver.apply.test.test_rebuild import part as recovered
 from dfs.metaserver.healing import collector
 from dfs.metaserver.healing.collector import (
-    ORDER_SECONDS,
+    ORDER_TIMEOUT,
     ORDERS_PER_NODE,
     SOON_SECONDS,
     SWEEP_SECONDS,
@@ -36,13 +36,13 @@ class CollectorTests(SynchronousTestCase):
         self.bench.nodes(5)
         self.collector = Collector(1)
         self.requests = 0
-        self.have_all_told = False
+        self.has_all_inventories = False
 
     def turn(self, now: float = 0.0, reachable: tuple[int, ...] = ALL) -> list[Delete]:
         """Read until nothing is due, plan, and propose what is due."""
         while (request := self.collector.request(now)) is not None:
             self.requests += 1
-            self.collector.receive(collector.answer(self.bench.machine.store, request), now, self.have_all_told)
+            self.collector.receive(collector.answer(self.bench.machine.store, request), now, self.has_all_inventories)
         orders = self.collector.plan(now, reachable)
         self.propose()
         return orders
@@ -142,7 +142,7 @@ class CollectorTests(SynchronousTestCase):
         self.delete("a")
         self.assertEqual(self.carry_out(turns=3), [])
         self.assertEqual(self.bench.machine.head.chunks, 2)
-        self.have_all_told = True
+        self.has_all_inventories = True
         self.assertEqual(self.carry_out(SWEEP_SECONDS, turns=3), [])
         self.assertEqual((self.left(), self.bench.machine.head.chunks), ([], 0))
 
@@ -194,9 +194,9 @@ class CollectorTests(SynchronousTestCase):
         self.bench.store_file("a", 1)
         self.delete("a")
         self.assertEqual(len(self.turn()), 3)
-        self.turn(ORDER_SECONDS)
+        self.turn(ORDER_TIMEOUT)
         self.assertEqual(self.collector.busy(), 0)
-        orders = self.carry_out(ORDER_SECONDS + SWEEP_SECONDS + 1)
+        orders = self.carry_out(ORDER_TIMEOUT + SWEEP_SECONDS + 1)
         self.assertEqual(len(orders), 3)
         self.assertEqual(self.left(), [])
 

@@ -9,7 +9,7 @@ from dfs.metaserver.background import housekeeping
 from dfs.metaserver.healing.broken_links import AVOID_SECONDS, FORGET_SECONDS, MAX_LINKS, BrokenLinks
 from dfs.metaserver.healing.debt import (
     MIN_SAMPLE_SECONDS,
-    WINDOW,
+    RATE_WINDOW,
     Debt,
     Meter,
     Work,
@@ -43,7 +43,7 @@ class MeterTests(SynchronousTestCase):
         for second in range(20):
             meter.add(MIB, float(second))
         self.assertAlmostEqual(meter.rate(19.0), MIB, delta=MIB // 5)
-        self.assertEqual(meter.rate(19.0 + WINDOW + 1), 0)
+        self.assertEqual(meter.rate(19.0 + RATE_WINDOW + 1), 0)
         self.assertAlmostEqual(meter.usual, MIB, delta=MIB // 5)
 
     def test_a_moment_is_no_measurement(self) -> None:

@@ -11,7 +11,7 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.healing import planner
 from dfs.metaserver.healing import scans as scanning
 from dfs.metaserver.healing.choice import CopyChoice
-from dfs.metaserver.healing.pending import JOB_SECONDS, Copy
+from dfs.metaserver.healing.pending import JOB_TIMEOUT, Copy
 from dfs.metaserver.healing.planner import MAX_CANDIDATES, Planner
 from dfs.metaserver.healing.unplaceable import ROUND_SECONDS
 from dfs.metaserver.placement.policy import NodeView
@@ -145,7 +145,7 @@ class PlannerTests(SynchronousTestCase):
         self.assertEqual((debt.chunks, debt.unplaceable), (3, 3))
         found = self.planner.state_of((1 << 48 | 1, 0), 1.0)
         self.assertEqual((found.healing, found.seconds), (Healing.ASIDE, ROUND_SECONDS - 1.0))
-        self.assertIn("no free space", str(found.words))
+        self.assertIn("no free space", str(found.parts))
         self.planner.node(view(6))
         self.assertEqual(self.heal(), 3)
         self.assertEqual(self.planner.debt().chunks, 0)
@@ -177,8 +177,8 @@ class PlannerTests(SynchronousTestCase):
         self.bench.store_file("a", 1, (1, 2, 3))
         self.begin(view(1, NodeState.DEAD), *map(view, range(2, 6)))
         (first,) = self.turn()
-        self.assertEqual(self.turn(JOB_SECONDS / 2), [])
-        late = JOB_SECONDS + 5
+        self.assertEqual(self.turn(JOB_TIMEOUT / 2), [])
+        late = JOB_TIMEOUT + 5
         self.turn(late)
         self.planner.plan(late + 120)
         (second,) = self.turn(late + 120)
@@ -235,7 +235,7 @@ class PlannerTests(SynchronousTestCase):
         self.begin(*(view(n, NodeState.DEAD) for n in (1, 2, 3)), view(4), view(5))
         self.assertEqual(self.turn(), [])
         self.assertEqual(self.planner.debt().lost, 1)
-        self.assertEqual(self.planner.state_of((1 << 48 | 1, 0), 0.0).words, ("no copy is left on a working disk",))
+        self.assertEqual(self.planner.state_of((1 << 48 | 1, 0), 0.0).parts, ("no copy is left on a working disk",))
         self.planner.node(view(2))
         self.assertEqual(self.heal(), 2)
 
@@ -244,12 +244,12 @@ class PlannerTests(SynchronousTestCase):
         self.bench.store_file("a", 1, (1, 2, 3))
         key = (1 << 48 | 1, 0)
         self.begin(view(1, NodeState.DEAD), *(view(n) for n in (2, 3, 4)))
-        self.assertEqual(self.planner.state_of(key, 0.0).words, ("scans are still running and may yet find it",))
+        self.assertEqual(self.planner.state_of(key, 0.0).parts, ("scans are still running and may yet find it",))
         (copy,) = self.turn()
         found = self.planner.state_of(key, 1.0)
         self.assertEqual(found.healing, Healing.COPYING)
-        self.assertEqual(found.words, ("a copy from ", copy.source, " to ", 4, " is under way"))
-        self.assertGreater(found.seconds, JOB_SECONDS - 1.0)
+        self.assertEqual(found.parts, ("a copy from ", copy.source, " to ", 4, " is under way"))
+        self.assertGreater(found.seconds, JOB_TIMEOUT - 1.0)
         self.planner.result(copy.job, False, 5.0)
         found = self.planner.state_of(key, 5.5)
         self.assertEqual((found.healing, found.seconds), (Healing.BACKING_OFF, 0.5))
@@ -286,7 +286,7 @@ class PlannerTests(SynchronousTestCase):
 
     def test_backlog_is_bounded(self) -> None:
         """With a backlog of eight the most urgent chunks are kept, and in the end all are healed."""
-        self.planner = Planner(random.Random(1).random, 1, max_backlog=8, max_looks=3)
+        self.planner = Planner(random.Random(1).random, 1, max_backlog=8, max_to_read=3)
         self.bench.store_file("two", 20, (1, 2, 3))
         self.bench.store_file("one", 2, (1, 4))
         self.begin(*map(view, range(1, 6)))

@@ -10,10 +10,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.healing import scans as scanning
 from dfs.metaserver.healing.balance import Balance, Load
-from dfs.metaserver.healing.drains import SCAN_AGAIN, Drains, Left
+from dfs.metaserver.healing.drains import RESCAN_INTERVAL, Drains, Left
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.planner import Planner
-from dfs.metaserver.healing.rate_limit import YIELD, RateLimit
+from dfs.metaserver.healing.rate_limit import MIN_SHARE_DIVISOR, RateLimit
 from dfs.metaserver.healing.streams import Streams
 from dfs.metaserver.healing.test.test_planner import GIB, view
 from dfs.metaserver.placement.policy import NodeView
@@ -280,7 +280,7 @@ class DrainTests(SynchronousTestCase):
         self.assertEqual(self.drains.left(1), Left(1, 6))
         self.assertEqual(self.drains.due(2.0, False), [])
         self.assertEqual(self.drains.due(2.0, True), [1])
-        self.assertEqual(self.drains.due(SCAN_AGAIN, False), [1])
+        self.assertEqual(self.drains.due(RESCAN_INTERVAL, False), [1])
         self.assertEqual(self.drains.rate(1, 5.0), 1)
 
     def test_ended(self) -> None:
@@ -337,7 +337,7 @@ class PaceTests(MoveCase):
         """Moves get what clients leave of a node's rate, all of it where they are idle, and never less than a share."""
         pace = RateLimit(node_rate=8 * MIB)
         told = [pace.rate_of(client_rate) // MIB for client_rate in (0, MIB, 2 * MIB, 7 * MIB, 100 * MIB)]
-        self.assertEqual(told, [8, 7, 6, 8 // YIELD, 8 // YIELD])
+        self.assertEqual(told, [8, 7, 6, 8 // MIN_SHARE_DIVISOR, 8 // MIN_SHARE_DIVISOR])
         self.assertEqual(RateLimit().rate_of(5), 0)
 
     def test_clients_first(self) -> None:
@@ -346,7 +346,7 @@ class PaceTests(MoveCase):
         pace.began(1, 2, MIB * 3 // 2, 0.0)
         self.assertEqual(pace.wait(1, 0, 0.6), 0)
         pace.began(1, 2, MIB, 0.6)
-        self.assertGreater(pace.wait(1, MIB, 1.0 + 1 / YIELD), 0)
+        self.assertGreater(pace.wait(1, MIB, 1.0 + 1 / MIN_SHARE_DIVISOR), 0)
         self.assertEqual(self.streams_of_clients(2), 1)
 
     def test_last_copy_first(self) -> None:

@@ -35,8 +35,8 @@ class WalksTests(SynchronousTestCase):
         for each in chunks:
             self.walks.missed(BacklogEntry(each, urgency, urgency), self.nodes, urgency)
 
-    def next(self, room: int = WINDOW) -> Request | None:
-        return self.walks.next((), lambda queue: (room, WINDOW))
+    def next(self, free_slots: int = WINDOW) -> Request | None:
+        return self.walks.next((), lambda queue: (free_slots, WINDOW))
 
     def test_just_before(self) -> None:
         """A walk that goes on after it meets that very chunk next."""
@@ -143,7 +143,7 @@ class WindowTests(SynchronousTestCase):
             wanted = 2 if index % 5 == 0 else 3
             nodes = (1 + index % 2, *chance.sample(range(3, 11), wanted - 1))
             self.table.chunks[1, index] = chunk(index, *nodes, wanted=wanted)
-        self.planner = Planner(random.Random(1).random, 1 << 32, max_backlog=WINDOW, max_looks=WINDOW)
+        self.planner = Planner(random.Random(1).random, 1 << 32, max_backlog=WINDOW, max_to_read=WINDOW)
         for number in range(1, 11):
             self.planner.node(view(number))
         for number in DEAD:
@@ -313,7 +313,7 @@ class BacklogTests(SynchronousTestCase):
         backlog = Backlog(2)
         self.assertIsNone(backlog.put((1, 0), chunk(0, 3, 4), 2, 2))
         self.assertIsNone(backlog.put((1, 1), chunk(1, 3, 4), 2, 2))
-        self.assertEqual((backlog.room(1), backlog.room(2)), ((2, 2), (0, 2)))
+        self.assertEqual((backlog.free_slots(1), backlog.free_slots(2)), ((2, 2), (0, 2)))
         turned_away = backlog.put((1, 2), chunk(2, 3, 4), 2, 2)
         made_way = backlog.put((1, 3), chunk(3, 3), 1, 1)
         assert turned_away is not None and made_way is not None

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver.healing.stale import (
     MAX_ORDERED,
     MAX_WAITING,
-    ORDER_SECONDS,
+    ORDER_TIMEOUT,
     PAGE,
     Stale,
     StaleReplicas,
@@ -62,8 +62,8 @@ class QueueTests(SynchronousTestCase):
         self.assertEqual((order.job, order.stale, order.committed), (100, stale(), 5))
         self.found.offer(stale())
         self.assertEqual(self.found.receive([(stale(), copies(1, 2, 3))], VIEWS, 1.0), [])
-        self.found.expire(ORDER_SECONDS)
-        self.assertEqual(len(self.found.receive([(stale(), copies(1, 2, 3))], VIEWS, ORDER_SECONDS)), 1)
+        self.found.expire(ORDER_TIMEOUT)
+        self.assertEqual(len(self.found.receive([(stale(), copies(1, 2, 3))], VIEWS, ORDER_TIMEOUT)), 1)
         self.assertEqual((self.found.ended(101), self.found.ended(101)), (stale(), None))
 
     def test_waits_for_the_inventory(self) -> None:

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.rate_limit import RateLimit
-from dfs.metaserver.healing.streams import QUICK, Streams, first_streams
+from dfs.metaserver.healing.streams import QUICK_SECONDS, Streams, first_streams
 
 CHUNK: Any = SimpleNamespace(length=1, nodes=(1,))
 TARGET: Any = SimpleNamespace(number=2, clients=0)
@@ -32,14 +32,14 @@ class StreamsTests(SynchronousTestCase):
 
     def test_follows_the_pace(self) -> None:
         """Quick copies allow more at once, up to a bound.  Slow and failed ones take that back."""
-        for setback in (QUICK + 1, None):
-            counts = [self.round_of(QUICK) for _ in range(10)]
+        for setback in (QUICK_SECONDS + 1, None):
+            counts = [self.round_of(QUICK_SECONDS) for _ in range(10)]
             self.assertEqual((counts[0], counts[-1], sorted(counts)), (8, 48, counts))
             self.assertEqual([self.round_of(setback), self.round_of(setback)], [48, 8])
 
     def test_clients(self) -> None:
         """A node that serves clients takes part in half as many copies, however quick they are."""
-        counts = [self.round_of(QUICK, SimpleNamespace(number=2, clients=1)) for _ in range(50)]
+        counts = [self.round_of(QUICK_SECONDS, SimpleNamespace(number=2, clients=1)) for _ in range(50)]
         self.assertEqual(counts[-1], 24)
 
     def test_room_for_clients(self) -> None:

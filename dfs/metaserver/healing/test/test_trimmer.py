@@ -10,7 +10,7 @@ from dfs.metaserver.apply.answers import Retired
 from dfs.metaserver.apply.test.test_trims import RetiringCase
 from dfs.metaserver.healing import trimmer as trimming
 from dfs.metaserver.healing.test.test_planner import view
-from dfs.metaserver.healing.trimmer import RETRY_SECONDS, SCAN_SECONDS, STEP_SECONDS, Order, Trimmer, Verify, retirement
+from dfs.metaserver.healing.trimmer import RETRY_SECONDS, SCAN_SECONDS, STEP_TIMEOUT, Order, Trimmer, Verify, retirement
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.test.bench import CHUNK
 from dfs.protocol.values import NodeState
@@ -112,7 +112,7 @@ class TrimmerTests(RetiringCase):
         """What is not read within its time is given up, and an answer that comes late says nothing any more (S12)."""
         verifies = self.begin()
         self.trimmer.verified(verifies[0].job, True)
-        self.trimmer.expire(STEP_SECONDS)
+        self.trimmer.expire(STEP_TIMEOUT)
         self.assertEqual(self.trimmer.busy(), 0)
         for verify in verifies[1:]:
             self.trimmer.verified(verify.job, True)

@@ -27,7 +27,7 @@ class AsideCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.patch(scanning, "PAGE", 4)
         self.table = Table()
-        self.planner = Planner(random.Random(1).random, 1 << 32, max_backlog=WINDOW, max_looks=WINDOW)
+        self.planner = Planner(random.Random(1).random, 1 << 32, max_backlog=WINDOW, max_to_read=WINDOW)
 
     def begin(self, full: tuple[int, ...] = ()) -> None:
         for number in range(1, 11):
@@ -77,7 +77,7 @@ class StandStillTests(AsideCase):
         self.heal()
         for key, each in self.table.chunks.items():
             found = self.planner.state_of(key, 50.0, each)
-            self.assertEqual((found.healing, found.words), (Healing.ASIDE, ("no copy is left on a working disk",)))
+            self.assertEqual((found.healing, found.parts), (Healing.ASIDE, ("no copy is left on a working disk",)))
 
     def test_those_without_a_place_first(self) -> None:
         """S13: the same behind chunks that lie on all nodes with room; more urgent they may be, they are waited for by

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.healing.verifications import MAX_HINTS, SECONDS, Verifications
+from dfs.metaserver.healing.verifications import MAX_HINTS, VERIFY_TIMEOUT, Verifications
 
 
 class VerificationTests(SynchronousTestCase):
@@ -24,7 +24,7 @@ class VerificationTests(SynchronousTestCase):
     def test_asked_once(self) -> None:
         """A replica is asked for once, and again when nothing was heard for long (S12)."""
         verifications = Verifications(1)
-        asked = [verifications.ask(1, (1, 0, 1), True, now) for now in (0.0, 1.0, SECONDS, SECONDS + 1.0)]
+        asked = [verifications.ask(1, (1, 0, 1), True, now) for now in (0.0, 1.0, VERIFY_TIMEOUT, VERIFY_TIMEOUT + 1.0)]
         self.assertEqual(asked, [1, None, 2, None])
         verifications.forget(1)
-        self.assertTrue(verifications.ask(1, (1, 0, 1), True, SECONDS + 2.0))
+        self.assertTrue(verifications.ask(1, (1, 0, 1), True, VERIFY_TIMEOUT + 2.0))

@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.leader import conversions
-from dfs.metaserver.leader.conversions import SOONEST, Conversions
+from dfs.metaserver.leader.conversions import MIN_REVIEW_PAUSE, Conversions
 
 
 class CountingTests(SynchronousTestCase):
@@ -16,9 +16,9 @@ class CountingTests(SynchronousTestCase):
 
     def assert_counts_until_reviewed(self):
         self.assertTrue(self.state.is_counting)
-        self.state.begin_review_if_due(SOONEST)
+        self.state.begin_review_if_due(MIN_REVIEW_PAUSE)
         self.assertTrue(self.state.is_counting)
-        self.state.end_review(SOONEST)
+        self.state.end_review(MIN_REVIEW_PAUSE)
         self.assertFalse(self.state.is_counting)
 
     def test_missed_events(self):
@@ -43,5 +43,5 @@ class RestoringTests(SynchronousTestCase):
         state.restoring((7, 0))
         state.restore_again_if_due(1.0)
         self.assertFalse(state.doubtful)
-        state.restore_again_if_due(conversions.RESTORE_AGAIN)
+        state.restore_again_if_due(conversions.RESTORE_INTERVAL)
         self.assertEqual((list(state.doubtful), state.unrestored), ([(7, 0)], set()))

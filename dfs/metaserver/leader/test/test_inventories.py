@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.leader.inventories import EVERY, EVERY_IDLE, FIRST_PLACE, QUIET, SETTLING, InventoryTurns
+from dfs.metaserver.leader.inventories import (
+    FIRST_PLACE,
+    IDLE_INTERVAL,
+    INTERVAL,
+    QUIET_SECONDS,
+    SETTLE_TIMEOUT,
+    InventoryTurns,
+)
 from dfs.metaserver.tables.schema import LAST_PLACE
 
 NODES = (1, 2, 3)
@@ -37,13 +44,13 @@ class TurnsCase(SynchronousTestCase):
 class AskTests(TurnsCase):
     def test_idle_node(self) -> None:
         """A node that agreed with the record is spared until it changes, may hold garbage, or a long time is over."""
-        for number, later, may_hold_garbage in ((7, 0, False), (8, 0, False), (8, EVERY_IDLE, False), (8, 0, True)):
-            self.now += EVERY + later
+        for number, later, may_hold_garbage in ((7, 0, False), (8, 0, False), (8, IDLE_INTERVAL, False), (8, 0, True)):
+            self.now += INTERVAL + later
             if may_hold_garbage:
                 self.turns.due_by(self.now)
             self.assertTrue(self.turns.ask(1, self.now, number))
             self.send(1)
-            self.now += EVERY
+            self.now += INTERVAL
             self.assertFalse(self.turns.ask(1, self.now, number))
 
     def test_rest(self) -> None:
@@ -61,7 +68,7 @@ class AskTests(TurnsCase):
         """A node whose inventory is whole may delete, and is asked again much later."""
         self.assertTrue(self.turns.may_delete(1))
         self.assertFalse(self.ask(1))
-        self.now += EVERY
+        self.now += INTERVAL
         self.assertTrue(self.ask(1))
 
     def test_connection_broke(self) -> None:
@@ -108,7 +115,7 @@ class RecoveredTests(TurnsCase):
         self.turns.recovered(self.now)
         self.assertFalse(self.ask(1), "it is not quiet")
         self.assertFalse(self.is_settled() or self.turns.may_delete(1))
-        self.now += QUIET
+        self.now += QUIET_SECONDS
         for node in NODES:
             self.assertFalse(self.is_settled())
             self.assertTrue(self.ask(node))
@@ -120,7 +127,7 @@ class RecoveredTests(TurnsCase):
         self.turns.wanted(1)
         self.assertTrue(self.ask(1))
         self.turns.recovered(self.now)
-        self.now += QUIET
+        self.now += QUIET_SECONDS
         self.assertFalse(self.ask(2))
         self.send(1)
         self.assertTrue(self.ask(1))
@@ -128,5 +135,5 @@ class RecoveredTests(TurnsCase):
     def test_not_without_end(self) -> None:
         """A node that never answers delays healing for a limited time (S12)."""
         self.turns.recovered(self.now)
-        self.now += QUIET + SETTLING
+        self.now += QUIET_SECONDS + SETTLE_TIMEOUT
         self.assertTrue(self.is_settled())

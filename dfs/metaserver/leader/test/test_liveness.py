@@ -80,14 +80,14 @@ class LivenessTests(SynchronousTestCase):
     def test_own_stall_counts_against_nobody(self) -> None:
         """After this process stood still every node has the time that was left (S02)."""
         self.liveness.registered(1, ONE, 0.0)
-        self.liveness.next_look(5.0)
-        self.assertEqual(self.liveness.look(45.0), 40.0)
+        self.liveness.next_check(5.0)
+        self.assertEqual(self.liveness.begin_check(45.0), 40.0)
         self.assertEqual(self.liveness.newly_dead(69.9), ())
         self.assertEqual(self.liveness.newly_dead(70.0), (1,))
-        self.liveness.next_look(71.0)
-        self.assertEqual(self.liveness.look(71.0 + GRACE), 0.0)
-        self.liveness.next_look(31.0)
-        self.assertEqual(self.liveness.look(71.0), 40.0)
+        self.liveness.next_check(71.0)
+        self.assertEqual(self.liveness.begin_check(71.0 + GRACE), 0.0)
+        self.liveness.next_check(31.0)
+        self.assertEqual(self.liveness.begin_check(71.0), 40.0)
         self.assertEqual(self.liveness.newly_dead(100.9), ())
         self.assertEqual(self.liveness.newly_dead(101.0), (1,))
 

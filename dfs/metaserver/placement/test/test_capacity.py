@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.placement.capacity import most_that_fits, shortfall
+from dfs.metaserver.placement.capacity import max_file_size, shortfall
 from dfs.protocol.redundancy import Scheme
 
 GB = 10**9
@@ -10,7 +10,7 @@ GB = 10**9
 
 class RoomTests(SynchronousTestCase):
     def fits(self, scheme, *free):
-        return round(most_that_fits(scheme, 2, [each * GB for each in free]) / GB, 1)
+        return round(max_file_size(scheme, 2, [each * GB for each in free]) / GB, 1)
 
     def test_equal_disks(self):
         """Copies hold as much as one disk, and shards as much as the disks of their data."""

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.placement.policy import NodePool, NodeView, has_room
+from dfs.metaserver.placement.policy import NodePool, NodeView, has_free_space
 from dfs.protocol.values import MAX_CHUNK_SIZE, NodeState
 
 GIB = 1 << 30
@@ -31,7 +31,7 @@ def place(
     need: int = MAX_CHUNK_SIZE,
 ) -> tuple[int, ...]:
     """One choice among the nodes that have room for ``need`` bytes."""
-    return NodePool(node for node in nodes if has_room(node, need)).draw(count, exclude, draw, racks)
+    return NodePool(node for node in nodes if has_free_space(node, need)).draw(count, exclude, draw, racks)
 
 
 views = st.builds(

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.test.test_policy import place
-from dfs.metaserver.requests.explain import judge, lack
+from dfs.metaserver.requests.explain import lack, node_verdicts
 from dfs.metaserver.tables.queries import ChunkCopies
 from dfs.protocol.messages import Verdict
 from dfs.protocol.values import NodeState
@@ -29,7 +29,9 @@ class ExplainTests(SynchronousTestCase):
     """A chunk on three of many nodes."""
 
     def verdicts(self, chunk: ChunkCopies, *views: NodeView) -> dict[str, Verdict]:
-        return {each.node: each for each in judge(chunk, {view.number: view for view in views}, lambda n: f"n{n}")}
+        return {
+            each.node: each for each in node_verdicts(chunk, {view.number: view for view in views}, lambda n: f"n{n}")
+        }
 
     def test_each_rule_is_named(self) -> None:
         """Who is refused is told the rule: dead, maintenance, drain, no room, rack, suspect."""

@@ -302,14 +302,14 @@ class HealthTests(SynchronousTestCase):
         leader, chunk = cluster.leader().term, cluster.chunks[0]
         assert leader is not None
         cluster.world.run_until(lambda: leader.inventories.may_delete(chunk.node))
-        look = leader.services.database.look
+        look = leader.services.database.read_stale
 
         async def restart_meanwhile(question: Any, *arguments: Any, **options: Any) -> Any:
             if question is inventory_diff.compare:
                 leader.inventories.registered(chunk.node, is_new_process=True)
             return await look(question, *arguments, **options)
 
-        self.patch(leader.services.database, "look", restart_meanwhile)
+        self.patch(leader.services.database, "read_stale", restart_meanwhile)
         cluster.world.run_until(_page(cluster, chunk.name, chunk.number))
         self.assertFalse(leader.inventories.may_delete(chunk.node))
 

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.cluster.members import Members
-from dfs.metaserver.requests.members import TOLD, MemberRequests
+from dfs.metaserver.requests.members import ANNOUNCE_SECONDS, MemberRequests
 from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import ChangeMember, MemberChange
 from dfs.raft.interfaces import RaftStatus
@@ -48,7 +48,7 @@ class RemovalTests(SynchronousTestCase):
         """S03: a member is not removed before chunk servers have heard of another one: they would report to nobody, and
         be dead."""
         self.members.changed({"meta-1": "h:1", "meta-2": "h:2"}, self.now)
-        self.now += TOLD - 1
+        self.now += ANNOUNCE_SECONDS - 1
         self.assertIn("meta-2", str(self.failureResultOf(self.remove(), Unavailable).value))
         self.assertEqual(self.raft.changes, [])
         self.members.changed({"meta-1": "h:1", "meta-2": "h:2", "meta-3": "h:3"}, self.now)

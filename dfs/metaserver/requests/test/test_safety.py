@@ -8,7 +8,7 @@ from twisted.internet.task import LoopingCall, deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.health import Losses
-from dfs.metaserver.background.warnings import REPORT_LASTS
+from dfs.metaserver.background.warnings import REPORT_LIFETIME
 from dfs.metaserver.leader import census as taker
 from dfs.metaserver.leader.pace import LONG_IDLE_INTERVAL
 from dfs.metaserver.tables import census, queries, schema
@@ -89,14 +89,14 @@ class CensusTests(SafetyCase):
         self.patch(census, "PAGE", 2)
         self.patch(taker, "PAGES", 1)
         database = self.cluster.leader().program._service.services.database
-        look = database.look
+        look = database.read_stale
 
         async def slowly(question, *arguments, **options):
             if question is taker.count_page:
                 await deferLater(self.cluster.leader().program._service.services.runtime.reactor, seconds)
             return await look(question, *arguments, **options)
 
-        self.patch(database, "look", slowly)
+        self.patch(database, "read_stale", slowly)
 
     def test_recount_is_waited_for(self):
         """A count of several steps is in the first answer after each change."""
@@ -158,7 +158,7 @@ class CensusTests(SafetyCase):
         """Store a file of many pages.  Returns the list of pages that are read, and a client that has not begun."""
         pages, count_page = [], census.count_page
         self.patch(taker, "count_page", lambda *words: pages.append(words[1]) or count_page(*words))
-        self.patch(taker, "WAIT", 0.0)
+        self.patch(taker, "RECOUNT_TIMEOUT", 0.0)
         self.patch(census, "PAGE", 1)
         self.do(self.fs.upload(bytes(120 << 16), "box/a", chunk_size=1 << 16))
         services = self.cluster.leader().program._service.services
@@ -224,7 +224,7 @@ class CensusTests(SafetyCase):
         """It is counted in steps, and anew only for a client that asks for that.  Until then the count has an age."""
         self.patch(census, "PAGE", 3)
         self.patch(taker, "PAGES", 1)
-        self.patch(taker, "WAIT", 0.0)
+        self.patch(taker, "RECOUNT_TIMEOUT", 0.0)
         self.do(self.fs.folders.set_redundancy("coded/", Scheme(2, 2)))
         for number in range(4):
             self.store(f"box/{number}")
@@ -297,7 +297,7 @@ class LabelTests(SafetyCase):
         self.do(self.fs.operator.change("chunk-1", NodeChange.REMOVE))
         self.wait(30)
         database = self.cluster.leader().program._service.services.database
-        self.assertEqual(self.do(database.look(schema.LABELS.page, 10)), [])
+        self.assertEqual(self.do(database.read_stale(schema.LABELS.page, 10)), [])
 
     def test_whose_label_counts(self):
         """That of the machine where the disk runs; what is remembered of an absent disk only fills a gap."""
@@ -376,5 +376,5 @@ class LabelTests(SafetyCase):
         host = self.report(unused=(UnusedFolder("/mnt/b", "/mnt/b cannot be written"),))
         (problem,) = self.health().problems
         self.assertEqual((problem.kind, problem.subject), ("unused-folder", f"{host}:/mnt/b"))
-        self.wait(REPORT_LASTS + LONG_IDLE_INTERVAL + 5)  # an idle leader looks at its alarms seldom
+        self.wait(REPORT_LIFETIME + LONG_IDLE_INTERVAL + 5)  # an idle leader looks at its alarms seldom
         self.assertEqual(self.health().problems, ())

@@ -130,7 +130,7 @@ class UploadingTests(SynchronousTestCase):
         term = cluster.leader().term
         assert term is not None
         for chunk in cluster.chunks:
-            chunk.free = term.services.roster.marks(term.services.roster.entry(chunk.node)).uploads + CHUNK_SIZE
+            chunk.free = term.services.roster.watermarks(term.services.roster.entry(chunk.node)).uploads + CHUNK_SIZE
         cluster.world.run(1.0)
         first = granted.placements[0]
         request = m.ReplaceChunk(cluster.operation(), granted.file_id, 1, 0, first.generation, (first.targets[0].name,))
@@ -154,7 +154,7 @@ class UploadingTests(SynchronousTestCase):
         term = cluster.leader().term
         assert term is not None
         self.successResultOf(Deferred.fromCoroutine(failure_detector.round(term)))
-        term.liveness.next_look(term.services.seconds() - 1000.0)  # as if it had been due that long ago
+        term.liveness.next_check(term.services.seconds() - 1000.0)  # as if it had been due that long ago
         for node in term.liveness._nodes.values():
             node.heard -= 1000.0
         self.successResultOf(Deferred.fromCoroutine(failure_detector.round(term)))

@@ -39,7 +39,7 @@ from typing import NamedTuple
 
 from attrs import frozen
 
-from dfs.metaserver.placement.replication import Stand, retirement_refusal
+from dfs.metaserver.placement.replication import RecordedReplica, retirement_refusal
 from dfs.metaserver.test.models import exploring
 from dfs.metaserver.test.models.exploring import Explored
 from dfs.protocol.messages import DurableReplica, Removal, RemovalKind, Survivor
@@ -252,13 +252,13 @@ def _switched(world: World, rules: Rules, form: Pairs | str) -> World:
 def _retired(world: World, rules: Rules, goes: int, number: int, survivors: Pairs) -> World:
     """RetireReplicas of one replica, as apply judges it; then the order of the one who proposed it."""
     recorded = {
-        node: Stand(world.recorded[node], not (rules.leaving_not_counted and world.leaving[node]))
+        node: RecordedReplica(world.recorded[node], not (rules.leaving_not_counted and world.leaving[node]))
         for node in NODES
         if world.recorded[node]
     }
     durable = tuple(DurableReplica(NodeNumber(node), each) for node, each in survivors)
     if not rules.rechecked_in_apply:
-        recorded = {node: Stand(each, True) for node, each in (*survivors, (goes, number))}
+        recorded = {node: RecordedReplica(each, True) for node, each in (*survivors, (goes, number))}
     if world.is_coded or retirement_refusal(goes, number, durable, recorded, WANTED if rules.survivors_counted else 0):
         return world
     after = world._replace(
