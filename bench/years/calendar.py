@@ -17,7 +17,7 @@ import struct
 import time
 from collections import Counter
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 from weakref import WeakKeyDictionary
 
 from attrs import evolve
@@ -93,6 +93,7 @@ def install(folder: str) -> None:
     from dfs.metaserver.apply import machine
     from dfs.metaserver.background import leadership
     from dfs.metaserver.leader import inventories
+    from dfs.metaserver.leader.periodic_job import PeriodicJob
     from dfs.protocol.connecting.control_pool import ControlConnections
 
     async def obey(leader: Leader) -> bool:
@@ -131,7 +132,7 @@ def install(folder: str) -> None:
     machine.MAX_IDLE_MS = 1000 * DAY * 1000
     ended.REMEMBER_SECONDS = SHORT_PERIOD
     inventories.INTERVAL = SHORT_PERIOD
-    leadership.JOBS["calendar"] = 0.1, obey
+    leadership.JOBS[cast(PeriodicJob, "calendar")] = leadership.JobSpec(0.1, obey)
     _shrink_caches()
 
 

@@ -6,6 +6,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import SetClock
 from dfs.metaserver.apply.machine import MAX_IDLE_MS
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.tables import clock
 from dfs.metaserver.tables.history import present_stamp
 from dfs.protocol.messages import ProblemKind
@@ -33,7 +34,7 @@ async def set_clock(leader: Leader) -> bool:
         offset_ms = max(1, command.wall_ms - leader.now_ms())
         if not head.wall_offset_ms or abs(offset_ms - head.wall_offset_ms) > MAX_DRIFT_MS:
             await leader.services.database.propose(command, Changed)
-            leader.wake("clock")
+            leader.wake(PeriodicJob.CLOCK)
     return False
 
 

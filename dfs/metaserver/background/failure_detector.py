@@ -10,6 +10,7 @@ from twisted.logger import Logger
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import NodeDied
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.protocol.values import NodeState
 
 _log = Logger()
@@ -45,5 +46,5 @@ def _schedule_next_check(leader: Leader) -> None:
     now = leader.services.seconds()
     may_sleep = leader.pace.is_slow and not leader.liveness.may_become_suspect(now + IDLE_INTERVAL)
     interval = IDLE_INTERVAL if may_sleep else INTERVAL
-    leader.periodic["failure detector"].slow_down(interval)
+    leader.periodic[PeriodicJob.FAILURE_DETECTOR].slow_down(interval)
     leader.liveness.next_check(now + interval)

@@ -16,7 +16,7 @@ from dfs.protocol.messages.mirrors import RESTORED, MirrorLag, waiting
 from dfs.runtime.units import format_duration
 
 LATE_MS = 300_000  # that events may wait for their target
-KINDS = ProblemKind.MIRROR, ProblemKind.EVENTS_LATE, ProblemKind.EVENTS_LOST
+ALARMS = ProblemKind.MIRROR, ProblemKind.EVENTS_LATE, ProblemKind.EVENTS_LOST
 
 
 async def round(leader: Leader) -> bool:

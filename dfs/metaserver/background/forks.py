@@ -105,4 +105,6 @@ def _counted(number: int, wording: str) -> str:
 
 
 def _time(wording: str, wall_ms: int) -> str:
-    return f"{wording} {datetime.fromtimestamp(wall_ms / 1000, UTC).astimezone():%Y-%m-%d %H:%M:%S %Z}" if wall_ms else ""
+    return (
+        f"{wording} {datetime.fromtimestamp(wall_ms / 1000, UTC).astimezone():%Y-%m-%d %H:%M:%S %Z}" if wall_ms else ""
+    )

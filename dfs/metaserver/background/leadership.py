@@ -15,6 +15,7 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any
 
+from attrs import evolve, frozen
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
@@ -46,6 +47,7 @@ from dfs.metaserver.cluster.identity import members as pinned_members
 from dfs.metaserver.leader import read_only
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic import Periodic
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.services import Services
 from dfs.protocol.errors import DFSError
 from dfs.protocol.messages import ProblemKind
@@ -58,51 +60,85 @@ LOAD_RETRY_DELAY = 0.2  # seconds after a try to load that failed
 
 Round = Callable[[Leader], Coroutine[Any, Any, bool]]
 
-#: The periodic jobs by name: seconds between rounds, and the round, which says whether more is waiting.
-JOBS: dict[str, tuple[float, Round]] = {
-    "forks": (1.0, forks.round),
-    "table changes": (0.2, table_changes.round),
-    "failure detector": (failure_detector.INTERVAL, failure_detector.round),
-    "repair": (0.2, repair.round),
-    "garbage": (0.5, garbage.round),
-    "trims": (0.5, trims.round),
-    "coding": (0.2, conversion.round),
-    "walk": (0.2, walk.round),
-    "sweep": (2.0, sweep.round),
-    "node admin": (0.5, node_admin.round),
-    "warnings": (2.0, warnings.round),
-    "census": (0.2, lambda leader: leader.census.step()),
-    "events": (2.0, housekeeping.record_events),
-    "space samples": (2.0, housekeeping.record_space),
-    "expired uploads": (1.0, housekeeping.expire_uploads),
-    "multipart uploads": (5.0, housekeeping.end_multiparts),
-    "reserved ids": (5.0, housekeeping.close_ranges),
-    "deleted files": (1.0, housekeeping.purge_trash),
-    "usage": (10.0, folders.count_names),
-    "rows of names": (10.0, folders.copy_files),
-    "folder renames": (10.0, folders.continue_renames),
-    "expired files": (10.0, expiry.expire_files),
-    "history": (5.0, folders.maintain_history),
-    "feed readers": (5.0, feed_readers.round),
-    "room": (1.0, space.round),
-    "user keys": (2.0, user_keys.round),
-    "cluster time": (1.0, clock.advance_time),
-    "clock": (60.0, clock.check_clock),
-    "member identities": (2.0, lambda leader: leader.services.identities.pin(leader.services.database)),
-    "feature level": (1.0, housekeeping.agree_on_level),
-    "state check": (5.0, lambda leader: leader.state_check.compare()),
-    "disk space": (disk_space.INTERVAL, housekeeping.watch_disk_space),
-    "pace": (1.0, housekeeping.set_pace),
-}
 
-WATCHING = ("failure detector", "disk space")
-"""The jobs that notice failures, of which no command or request tells.  The pace does not slow them down."""
+@frozen
+class JobSpec:
+    """Describes one periodic job of the leader: what it does, how often, and which alarms it owns.
 
-MAX_INTERVALS = {
-    "cluster time": IDLE_TEMPO,  # a round must fall into own_disk.AWAKE after each probe
-    "pace": IDLE_TEMPO,  # it speeds the others up when one of them has found work
+    :ivar interval: seconds between two rounds.
+    :ivar round: does what is due, and returns whether more work is waiting.
+    :ivar alarms: the kinds that the job raises.  They are cleared when the leadership ends.
+    :ivar max_interval: seconds, up to which an idle leader may slow the job down.
+    :ivar detects_failures: the job notices what no command or request reports, so an idle leader does not slow it down.
+    :ivar runs_read_only: the job only keeps the leader's own state up to date, so `dfs serve --read-only` runs it too.
+    """
+
+    interval: float
+    round: Round
+    alarms: tuple[ProblemKind, ...] = ()
+    max_interval: float = math.inf
+    detects_failures: bool = False
+    runs_read_only: bool = False
+
+
+JOBS: dict[PeriodicJob, JobSpec] = {
+    PeriodicJob.FORKS: JobSpec(1.0, forks.round, alarms=(ProblemKind.FORKED,)),
+    PeriodicJob.TABLE_CHANGES: JobSpec(0.2, table_changes.round, runs_read_only=True),
+    PeriodicJob.FAILURE_DETECTOR: JobSpec(
+        failure_detector.INTERVAL, failure_detector.round, detects_failures=True, runs_read_only=True
+    ),
+    PeriodicJob.REPAIR: JobSpec(0.2, repair.round),
+    PeriodicJob.GARBAGE: JobSpec(0.5, garbage.round),
+    PeriodicJob.TRIMS: JobSpec(0.5, trims.round),
+    PeriodicJob.CONVERSION: JobSpec(0.2, conversion.round),
+    PeriodicJob.WALK: JobSpec(0.2, walk.round),
+    PeriodicJob.SWEEP: JobSpec(2.0, sweep.round),
+    PeriodicJob.NODE_ADMIN: JobSpec(0.5, node_admin.round),
+    PeriodicJob.WARNINGS: JobSpec(2.0, warnings.round, alarms=warnings.ALARMS),
+    PeriodicJob.CENSUS: JobSpec(0.2, lambda leader: leader.census.step(), runs_read_only=True),
+    PeriodicJob.EVENTS: JobSpec(2.0, housekeeping.record_events),
+    PeriodicJob.SPACE_SAMPLES: JobSpec(2.0, housekeeping.record_space),
+    PeriodicJob.EXPIRED_UPLOADS: JobSpec(1.0, housekeeping.expire_uploads),
+    PeriodicJob.MULTIPART_UPLOADS: JobSpec(5.0, housekeeping.end_multiparts),
+    PeriodicJob.RESERVED_IDS: JobSpec(5.0, housekeeping.close_ranges),
+    PeriodicJob.DELETED_FILES: JobSpec(1.0, housekeeping.purge_trash),
+    PeriodicJob.USAGE: JobSpec(10.0, folders.count_names),
+    PeriodicJob.NAME_ROWS: JobSpec(10.0, folders.copy_files),
+    PeriodicJob.FOLDER_RENAMES: JobSpec(10.0, folders.continue_renames),
+    PeriodicJob.EXPIRED_FILES: JobSpec(10.0, expiry.expire_files),
+    PeriodicJob.HISTORY: JobSpec(5.0, folders.maintain_history),
+    PeriodicJob.FEED_READERS: JobSpec(5.0, feed_readers.round, alarms=feed_readers.ALARMS),
+    PeriodicJob.TRASH_FOR_SPACE: JobSpec(1.0, space.round),
+    PeriodicJob.USER_KEYS: JobSpec(2.0, user_keys.round),
+    # A round must fall into own_disk.AWAKE_SECONDS after each probe.
+    PeriodicJob.CLUSTER_TIME: JobSpec(1.0, clock.advance_time, max_interval=IDLE_TEMPO, runs_read_only=True),
+    PeriodicJob.CLOCK: JobSpec(60.0, clock.check_clock, alarms=(ProblemKind.CLOCK,)),
+    PeriodicJob.MEMBER_IDENTITIES: JobSpec(
+        2.0, lambda leader: leader.services.identities.pin(leader.services.database)
+    ),
+    PeriodicJob.FEATURE_LEVEL: JobSpec(1.0, housekeeping.agree_on_level),
+    # Its alarm, METADATA_DIFFERS, is not listed, so it outlasts the leadership.
+    PeriodicJob.STATE_CHECK: JobSpec(5.0, lambda leader: leader.state_check.compare()),
+    PeriodicJob.DISK_SPACE: JobSpec(
+        disk_space.INTERVAL,
+        housekeeping.watch_disk_space,
+        alarms=(ProblemKind.METADATA_READ_ONLY,),
+        detects_failures=True,
+    ),
+    # It speeds the other jobs up when one of them has found work.
+    PeriodicJob.PACE: JobSpec(1.0, housekeeping.set_pace, max_interval=IDLE_TEMPO),
 }
-"""Seconds, for the jobs that may not slow down as far as the others."""
+"""One row for each job, in the order in which they start."""
+
+
+async def _do_nothing(leader: Leader) -> bool:
+    return False
+
+
+def _when_read_only(spec: JobSpec) -> JobSpec:
+    """The job as `dfs serve --read-only` runs it.  Most jobs do nothing there, but all exist so that they can be
+    woken."""
+    return spec if spec.runs_read_only else evolve(spec, interval=3600.0, round=_do_nothing)
 
 
 class Leadership:
@@ -114,12 +150,12 @@ class Leadership:
 
     def __init__(self, services: Services, term: int) -> None:
         self.leader = Leader(services, term)
-        self.leader.periodic = {
-            name: Periodic(services.runtime.reactor, name, interval, partial(round, self.leader))
-            for name, (interval, round) in (read_only.jobs(JOBS) if services.config.is_read_only else JOBS).items()
-        }
+        for name, usual in JOBS.items():
+            spec = _when_read_only(usual) if services.config.is_read_only else usual
+            job = Periodic(services.runtime.reactor, str(name), spec.interval, partial(spec.round, self.leader))
+            self.leader.periodic[name] = job
         self.leader.pace.jobs = {
-            job: MAX_INTERVALS.get(name, math.inf) for name, job in self.leader.periodic.items() if name not in WATCHING
+            self.leader.periodic[name]: spec.max_interval for name, spec in JOBS.items() if not spec.detects_failures
         }
         self._loading: Deferred[None] | None = None
 
@@ -133,9 +169,9 @@ class Leadership:
         for job in self.leader.periodic.values():
             job.stop()
         self.leader.pace.jobs = {}  # the database keeps the pace, and must not keep the leader
-        kinds = *feed_readers.KINDS, ProblemKind.CLOCK, ProblemKind.METADATA_READ_ONLY, ProblemKind.FORKED
-        for kind in (*warnings.FINDERS, *kinds, ProblemKind.HALF_MOVED):
-            self.leader.services.alarms.replace(kind, {})  # the next leader raises its own
+        for spec in JOBS.values():
+            for kind in spec.alarms:
+                self.leader.services.alarms.replace(kind, {})  # the next leader raises its own
         if self._loading is not None:
             self._loading.cancel()
 

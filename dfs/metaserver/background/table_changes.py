@@ -5,6 +5,7 @@ from __future__ import annotations
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.files.uploads import RECOVERED
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import NodeAdminRecord, NodeRecord, Standing
 from dfs.metaserver.tables.transaction import (
@@ -44,7 +45,7 @@ async def round(leader: Leader) -> bool:
     leader.followed = applied
     leader.is_current = True
     if events:
-        leader.wake("repair")
+        leader.wake(PeriodicJob.REPAIR)
     return False
 
 

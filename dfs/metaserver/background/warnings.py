@@ -109,3 +109,5 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.SPLIT_BRAIN: _split_brains,
 }
 """Each gives the sentences of its kind of alarm, by subject."""
+
+ALARMS = (*FINDERS, ProblemKind.HALF_MOVED)

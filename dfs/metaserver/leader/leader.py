@@ -45,6 +45,7 @@ from dfs.metaserver.leader.leases import LeaseTable
 from dfs.metaserver.leader.liveness import Liveness
 from dfs.metaserver.leader.pace import Pace
 from dfs.metaserver.leader.periodic import Periodic
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.leader.reserved_ids import ReservedIds
 from dfs.metaserver.leader.space import ReturningSpace
 from dfs.metaserver.placement.policy import NodeView
@@ -163,7 +164,7 @@ class Leader:
         database.check_space = self.disk_space.check
         services.clock.is_held = lambda: space.is_read_only  # it outlives the leader, so it must not hold `self`
         self.state_check = StateCheck(config.node, services.machine, database, peers, members, services.alarms)
-        self.periodic: dict[str, Periodic] = {}
+        self.periodic: dict[PeriodicJob, Periodic] = {}
         self.pace = Pace(services.seconds)
         database.on_proposal = self.pace.note_activity
         self._states: dict[int, NodeState] = {}
@@ -199,16 +200,16 @@ class Leader:
         if with_evidence(forks := machine.lineage_record.forks, machine.lineage, evidence) != forks:
             await self.services.database.propose(ReportWitness(evidence), Changed)
             self.check()
-            self.wake("forks")
+            self.wake(PeriodicJob.FORKS)
 
     # ---- periodic jobs
 
-    def wake(self, job: str) -> None:
+    def wake(self, job: PeriodicJob) -> None:
         """Something is due for this periodic job: its next round begins at once."""
         self.pace.note_activity()
         self.periodic[job].wake()
 
-    async def run(self, job: str) -> None:
+    async def run(self, job: PeriodicJob) -> None:
         """Do a round of this periodic job now, and wait for its end.  Raises what the round raises."""
         self.check()  # the round of a former leader would leave alarms that nothing ends
         await self.periodic[job].run()
@@ -354,7 +355,7 @@ class Leader:
             _log.info("{node} is now {state}", node=entry.record.name, state=state.name.lower())
         if state is NodeState.DEAD and former is not NodeState.DEAD:
             self._node_gone(number)
-            self.wake("repair")
+            self.wake(PeriodicJob.REPAIR)
 
     def node_removed(self, number: int) -> None:
         """Forget a chunk server that was removed from the cluster."""

@@ -7,24 +7,16 @@ it was copied from (see also dfs.metaserver.cluster.members).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Mapping
 from datetime import datetime
-from typing import Any
 
 from dfs.metaserver.apply.answers import Changed, NodeRegistered
 from dfs.metaserver.apply.commands import EndMaintenance, NodeDied, RegisterNode
-from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import NodeRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.messages import table
-
-Round = Callable[[Leader], Coroutine[Any, Any, bool]]
-
-JOBS = ("table changes", "failure detector", "census", "cluster time")
-"""Those of a leader that only keep its own picture up to date."""
 
 NOWHERE = "255.255.255.255:1"
 """The kernel refuses a connection to it without sending anything."""
@@ -34,15 +26,6 @@ _HARMLESS = frozenset((
     m.GetRoom, m.GetRing, m.GetProtection, m.GetTemporaryKey,
 ))  # fmt: skip
 _OF_UPLOADS = frozenset((m.AllocateChunks, m.ReplaceChunk, m.CommitShards, m.StoreChunk, m.RenewLease))
-
-
-async def _rest(leader: Leader) -> bool:
-    return False
-
-
-def jobs(usual: Mapping[str, tuple[float, Round]]) -> dict[str, tuple[float, Round]]:
-    """A leader's periodic jobs.  All stay, so that they can be woken, but most do nothing."""
-    return {name: job if name in JOBS else (3600.0, _rest) for name, job in usual.items()}
 
 
 def check(request: object) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, Forbidden
@@ -36,7 +37,7 @@ class AtRestRequests:
         database = self._services.database
         if not request.on:
             return m.Done() if request.dry_run else await database.propose(request, m.Done)
-        await leader.run("table changes")
+        await leader.run(PeriodicJob.TABLE_CHANGES)
         self._check_disks()
         if request.dry_run or self._services.machine.accounts.at_rest:
             return m.Done()

@@ -29,6 +29,7 @@ from dfs.metaserver.cluster.feature_level import FAST_SHARDS
 from dfs.metaserver.healing.removals import objection
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.liveness import Beat
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.requests import job_results
 from dfs.metaserver.requests.at_rest import check_admitted
 from dfs.metaserver.services import Services
@@ -236,7 +237,7 @@ class ChunkServerRequests:
         await job_results.record(leader, beat)
         leader.jobs.heard(node, beat.running, [result.job for result in beat.results], services.seconds())
         if beat.results and self._may_repair(leader):
-            await leader.run("repair")  # so that the node has its next jobs in this very answer
+            await leader.run(PeriodicJob.REPAIR)  # so that the node has its next jobs in this very answer
         return self._answer(leader, beat)
 
     def _may_repair(self, leader: Leader) -> bool:

@@ -26,6 +26,7 @@ from dfs.metaserver.cluster.disk_alarms import disk_alarm
 from dfs.metaserver.healing.verifications import VERIFY_TIMEOUT
 from dfs.metaserver.leader.jobs import make_job
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.queries import ChunkCopies
@@ -82,7 +83,7 @@ class DamageRequests:
             lost = Lost(report.file_id, report.index, found.recorded)
             await self._database.propose(RemoveReplicas(report.node, report.number, (lost,)), Changed)
             leader.check()
-            leader.wake("repair")
+            leader.wake(PeriodicJob.REPAIR)
             await self._database.propose(_event(report, found), Changed)
             leader.check()
         return Done()

@@ -9,6 +9,7 @@ from attrs import evolve
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.commands import filled
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import expiry, folders
 from dfs.metaserver.tables.visible import within
@@ -52,7 +53,7 @@ class FolderRequests:
             return await self._database.propose(request, m.Done)
         finally:  # it may be applied even if the answer was not waited for
             leader.conversions.policy_changed()
-            leader.wake("expired files")
+            leader.wake(PeriodicJob.EXPIRED_FILES)
 
     async def rename(self, request: m.RenameFolder, user: Principal) -> m.FolderRename:
         """An expiry rule deletes files, so only a user with all rights on the target may bring settings there."""
@@ -61,7 +62,7 @@ class FolderRequests:
         if not (user.admin or all(user.may(right, request.target) for right in rights)):
             request = evolve(request, leaves_settings=True)
         progress = await self._database.propose(request, m.FolderRename)
-        leader.wake("folder renames")
+        leader.wake(PeriodicJob.FOLDER_RENAMES)
         return progress
 
     async def rename_progress(self, request: m.GetFolderRename) -> m.FolderRename:
@@ -69,11 +70,11 @@ class FolderRequests:
         return await self._database.read(folders.rename_progress, request.folder, request.number)
 
     async def usage(self, request: m.ListUsage, user: Principal) -> m.UsagePage:
-        await self._leading().run("usage")
+        await self._leading().run(PeriodicJob.USAGE)
         return await self._database.read(within, user, folders.list_usage, request.prefix, request.token)
 
     async def set_quota(self, request: m.SetQuota) -> m.Done:
-        await self._leading().run("usage")
+        await self._leading().run(PeriodicJob.USAGE)
         return await self._database.propose(request, m.Done)
 
     async def expiry(self, peer: PeerInfo, request: m.GetExpiry) -> m.Expiry:
@@ -92,5 +93,5 @@ class FolderRequests:
                 raise BadRequest("the folder has rules by tag or size; upgrade this client or gateway to change them")
         command = filled(commands.SetExpiry, request, wall_ms=self._services.wall_ms())
         done = await self._database.propose(command, m.Done)
-        leader.wake("expired files")
+        leader.wake(PeriodicJob.EXPIRED_FILES)
         return done

@@ -8,6 +8,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.levels import LEVEL
@@ -67,5 +68,5 @@ class ForkRequests:
         ended = tuple(fork.without_tallies() for fork in request.forks)  # they are never shown again
         await self._services.database.propose(evolve(request, forks=ended), Changed)
         leader.inventories.recovered(self._services.seconds())  # during the fork, ended files counted as unknown
-        await leader.run("forks")
+        await leader.run(PeriodicJob.FORKS)
         return m.Done()

@@ -13,6 +13,7 @@ from attrs import evolve
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import EndMultipart, ExpireUpload
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.leader.space import Margins, Need
 from dfs.metaserver.placement.capacity import max_file_size
 from dfs.metaserver.placement.policy import size_for
@@ -93,7 +94,7 @@ async def _is_returning(leader: Leader) -> bool:
     have room.
     """
     leader.pace.note_activity()  # the jobs that give space back may have work now
-    await leader.run("table changes")
+    await leader.run(PeriodicJob.TABLE_CHANGES)
     ended_lists = await leader.services.database.read_stale(queries.ended_lists, 1)
     if leader.is_freeing_space() or ended_lists:
         leader.returning.expect(leader.services.seconds())
@@ -202,7 +203,7 @@ class SpaceRequests:
             if each.is_idle:
                 if each.epoch is None:
                     await propose(EndMultipart(each.id, idle_since_ms), Changed)
-                    leader.wake("multipart uploads")
+                    leader.wake(PeriodicJob.MULTIPART_UPLOADS)
                 else:
                     await propose(ExpireUpload(each.id, each.epoch), Changed)
                 count = count + 1

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from attrs import evolve
 
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.requests import purging
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import history
@@ -59,7 +60,7 @@ class HistoryRequests:
     async def change(self, request: m.SetHistory | m.DropHistory | m.DropSnapshot) -> m.Done:
         leader = self._leading()
         done = await self._database.propose(request, m.Done)
-        leader.wake("history")
+        leader.wake(PeriodicJob.HISTORY)
         leader.returning.expect(leader.services.seconds())
         return done
 

@@ -12,6 +12,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import Lost, RemoveReplicas
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.requests.damage import verify
 from dfs.metaserver.tables import queries
 from dfs.protocol.errors import DeadlinePassed, Disconnected, ReplicaCorrupt, ReplicaNotFound, Unavailable
@@ -46,7 +47,7 @@ async def record(leader: Leader, beat: Heartbeat) -> None:
         match result.kind:
             case JobKind.DELETE:
                 leader.garbage.result(result.job, result.code in _GONE)
-                leader.wake("garbage")
+                leader.wake(PeriodicJob.GARBAGE)
             case JobKind.VERIFY:
                 await _verified(leader, beat.node, result)
                 leader.check()
@@ -74,7 +75,7 @@ async def _recoded(leader: Leader, results: Sequence[JobResult]) -> None:
         copy = leader.repair_planner.result(result.job, result.code == 0, now)
         if copy is not None and result.code == 0:
             leader.activity.copied(copy, now)
-    leader.wake("repair")
+    leader.wake(PeriodicJob.REPAIR)
 
 
 async def _copied(leader: Leader, node: int, results: Sequence[JobResult]) -> None:
@@ -88,7 +89,7 @@ async def _copied(leader: Leader, node: int, results: Sequence[JobResult]) -> No
         copy = leader.repair_planner.result(result.job, result.code == 0, now, is_recorded, result.code in _UNREACHABLE)
         if copy is not None and result.code == 0:
             leader.activity.copied(copy, now)
-    leader.wake("repair")
+    leader.wake(PeriodicJob.REPAIR)
 
 
 async def _record_copies(leader: Leader, results: Sequence[JobResult]) -> bool:
@@ -122,7 +123,7 @@ async def _verified(leader: Leader, node: int, result: JobResult) -> None:
     come late.  The bytes stay in the node's quarantine."""
     leader.verifications.answered(node, (result.file_id, result.index, result.generation))
     if leader.trims.verified(result.job, result.code == 0):
-        leader.wake("trims")
+        leader.wake(PeriodicJob.TRIMS)
     if result.code not in _DAMAGED:
         return
     database = leader.services.database
@@ -141,7 +142,7 @@ def _trimmed(leader: Leader, node: int, result: JobResult) -> None:
     trim = leader.trims.trimmed(result.job, result.code == 0)
     if trim is not None:
         leader.activity.add(EventKind.TRIMMED, node, trim.copies.length, "surplus")
-        leader.wake("trims")
+        leader.wake(PeriodicJob.TRIMS)
         if trim.copies.coded:  # a surplus replica hides that its siblings are crowded, and may have misled the choice
             for index in (trim.copies.index, *trim.copies.siblings):
                 leader.repair_planner.short(trim.copies.file_id, index)

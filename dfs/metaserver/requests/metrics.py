@@ -9,6 +9,7 @@ from attrs import evolve
 from dfs.metaserver.cluster.traffic import Traffic
 from dfs.metaserver.leader import trash
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import schema
 from dfs.protocol.counters import RequestCounters
@@ -146,7 +147,9 @@ class MetricsRequests:
         """The sample waits in memory until the disks are awake anyway."""
         leader = self._leading()
         leader.space_samples.append(request.sample)
-        leader.periodic["space samples"].wake()  # alone: the other jobs of an idle leader have no work from it
+        leader.periodic[
+            PeriodicJob.SPACE_SAMPLES
+        ].wake()  # alone: the other jobs of an idle leader have no work from it
         return Done()
 
     async def trends(self, _: GetTrends) -> Trends:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.access.saved_users import UserSealer
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import schema, unprotected
 from dfs.metaserver.tables.accounts import Accounts
@@ -69,7 +70,7 @@ class MirrorRequests:
         if request.public_key:
             if user.name == m.GUEST.name:  # in an open cluster, a guest must not choose who can read the secrets
                 raise PermissionDenied("a mirror of all buckets saves keys, so it needs a login", "run `dfs login`")
-            await leader.run("usage")  # the mirror finds the buckets by their usage
+            await leader.run(PeriodicJob.USAGE)  # the mirror finds the buckets by their usage
         if (name := request.user) and name != m.ADMIN.name:
             accounts = await self._database.read(lambda _: self._services.machine.accounts)
             if name not in accounts.by_name:
@@ -96,13 +97,13 @@ class MirrorRequests:
     async def finish_round(self, request: m.FinishRound) -> m.Done:
         leader = self._leading()
         done = await self._database.propose(request, m.Done)
-        leader.wake("history")  # a snapshot may have ended
+        leader.wake(PeriodicJob.HISTORY)  # a snapshot may have ended
         return done
 
     async def _propose(self, request: object) -> m.Mirror:
         leader = self._leading()
         mirror = await self._database.propose(request, m.Mirror)
-        leader.wake("history")  # a snapshot may have ended
+        leader.wake(PeriodicJob.HISTORY)  # a snapshot may have ended
         return mirror
 
 

@@ -16,6 +16,7 @@ from dfs.metaserver.healing.drains import Left
 from dfs.metaserver.healing.removals import Objection
 from dfs.metaserver.leader.activity import rebalanced
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.placement.replication import staying
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
@@ -99,7 +100,7 @@ class NodeRequests:
     async def change_node(self, request: ChangeNode) -> NodeAnswer:
         """Change the state of a chunk server.  Raises BadRequest where it is not possible."""
         leader = self._leading()
-        await leader.run("table changes")  # so that the request is judged by the present state
+        await leader.run(PeriodicJob.TABLE_CHANGES)  # so that the request is judged by the present state
         number, entry = self._find(leader, request)
         messages = await self._consequences(leader, number, entry, request)
         if request.change is NodeChange.REMOVE_WITH_UNKNOWN and not request.dry_run:
@@ -109,7 +110,7 @@ class NodeRequests:
         if not request.dry_run and not is_repeated:
             await self._services.database.propose(self._command(leader, number, request), Changed, request)
             leader.check()
-            await leader.run("table changes")
+            await leader.run(PeriodicJob.TABLE_CHANGES)
             if request.change is NodeChange.UNDRAIN:  # replicas that are still there may be off the record
                 leader.inventories.wanted(number)
                 leader.removals.forget(number)

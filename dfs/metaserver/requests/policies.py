@@ -9,6 +9,7 @@ from attrs import evolve
 
 from dfs.metaserver.cluster.feature_level import FAST_SHARDS
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.placement.replication import LEAVING
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions
@@ -104,7 +105,7 @@ class PolicyRequests:
         walk = await leader.kept_walk.read_stale()
         head = await leader.head.read_stale()
         is_walking = bool(state.has_policies and walk and walk.stage is not Stage.RESTING and not walk.is_routine)
-        await leader.run("table changes")  # so that files which were just stored or moved are counted
+        await leader.run(PeriodicJob.TABLE_CHANGES)  # so that files which were just stored or moved are counted
         review = state.review if state.review and state.review.left else state.last_review
         obstacle = review.obstacle[:500] if review.left else ""
         waiting, exposed = state.waiting_bytes(head.marked_bytes if head else 0)

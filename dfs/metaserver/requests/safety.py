@@ -8,6 +8,7 @@ from dfs.disk.probe import DiskState
 from dfs.metaserver.apply.commands import LabelDisks
 from dfs.metaserver.leader import census
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions, queries
 from dfs.metaserver.tables.census import Place
@@ -60,7 +61,7 @@ class SafetyRequests:
             await self._database.propose(command, m.Done)
         # A start asks for the health next, and the next round of an idle leader is far off.
         if _troubles(report) != _troubles(former or m.ReportDisks(report.host, (), (), ())):
-            await leader.run("warnings")
+            await leader.run(PeriodicJob.WARNINGS)
         return m.Done()
 
 
@@ -79,15 +80,15 @@ def _give_up_missing(leader: Leader, report: m.ReportDisks) -> None:
         entry = roster.entry(number)
         if entry and entry.heard is None and entry.record.machine == report.host and entry.record.name not in present:
             leader.liveness.give_up(number, leader.services.seconds())
-            leader.wake("failure detector")
+            leader.wake(PeriodicJob.FAILURE_DETECTOR)
 
 
 async def _count(leader: Leader, labels: Mapping[str, m.DiskLabel], recount: bool, until: float) -> None:
     """Begin a count if one is due.  Wait for its first step, and with ``recount`` for its end if that comes in time."""
     if await leader.census.begin_if_due(_places(leader, labels), recount):
-        await leader.run("census")
+        await leader.run(PeriodicJob.CENSUS)
     if recount:
-        leader.wake("census")
+        leader.wake(PeriodicJob.CENSUS)
         await leader.census.wait(until)
         leader.check()
 

@@ -12,6 +12,7 @@ from dfs.metaserver.apply import commands as c
 from dfs.metaserver.background import sweep, walk
 from dfs.metaserver.database import Database
 from dfs.metaserver.healing import scans
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.tables import conversions, expiry, queries, schema
 from dfs.metaserver.tables.records import NEVER, Stage, Walker
 from dfs.metaserver.test.cluster import Cluster
@@ -259,7 +260,7 @@ class ExpiryTests(WalkCase):
         self.wait()
         self.run_for(11.0)
         leader, proposed = self.leader, []
-        leader.periodic["cluster time"].stop()
+        leader.periodic[PeriodicJob.CLUSTER_TIME].stop()
         self.run_for(11.0)
         self.patch(leader.services.database, "check_space", proposed.append)
         self.rows.clear()

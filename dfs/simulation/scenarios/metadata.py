@@ -14,6 +14,7 @@ from dfs.disk.errors import DiskFull
 from dfs.kv.interfaces import Batch, scan_all
 from dfs.metaserver.apply.checkpoints import EVERY
 from dfs.metaserver.background.leadership import JOBS
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.server import MetaServer
 from dfs.metaserver.tables import schema
 from dfs.protocol.messages import FilePage, ListFiles
@@ -202,7 +203,7 @@ async def records(env: Environment) -> dict[bytes, bytes]:
 async def a_member_differs(env: Environment) -> None:
     """One member's tables are changed behind its back: as soon as entries touch it the leader names that member in an
     alarm, and before that there is none."""
-    interval, _ = JOBS["state check"]
+    interval = JOBS[PeriodicJob.STATE_CHECK].interval
     await env.put("before")
     victim = (await env.followers())[0]
     await env.sleep(interval + 1.0)

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.cluster import founding
+from dfs.metaserver.background.leadership import JOBS
+from dfs.metaserver.cluster.alarms import Alarms
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.test.cluster import Cluster
 from dfs.protocol.errors import Busy
-from dfs.protocol.messages import ChangeNode, ListNodes, NodeAnswer, NodeChange, NodePage
+from dfs.protocol.messages import ChangeNode, ListNodes, NodeAnswer, NodeChange, NodePage, ProblemKind
 from dfs.protocol.values import NodeState
 
 
@@ -85,3 +89,34 @@ class LoadingTests(SynchronousTestCase):
         self.failureResultOf(loading, CancelledError)
         leadership.leader.loaded = True
         self.assertEqual(self.flushLoggedErrors(), [])
+
+
+class JobTableTests(SynchronousTestCase):
+    """The table of the periodic jobs."""
+
+    def test_each_job_has_a_row(self) -> None:
+        """No job can be named that does not run."""
+        self.assertEqual(list(JOBS), list(PeriodicJob))
+
+    def test_alarms_end_with_the_leadership(self) -> None:
+        """Each kind of alarm that the rounds keep up to date is cleared when the leadership ends."""
+        cluster = Cluster()
+        self.addCleanup(cluster.stop)
+        cluster.start(3)
+        leadership = cluster.leader().server._leadership
+        assert leadership is not None
+        leader = leadership.leader
+        alarms = Alarms()
+        leader.services = evolve(leader.services, alarms=alarms)
+        kinds: set[ProblemKind] = set()
+        spy = self.patch(alarms, "replace", lambda kind, *_: kinds.add(kind))
+        for job in leader.periodic.values():
+            job.wake()
+        cluster.world.run(0.5)
+        spy.restore()
+        self.assertLessEqual({ProblemKind.FORKED, ProblemKind.CLOCK, ProblemKind.HALF_MOVED}, kinds)
+
+        for kind in kinds:
+            alarms.set(kind, "", "an alarm")
+        leadership.stop()
+        self.assertEqual(alarms.present(()), ())

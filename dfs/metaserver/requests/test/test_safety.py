@@ -11,6 +11,7 @@ from dfs.client.health import Losses
 from dfs.metaserver.background.warnings import REPORT_LIFETIME
 from dfs.metaserver.leader import census as taker
 from dfs.metaserver.leader.pace import LONG_IDLE_INTERVAL
+from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.tables import census, queries, schema
 from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import DiskLabel, NodeChange, ReportDisks, UnusedFolder
@@ -340,7 +341,7 @@ class LabelTests(SafetyCase):
     def test_unused_folder_shows_at_once(self):
         """The start of `dfs serve` asks for the health right after its report, before the next round of the alarms."""
         host = self.health().layout.disks[0].host
-        self.cluster.leader().program._service.leader.periodic["warnings"].stop()
+        self.cluster.leader().program._service.leader.periodic[PeriodicJob.WARNINGS].stop()
         for unused in (UnusedFolder("/mnt/b", "/mnt/b cannot be written"),), ():
             self.do(self.fs.monitor.report_disks(ReportDisks(host, (), (), unused)))
             self.assertEqual([each.kind for each in self.health().problems], ["unused-folder"] * len(unused))
@@ -348,7 +349,7 @@ class LabelTests(SafetyCase):
     def test_other_reports_show_at_once(self):
         """They do not wait for the slow rounds of an idle leader either."""
         sound = ReportDisks(self.health().layout.disks[0].host, (), (), ())
-        self.cluster.leader().program._service.leader.periodic["warnings"].stop()
+        self.cluster.leader().program._service.leader.periodic[PeriodicJob.WARNINGS].stop()
         for kind, report in (
             ("unsafe-folder", evolve(sound, unsafe=(UnusedFolder("/mnt/b", "/mnt/b is on a mergerfs pool"),))),
             ("memory", evolve(sound, shortage="a server was killed for lack of memory")),
@@ -368,7 +369,7 @@ class LabelTests(SafetyCase):
         self.report(unused=(UnusedFolder("/mnt/b", "/mnt/b cannot be written"),))
         former = self.cluster.leader().program._service.leader
         self.do(self.fs.membership.transfer())
-        self.failureResultOf(Deferred.fromCoroutine(former.run("warnings")), Unavailable)
+        self.failureResultOf(Deferred.fromCoroutine(former.run(PeriodicJob.WARNINGS)), Unavailable)
         self.assertEqual(former.services.alarms.present(()), ())
 
     def test_unused_folder(self):
