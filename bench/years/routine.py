@@ -99,7 +99,7 @@ def _walk(store: IKeyValueStore) -> None:
 
 
 def _census(store: IKeyValueStore) -> None:
-    places = {node: census.Place(node, "", True) for node, _ in queries.nodes_page(store, 0)}
+    places = {node: census.FailureDomains(node, "", True) for node, _ in queries.nodes_page(store, 0)}
     after: bytes | None = b""
     while after is not None:
         _, after = census.count_page(store, after, places)

@@ -71,7 +71,7 @@ _CHANGE_COST = _LENGTHS.size + _CRC.size
 _MAX_PAYLOAD = MAX_BATCH * (1 + _CHANGE_COST)
 
 Change = tuple[bytes, bytes | None]
-Place = tuple[bytes, int, int]  # key, offset of its value in the file, the value's length or DELETED
+ValueLocation = tuple[bytes, int, int]  # key, offset of its value in the file, the value's length or DELETED
 
 
 def change_cost(key_length: int, value_length: int) -> int:
@@ -79,10 +79,12 @@ def change_cost(key_length: int, value_length: int) -> int:
     return _CHANGE_COST + key_length + value_length
 
 
-def encode_record(sequence: int, synced: int, changes: Iterable[Change], offset: int = 0) -> tuple[bytes, list[Place]]:
+def encode_record(
+    sequence: int, synced: int, changes: Iterable[Change], offset: int = 0
+) -> tuple[bytes, list[ValueLocation]]:
     """The record's bytes for a file position, and where in the file each value will lie."""
     pieces = [b""]
-    places: list[Place] = []
+    places: list[ValueLocation] = []
     position = offset + _HEAD.size
     for key, value in changes:
         if value is None:
@@ -100,7 +102,7 @@ def encode_record(sequence: int, synced: int, changes: Iterable[Change], offset:
     return body + _CRC.pack(crc32(memoryview(body)[_LENGTHS.size :])), places
 
 
-def decode_payload(payload: bytes, offset: int) -> Iterator[Place]:
+def decode_payload(payload: bytes, offset: int) -> Iterator[ValueLocation]:
     """Where the values of a checked payload, which begins at ``offset`` of the file, lie."""
     position = 0
     while position < len(payload):
@@ -196,7 +198,7 @@ class BatchFile:
     def reserve(self, length: int) -> None:
         self._allocated = preallocate(self._disk, self._file, self.end + length)
 
-    def load(self) -> Iterator[Place]:
+    def load(self) -> Iterator[ValueLocation]:
         """The changes of all good records in order; at the end the torn tail is cut and the file is durable.
 
         Raises StoreCorrupt for damage.
@@ -227,7 +229,7 @@ class BatchFile:
         """Bytes of a value at a place that :meth:`load` gave."""
         return self._file.pread(length, offset)
 
-    def append(self, changes: Iterable[Change]) -> list[Place]:
+    def append(self, changes: Iterable[Change]) -> list[ValueLocation]:
         """Write one batch; durable after :meth:`sync`."""
         record, places = encode_record(self.sequence + 1, self._synced, changes, self.end)
         self._file.pwrite([record], self.end)
@@ -250,7 +252,7 @@ class BatchFile:
     def _rewritten_length(self) -> int:
         return self.live + REWRITE_PIECE + self.reserved
 
-    def rewrite(self, pairs: Iterable[tuple[bytes, bytes]]) -> Iterator[Place]:
+    def rewrite(self, pairs: Iterable[tuple[bytes, bytes]]) -> Iterator[ValueLocation]:
         """Write the pairs to a new file, make it durable, put it in the place of this one.
 
         The caller exhausts the iterator of new places; only then the old file is gone.
@@ -293,7 +295,7 @@ class BatchFile:
         file.pwrite([HEADER], 0)
         return file
 
-    def _append_to(self, file: IDiskFile, changes: Sequence[Change], synced: int = 0) -> list[Place]:
+    def _append_to(self, file: IDiskFile, changes: Sequence[Change], synced: int = 0) -> list[ValueLocation]:
         record, places = encode_record(self.sequence + 1, synced, changes, self.end)
         file.pwrite([record], self.end)
         self.sequence += 1

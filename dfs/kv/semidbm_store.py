@@ -25,7 +25,7 @@ from zope.interface import implementer
 
 from dfs.disk.errors import MEDIA_ERRORS, DiskError
 from dfs.disk.interfaces import IDisk
-from dfs.kv.batch_file import DELETED, BatchFile, Place, change_cost
+from dfs.kv.batch_file import DELETED, BatchFile, ValueLocation, change_cost
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.guard import Guard, check_batch
 from dfs.kv.interfaces import Batch, IKeyValueStore
@@ -39,7 +39,7 @@ class _BatchLoader(DBMLoader):  # type: ignore[misc]  # semidbm has no types
     def __init__(self, file: BatchFile) -> None:
         self._file = file
 
-    def iter_keys(self, filename: str) -> Iterator[Place]:
+    def iter_keys(self, filename: str) -> Iterator[ValueLocation]:
         try:
             yield from self._file.load()
         except DiskError as error:
@@ -61,7 +61,7 @@ class _BatchDBM(_SemiDBM):  # type: ignore[misc]
         place = self._index.get(key)
         return None if place is None else place[1]
 
-    def place(self, place: Place) -> None:
+    def place(self, place: ValueLocation) -> None:
         """Update the index for one put or delete."""
         key, offset, length = place
         if length == DELETED:
@@ -69,7 +69,7 @@ class _BatchDBM(_SemiDBM):  # type: ignore[misc]
         else:
             self._index[key] = (offset, length)
 
-    def reopen(self, places: list[Place]) -> None:
+    def reopen(self, places: list[ValueLocation]) -> None:
         """Follow a rewrite: another file lies under the same name now."""
         self.release()
         self._index = {key: (offset, length) for key, offset, length in places}
@@ -144,7 +144,7 @@ class SemidbmStore:
         except (DiskError, OSError) as error:
             raise self._guard.fail(error) from error
 
-    def _count(self, place: Place, before: int | None) -> None:
+    def _count(self, place: ValueLocation, before: int | None) -> None:
         key, _offset, length = place
         if before is not None:
             self._file.live -= change_cost(len(key), before)

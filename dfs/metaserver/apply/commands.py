@@ -437,7 +437,7 @@ class RemoveNode:
 
 
 @frozen
-class Place:
+class ChunkKey:
     file_id: U64
     index: U32
 
@@ -447,7 +447,7 @@ class SetCopies:
     """The files of these chunks get this number of copies.  A file without chunks is named with index 0."""
 
     copies: U8
-    places: Annotated[tuple[Place, ...], AtMost(MAX_MOVES)]
+    places: Annotated[tuple[ChunkKey, ...], AtMost(MAX_MOVES)]
 
 
 @frozen
@@ -537,7 +537,7 @@ class ForgetReplicas:
     """Strike off, of a node that is to be forgotten, what is whole without it."""
 
     node: U32
-    places: Annotated[tuple[Place, ...], AtMost(MAX_MOVES)]
+    places: Annotated[tuple[ChunkKey, ...], AtMost(MAX_MOVES)]
 
 
 @frozen

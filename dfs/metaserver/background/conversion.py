@@ -34,9 +34,9 @@ from dfs.metaserver.apply.commands import (
     MAX_MOVES,
     AdoptScheme,
     BeginPieces,
+    ChunkKey,
     FollowFolder,
     Mark,
-    Place,
     PlacedPiece,
     SetCopies,
     SwitchScheme,
@@ -216,13 +216,13 @@ async def follow_and_recount(leader: Leader, found: Walked) -> bool:
     held = found.lowered if state.is_tracing or not found.is_traced else set()
     recounted = [each for each in found.recounted if each[0] not in held]
     for copies in sorted({copies for _, _, copies in recounted}):
-        places: list[Place] = []
+        places: list[ChunkKey] = []
         for file_id, count, _ in (each for each in recounted if each[2] == copies):
             for index in range(max(1, count)):
                 if len(places) == MAX_MOVES:
                     await propose(SetCopies(copies, tuple(places)), Changed)
                     places = []
-                places.append(Place(file_id, index))
+                places.append(ChunkKey(file_id, index))
         await propose(SetCopies(copies, tuple(places)), Changed)
     if held:
         state.review_soon()

@@ -7,7 +7,7 @@ Every step is one bounded command, checked again when it is applied; a round tha
 from __future__ import annotations
 
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import MAX_MOVES, EndMaintenance, ForgetNode, ForgetReplicas, NodeDrained, Place
+from dfs.metaserver.apply.commands import MAX_MOVES, ChunkKey, EndMaintenance, ForgetNode, ForgetReplicas, NodeDrained
 from dfs.metaserver.healing.removals import Inspection
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import queries, schema
@@ -68,7 +68,7 @@ async def _remove(leader: Leader, number: int, incarnation: bytes, inspection: I
         return False
     page = await database.read_stale(queries.replicas_page, number, after, MAX_MOVES)
     if page:
-        places = tuple(Place(file_id, index) for file_id, index, _ in page)
+        places = tuple(ChunkKey(file_id, index) for file_id, index, _ in page)
         count = (await database.propose(ForgetReplicas(number, places), Changed)).count
         if count < len(places):
             removals.passed(number, schema.place(*page[-1][:2]))

@@ -107,7 +107,7 @@ async def rebalanced(database: Database) -> Rebalanced:
 
 def _page_before(store: IKeyValueStore, before: int) -> tuple[int, list[EventRecord]]:
     """Where the page begins (1: nothing is before it) and its events, all below ``before``; 0: the newest."""
-    bounds = eventlog.care(store)
+    bounds = eventlog.events_and_balance(store)
     last = before or bounds.next
     first = max(bounds.first, last - MAX_PAGE)
     pairs = store.scan(schema.EVENTS.key(first), schema.EVENTS.key(last), MAX_PAGE) if first < last else []

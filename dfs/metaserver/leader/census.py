@@ -21,7 +21,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import KeepPlace
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.census import Place, Tally, changes, count_page, digest
+from dfs.metaserver.tables.census import FailureDomains, Tally, changes, count_page, digest
 from dfs.metaserver.tables.records import CensusRecord, Walker, WalkRecord
 from dfs.metaserver.tables.walks import KEEP_EVERY
 from dfs.protocol.messages import Census
@@ -42,7 +42,7 @@ class _Count:
     to clients until ``rests_until``, and has done so for ``rested`` seconds in all.
     """
 
-    places: Mapping[int, Place]
+    places: Mapping[int, FailureDomains]
     changes: bytes
     began: float
     after: bytes | None = b""
@@ -78,7 +78,7 @@ class CensusTaker:
         self._changes = b""  # as of the last request
         self._rest = Rest()  # between two counts of several steps
 
-    async def begin_if_due(self, places: Mapping[int, Place], recount: bool) -> bool:
+    async def begin_if_due(self, places: Mapping[int, FailureDomains], recount: bool) -> bool:
         """Start a count if one is due.  Returns whether a count is in its first step, which is worth waiting for."""
         self._changes = await self._services.database.read_stale(changes)
         if self._kept is None:
@@ -94,7 +94,7 @@ class CensusTaker:
             self._running.hurries_until = self._running.began + RECOUNT_TIMEOUT
         return self._running is not None and not self._running.steps
 
-    def _resume(self, places: Mapping[int, Place], kept: Mapping[Walker, WalkRecord]) -> None:
+    def _resume(self, places: Mapping[int, FailureDomains], kept: Mapping[Walker, WalkRecord]) -> None:
         """Take over the long counts that were made with these disks."""
         now = self._services.seconds()
         counts = {}
@@ -186,7 +186,7 @@ class CensusTaker:
             await self._keep(count)
         return self._running is not None and self._services.seconds() < self._running.hurries_until
 
-    def result(self, places: Mapping[int, Place]) -> Census | None:
+    def result(self, places: Mapping[int, FailureDomains]) -> Census | None:
         """The last count, if it was made with these disks."""
         count = self._finished
         if count is None or count.places != places:

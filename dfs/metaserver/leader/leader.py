@@ -154,7 +154,7 @@ class Leader:
         self.ended_lists = Cached(services.database, lambda store: queries.ended_lists(store, MAX_LISTS))
         self.half_moved = Cached(services.database, import_notes.half_moved)
         self.head = PresentHead(services)
-        self.events_and_balance = Cached(services.database, eventlog.care)
+        self.events_and_balance = Cached(services.database, eventlog.events_and_balance)
         database = services.database
         peers = services.peers
         members = services.members

@@ -182,7 +182,7 @@ class NodeRequests:
 
     async def rebalance(self, request: Rebalance) -> Rebalanced:
         leader = self._leading()
-        balance_setting = await self._services.database.read_stale(eventlog.care)
+        balance_setting = await self._services.database.read_stale(eventlog.events_and_balance)
         wished = _wished(request, balance_setting)
         if wished != (balance_setting.balancing, balance_setting.threshold) and not request.dry_run:
             await self._services.database.propose(commands.SetBalancing(*wished), Changed, request)

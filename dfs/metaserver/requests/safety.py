@@ -11,7 +11,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions, queries
-from dfs.metaserver.tables.census import Place
+from dfs.metaserver.tables.census import FailureDomains
 from dfs.protocol import messages as m
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
@@ -93,7 +93,7 @@ async def _count(leader: Leader, labels: Mapping[str, m.DiskLabel], recount: boo
         leader.check()
 
 
-def _places(leader: Leader, labels: Mapping[str, m.DiskLabel]) -> dict[int, Place]:
+def _places(leader: Leader, labels: Mapping[str, m.DiskLabel]) -> dict[int, FailureDomains]:
     """The chunk servers that are not lost.  Those of one machine that have not told their drive may share one."""
     roster = leader.services.roster
     now = leader.services.seconds()
@@ -106,5 +106,5 @@ def _places(leader: Leader, labels: Mapping[str, m.DiskLabel]) -> dict[int, Plac
             drive = m.drive_of(labels.get(entry.record.name), entry.disk)
             has_spoken = heard is NodeState.ALIVE and entry.heard is not None
             is_sure = has_spoken and leader.state(number) is not NodeState.MAINTENANCE
-            places[number] = Place((machine, drive), machine, is_sure)
+            places[number] = FailureDomains((machine, drive), machine, is_sure)
     return places

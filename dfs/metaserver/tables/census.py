@@ -25,7 +25,7 @@ Loss = Literal["present", "past", "shared"]
 
 
 @frozen
-class Place:
+class FailureDomains:
     """A chunk server that is not lost.  Servers with one ``drive`` fail together.  ``is_sure``: it answers now."""
 
     drive: Hashable
@@ -91,7 +91,7 @@ class Tally:
         return LostFiles(self._lost["present"], self._lost["past"], self._lost["shared"]) if self._lost else None
 
 
-def margin(scheme: Scheme, holders: Iterable[Sequence[int]], places: Mapping[int, Place]) -> Margin:
+def margin(scheme: Scheme, holders: Iterable[Sequence[int]], places: Mapping[int, FailureDomains]) -> Margin:
     """
     How many losses a chunk survives.
 
@@ -108,7 +108,7 @@ def margin(scheme: Scheme, holders: Iterable[Sequence[int]], places: Mapping[int
     )
 
 
-def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Place]) -> tuple[Page, bytes | None]:
+def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, FailureDomains]) -> tuple[Page, bytes | None]:
     """The chunks behind a place, and where the next page begins; None after the last one.
 
     Chunks of uploads in progress and of files that have ended are left out.

@@ -371,7 +371,7 @@ class Stage(enum.IntEnum):
     WALKING = 2
 
 
-Place = Annotated[bytes, Blob(12)]  # see schema.place; b"" lies before all
+ChunkCursor = Annotated[bytes, Blob(12)]  # see schema.place; b"" lies before all
 Checksums = Annotated[tuple[U32, ...], AtMost(MAX_CHUNK_SERVERS)]
 
 
@@ -387,8 +387,8 @@ class SweepRecord:
 
     nodes: Checksums = ()
     racks: Checksums = ()
-    new_from: Place = b""
-    owed_from: Place | None = None
+    new_from: ChunkCursor = b""
+    owed_from: ChunkCursor | None = None
 
 
 @frozen
@@ -422,7 +422,7 @@ class WalkRecord:
     asked: U64 = 0
     due_ms: U64 = 0
     stage: Stage = Stage.RESTING
-    at: Place = b""
+    at: ChunkCursor = b""
     is_routine: bool = False
     folder: Name = ""
     sweep: SweepRecord | None = None

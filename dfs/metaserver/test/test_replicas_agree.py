@@ -76,7 +76,9 @@ def random_entries(seed: int, count: int) -> list[Command]:
         lambda: commands.BeginMaintenance(1 + pick(5), 1_000 + pick(400_000)),
         lambda: commands.EndMaintenance(1 + pick(5), pick(2) == 0),
         lambda: commands.RemoveNode(1 + pick(5)),
-        lambda: commands.ForgetReplicas(1 + pick(5), tuple(commands.Place(file_id(), pick(3)) for _ in range(pick(9)))),
+        lambda: commands.ForgetReplicas(
+            1 + pick(5), tuple(commands.ChunkKey(file_id(), pick(3)) for _ in range(pick(9)))
+        ),
         lambda: commands.ForgetNode(1 + pick(5)),
         lambda: commands.RetireReplicas(tuple(retirement() for _ in range(pick(9)))),
         lambda: commands.TrimmedReplicas((commands.Trimmed(1 + pick(5), file_id(), pick(3), 1 + pick(9)),)),

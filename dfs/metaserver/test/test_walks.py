@@ -160,7 +160,7 @@ class ConversionTests(WalkCase):
             self.cluster.commit_chunk(granted.file_id, placement)
         file_id = self.cluster.finish(granted, 2).file_id
         self.run_for(3.0)
-        half = c.SetCopies(4, (c.Place(file_id, 0),))
+        half = c.SetCopies(4, (c.ChunkKey(file_id, 0),))
         self.cluster.world.run_until(Deferred.fromCoroutine(self.leader.services.database.propose(half, object)))
         self.elect()
         self.until(lambda: len(queries.chunk(self.tables, file_id, 1).nodes) == 4, 20.0)
@@ -171,7 +171,7 @@ class SweepTests(WalkCase):
         """A surplus replica that the leader has not removed yet is found by the next, without a sweep of all chunks."""
         files = [self.cluster.store(f"file {number}") for number in range(3)]
         self.run_for(3.0)
-        fewer = c.SetCopies(2, (c.Place(files[1].file_id, 0),))
+        fewer = c.SetCopies(2, (c.ChunkKey(files[1].file_id, 0),))
         self.cluster.world.run_until(Deferred.fromCoroutine(self.leader.services.database.propose(fewer, object)))
         self.elect()
         self.until(lambda: len(queries.chunk(self.tables, files[1].file_id, 0).nodes) == 2, 30.0)

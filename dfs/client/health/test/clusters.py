@@ -7,7 +7,7 @@ from attrs import evolve
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Layout, Member, Starter
 from dfs.disk.probe import DiskState
-from dfs.metaserver.tables.census import Place, margin
+from dfs.metaserver.tables.census import FailureDomains, margin
 from dfs.protocol.messages import Census, ChunkGroup, Redundancy, Safety, TrashState
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
@@ -58,6 +58,6 @@ def served(*states, hosts="aaaa", **more):
 
 def census(disks, files):
     left = {at: disk for at, disk in enumerate(disks) if not disk.is_lost}
-    places = {at: Place(disk.drive, disk.host, not disk.is_in_doubt) for at, disk in left.items()}
+    places = {at: FailureDomains(disk.drive, disk.host, not disk.is_in_doubt) for at, disk in left.items()}
     margins = Counter(margin(scheme, [(at,) for at in holders], places) for scheme, holders in files)
     return Census(tuple(ChunkGroup(*each, chunks, 100 * chunks) for each, chunks in margins.items()), 0)

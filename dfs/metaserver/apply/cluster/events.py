@@ -24,14 +24,14 @@ def note(
     detail = detail.encode()[:MAX_SENTENCE].decode(errors="ignore")
     record = state.node(node) if node else None
     name = record.name if record is not None else ""
-    care = state.events_and_balance()
+    stored = state.events_and_balance()
     event = EventRecord(state.index, state.head.time_ms, int(kind), name, count, length, detail)
-    state.put(schema.EVENTS, care.next, event)
-    first = care.first
-    if care.next - first >= MAX_KEPT:
+    state.put(schema.EVENTS, stored.next, event)
+    first = stored.first
+    if stored.next - first >= MAX_KEPT:
         state.put(schema.EVENTS, first, None)
         first += 1
-    state.put(schema.EVENTS_AND_BALANCE, evolve(care, first=first, next=care.next + 1))
+    state.put(schema.EVENTS_AND_BALANCE, evolve(stored, first=first, next=stored.next + 1))
 
 
 def note_event(state: Transaction, command: NoteEvent) -> Changed:
@@ -40,14 +40,14 @@ def note_event(state: Transaction, command: NoteEvent) -> Changed:
     return Changed(1)
 
 
-def care(store: IKeyValueStore) -> EventsAndBalance:
+def events_and_balance(store: IKeyValueStore) -> EventsAndBalance:
     """The EventsAndBalance record, or its default if none is stored."""
     return schema.EVENTS_AND_BALANCE.get(store) or EventsAndBalance()
 
 
 def page(store: IKeyValueStore, after: int, limit: int) -> EventPage:
     """Events above ``after``, oldest first; with ``after`` 0 the newest ``limit``."""
-    kept = care(store)
+    kept = events_and_balance(store)
     first = max(kept.first, after + 1 if after else kept.next - limit)
     rows = schema.EVENTS.page(store, max(0, limit), start=(first,))
     clocks = clock.read(store) if rows else ()

@@ -341,10 +341,10 @@ def label(state: Transaction, command: LabelDisks) -> Done:
 
 
 def set_balancing(state: Transaction, command: SetBalancing) -> Changed:
-    care = state.events_and_balance()
+    stored = state.events_and_balance()
     wished = Balancing(command.balancing) if command.balancing in tuple(Balancing) else Balancing.OFF
-    if (care.balancing, care.threshold) == (wished, command.threshold):
+    if (stored.balancing, stored.threshold) == (wished, command.threshold):
         return Changed(0)
-    state.put(schema.EVENTS_AND_BALANCE, evolve(care, balancing=int(wished), threshold=command.threshold))
+    state.put(schema.EVENTS_AND_BALANCE, evolve(stored, balancing=int(wished), threshold=command.threshold))
     note(state, EventKind.REBALANCE, detail=f"{wished.name.lower()}, threshold {command.threshold} per mille")
     return Changed(1)

@@ -234,7 +234,7 @@ class RemovalTests(StandingCase):
         info = self.bench.store_file("a", 2, (1, 2, 3))
         self.copy(info.file_id, 0, 4)
         self.bench.do(commands.NodeDied(1))
-        places = tuple(commands.Place(info.file_id, index) for index in (0, 1))
+        places = tuple(commands.ChunkKey(info.file_id, index) for index in (0, 1))
         with self.assertRaises(BadRequest):
             self.bench.do(commands.ForgetReplicas(1, places))
         self.bench.do(commands.RemoveNode(1))
@@ -291,7 +291,7 @@ class RemovalTests(StandingCase):
         self.bench.do(commands.NodeDied(1))
         self.bench.do(DeleteFile(self.bench.operation(), "a", None))
         self.bench.do(commands.RemoveNode(1))
-        self.assertEqual(self.bench.do(commands.ForgetReplicas(1, (commands.Place(info.file_id, 0),))).count, 1)
+        self.assertEqual(self.bench.do(commands.ForgetReplicas(1, (commands.ChunkKey(info.file_id, 0),))).count, 1)
         self.assertEqual(self.bench.do(commands.ForgetNode(1)).count, 1)
 
 
@@ -335,6 +335,6 @@ class EventTests(StandingCase):
         """What is wished of the balance is replicated, and an event where it changes."""
         self.assertEqual(self.bench.do(commands.SetBalancing(1, 50)).count, 1)
         self.assertEqual(self.bench.do(commands.SetBalancing(1, 50)).count, 0)
-        care = eventlog.care(self.bench.machine.store)
-        self.assertEqual((care.balancing, care.threshold), (1, 50))
+        stored = eventlog.events_and_balance(self.bench.machine.store)
+        self.assertEqual((stored.balancing, stored.threshold), (1, 50))
         self.assertEqual(self.kinds()[-1], EventKind.REBALANCE)

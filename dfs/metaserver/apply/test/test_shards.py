@@ -126,7 +126,7 @@ class SwitchTests(CodingCase):
         self.switch(self.write((5, 6, 9, 10)))
         self.bench.do(c.TrimmedReplicas(tuple(c.Trimmed(node, self.file_id, 0, 1) for node in (1, 2, 3))))
         self.add(0, 3, CHUNK)
-        for command in (c.NodeDied(3), c.RemoveNode(3), c.ForgetReplicas(3, (c.Place(self.file_id, 0),))):
+        for command in (c.NodeDied(3), c.RemoveNode(3), c.ForgetReplicas(3, (c.ChunkKey(self.file_id, 0),))):
             self.bench.do(command)
         self.assertIsNotNone(self.record(0))
         self.assertEqual((self.record(0).scheme, self.record(0).nodes), (CODE, ()))

@@ -46,7 +46,7 @@ class WalksCase(PastCase):
         for file_id in walks.marked(self.tables, Check.SCHEME, 0, 1000):
             found = conversions.walk(self.tables, (file_id, 0), True)
             for _, _, copies in found.recounted:
-                self.bench.do(c.SetCopies(copies, (c.Place(file_id, 0),)))
+                self.bench.do(c.SetCopies(copies, (c.ChunkKey(file_id, 0),)))
             self.bench.do(c.UnmarkFiles((c.Mark(Check.SCHEME, file_id, found.mark),)))
 
     def schedule(self):
