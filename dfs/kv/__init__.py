@@ -6,7 +6,7 @@
      (marker file,                        |            |                \\       /
       switch)                             |         blocks              batch_file          (records, torn tails)
         |                                 |            |                    |
-    convert                        sync_witness   sqlite_file             IDisk
+    convert                        sync_checker   sqlite_file             IDisk
 
 Beside them: :mod:`~dfs.kv.stream` (the bytes of a snapshot),
 :mod:`~dfs.kv.page_check` (pages that escape Berkeley DB's checksums),

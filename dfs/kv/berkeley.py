@@ -10,7 +10,7 @@ engine's automatic removal comes before that.
 
 Guards against silence: pages carry the engine's checksums, :mod:`dfs.kv.page_check` refuses those that escape them,
 a scan that runs out of records must be at the first or the last key, each value carries our
-CRC-32C over key and value, and :mod:`dfs.kv.sync_witness` sees a failed fsync that the
+CRC-32C over key and value, and :mod:`dfs.kv.sync_checker` sees a failed fsync that the
 engine retried and syncs the names of its files, which the engine does not.  What remains:
 with damage in its log, recovery ends there, returns success and prints nothing.  The batches
 that are left are a prefix; the applied index is stored in the same transactions, so the Raft
@@ -64,7 +64,7 @@ from dfs.kv.guard import Guard, check_batch
 from dfs.kv.interfaces import KEYS_END, Batch, IKeyValueStore
 from dfs.kv.page_check import PAGE, TABLES
 from dfs.kv.snapshot import Pair, SnapshotSlot, StoreSnapshot
-from dfs.kv.sync_witness import SyncWitness
+from dfs.kv.sync_checker import SyncChecker
 
 _log = Logger()
 
@@ -134,13 +134,13 @@ class BerkeleyStore:
         self.reserved = self._tables_allocated = 0
         self._reserved_in = 0  # the number of the log file, from whose start the next two are counted
         self._log_lasts = self._tables_last = 0
-        self._witness = SyncWitness(disk, folder)
+        self._sync_checker = SyncChecker(disk, folder)
         if not CHECKS_PAGES:
             _log.warn("this build of Berkeley DB does not let us check its pages, so a zeroed page can make it hang")
         with self._failing():
             disk.make_folders(folder)
             step = watermarks_of(disk.space(folder).total).step
-            self._most_logged = step // 2
+            self._max_logged = step // 2
             self._log_length = min(LOG_FILE, step)
             self._hide_empty_logs()
             self._tables_allocated = self._preallocate(TABLES, 0)
@@ -158,7 +158,7 @@ class BerkeleyStore:
                 self.reserve(0)
             except BaseException:
                 self._abandon()
-                self._witness.close()
+                self._sync_checker.close()
                 raise
 
     def _abandon(self) -> None:
@@ -173,9 +173,10 @@ class BerkeleyStore:
     def _settle(self) -> None:
         """Make durable what a killed process left in the page cache.  Recovery takes the log that it reads for
         durable: it writes and syncs pages that count on records which a power cut would take away."""
-        self._witness.close()  # recovery may remove a file and make another of its name: nothing is known of it then
-        self._witness.watch()
-        self._witness.confirm()
+        # recovery may remove a file and make another of its name: nothing is known of it then
+        self._sync_checker.close()
+        self._sync_checker.watch()
+        self._sync_checker.confirm()
 
     @contextmanager
     def _failing(self) -> Iterator[None]:
@@ -206,7 +207,7 @@ class BerkeleyStore:
             stored = self._db.get(key)
             return None if stored is None else unseal(key, stored)
         except (bdb.DBError, StoreCorrupt) as error:
-            raise self._guard.fail(self._told(error)) from error
+            raise self._guard.fail(self._translate(error)) from error
 
     def scan(self, start: bytes, end: bytes | None = None, limit: int = 1000, reverse: bool = False) -> list[Pair]:
         self._guard.check()
@@ -222,11 +223,11 @@ class BerkeleyStore:
             previous = _META_KEY
             while pair is not None and pair[0] < end:
                 if pair[0] <= previous or pair[0] < first:
-                    raise _astray(pair[0])
+                    raise _broken_links(pair[0])
                 yield pair[0], unseal(*pair)
                 pair, previous = cursor.next(), pair[0]
             if pair is None and (last := cursor.last()) is not None and last[0] > previous and last[0] >= first:
-                raise _astray(previous)
+                raise _broken_links(previous)
 
     def _walk_down(self, start: bytes, end: bytes | None) -> Generator[Pair, None, None]:
         first = max(start, _FIRST_KEY)
@@ -235,11 +236,11 @@ class BerkeleyStore:
             pair = cursor.last() if cursor.set_range(previous) is None else cursor.prev()
             while pair is not None and pair[0] >= first:
                 if pair[0] >= previous:
-                    raise _astray(pair[0])
+                    raise _broken_links(pair[0])
                 yield pair[0], unseal(*pair)
                 pair, previous = cursor.prev(), pair[0]
             if pair is None and self._count:  # the record of the count comes before all others
-                raise _astray(previous)
+                raise _broken_links(previous)
 
     @contextmanager
     def _reading(self) -> Iterator[Any]:
@@ -248,9 +249,9 @@ class BerkeleyStore:
             with closing(self._db.cursor()) as cursor:
                 yield cursor
         except (bdb.DBError, StoreCorrupt) as error:
-            raise self._guard.fail(self._told(error)) from error
+            raise self._guard.fail(self._translate(error)) from error
 
-    def _told(self, error: Exception) -> Exception:
+    def _translate(self, error: Exception) -> Exception:
         """A page that fails its checks when it is read is told as such.  The engine gives up in the same way when a
         full disk has no room for the page that it evicts."""
         is_damage = isinstance(error, bdb.DBRunRecoveryError | bdb.DBPageNotFoundError)
@@ -269,7 +270,7 @@ class BerkeleyStore:
             self._count = self._commit(batch)
             self._logged += length
             self._follow_log()
-            if self._logged >= min(CHECKPOINT_EVERY, self._most_logged):
+            if self._logged >= min(CHECKPOINT_EVERY, self._max_logged):
                 self._checkpoint()
         except (bdb.DBError, DiskError, StoreCorrupt) as error:
             raise self._guard.fail(error) from error
@@ -298,7 +299,7 @@ class BerkeleyStore:
         except bdb.DBError as error:
             with suppress(bdb.DBError):  # an engine that has given up refuses this too
                 transaction.abort()
-            raise self._guard.fail(self._told(error)) from error
+            raise self._guard.fail(self._translate(error)) from error
         except BaseException:
             transaction.abort()
             raise
@@ -330,7 +331,7 @@ class BerkeleyStore:
 
         The tables grow more slowly than the engine's log, so only the log counts against the reserve."""
         number, offset = self._log_end()
-        if number != self._log_named and _log_name(number) in self._witness.confirm_names():
+        if number != self._log_named and _log_name(number) in self._sync_checker.confirm_names():
             self._log_named = number
         if number != self._reserved_in:
             self.sync()  # or a recovery would end in the full file, and need space for another
@@ -347,12 +348,12 @@ class BerkeleyStore:
         if self._disk.stat(path).allocated >= self._tables_allocated:
             return False
         if self._preallocate(TABLES, self._tables_allocated) < self._tables_allocated:
-            self._witness.watch()
+            self._sync_checker.watch()
             with _syncing(self._folder):
                 self._environment.log_flush()  # the shorter tables may become durable only after the log that says why
             with closing(self._disk.open(path)) as file:
                 take_back(self._disk, file, self._tables_allocated)
-            self._witness.confirm()  # last, because another program may be taking the space meanwhile
+            self._sync_checker.confirm()  # last, because another program may be taking the space meanwhile
         return True
 
     def _count_reserve(self, offset: int) -> None:
@@ -370,7 +371,7 @@ class BerkeleyStore:
             used = self._pages() * PAGE
             number, offset = self._log_end()
         except bdb.DBError as error:
-            raise self._guard.fail(self._told(error)) from error
+            raise self._guard.fail(self._translate(error)) from error
         self._tables_allocated = self._preallocate(TABLES, used + length)
         in_log = -offset
         for later in count_from(number):
@@ -406,23 +407,23 @@ class BerkeleyStore:
                 self._disk.rename(f"{self._folder}/{name}", f"{self._folder}/{next(later)}")
 
     def _checkpoint(self) -> None:
-        self._witness.watch()
+        self._sync_checker.watch()
         with _syncing(self._folder):
             self._environment.log_flush()
-        self._witness.confirm_names()  # pages may become durable only after the log that they count on
+        self._sync_checker.confirm_names()  # pages may become durable only after the log that they count on
         with _syncing(self._folder):
             self._environment.txn_checkpoint(0, 0, bdb.DB_FORCE)
-        self._witness.confirm()
+        self._sync_checker.confirm()
         self._environment.log_archive(bdb.DB_ARCH_REMOVE)
         self._logged = 0
 
     def sync(self) -> None:
         self._guard.check()
         with self._failing():
-            self._witness.watch()
+            self._sync_checker.watch()
             with _syncing(self._folder):
                 self._environment.log_flush()
-            self._witness.confirm()
+            self._sync_checker.confirm()
 
     def snapshot(self) -> StoreSnapshot:
         self._guard.check()
@@ -452,7 +453,7 @@ class BerkeleyStore:
             if self._guard.failure is not None:
                 self._abandon()
             self._guard.is_closed = True
-            self._witness.close()
+            self._sync_checker.close()
 
 
 def _log_name(number: int) -> str:
@@ -470,7 +471,7 @@ def _syncing(folder: str) -> Iterator[None]:
         raise
 
 
-def _astray(key: bytes) -> StoreCorrupt:
+def _broken_links(key: bytes) -> StoreCorrupt:
     return StoreCorrupt(f"{TABLES}: the pages do not fit together at key {key[:64].hex()}")
 
 

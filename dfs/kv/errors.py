@@ -12,7 +12,7 @@ class StoreFailed(StoreError):
 
 
 class StoreCorrupt(StoreError):
-    """The folder holds something that fails its checks; the sentence names file and offset."""
+    """The folder holds something that fails its checks; the message names file and offset."""
 
 
 class MarkerLost(StoreCorrupt):
@@ -20,7 +20,7 @@ class MarkerLost(StoreCorrupt):
 
 
 class WrongStore(StoreError):
-    """The folder was made by another engine; the sentence names the command that converts it."""
+    """The folder was made by another engine; the message names the command that converts it."""
 
 
 class NotConverted(StoreError):
@@ -44,4 +44,4 @@ class LimitExceeded(StoreError):
 
 
 class BadStream(StoreError, ValueError):
-    """A stream of pairs failed a check; the sentence says which and at what offset.  What was loaded is worthless."""
+    """A stream of pairs failed a check; the message says which and at what offset.  What was loaded is worthless."""

@@ -136,15 +136,15 @@ class IStoreFolder(Protocol):
 class StoreFolder:
     """Holds the lock of one folder from construction (raises Locked) to :meth:`close`.
 
-    :param witness: a path that exists only once the store was in use: tables without a marker are then not left over
-        from a founding that was cut off, unless FIRST_MARKER says so.
+    :param proof_of_use: a path that exists only once the store was in use: tables without a marker are then not left
+        over from a founding that was cut off, unless FIRST_MARKER says so.
     """
 
-    def __init__(self, disk: IDisk, path: str, engine: str = AUTO, cache: int = CACHE, witness: str = "") -> None:
+    def __init__(self, disk: IDisk, path: str, engine: str = AUTO, cache: int = CACHE, proof_of_use: str = "") -> None:
         self._disk = disk
         self._path = path
         self._cache = cache
-        self._witness = witness
+        self._proof_of_use = proof_of_use
         self._is_chosen = engine != AUTO
         with failed_sync.marked(disk, path):
             disk.make_folders(path)
@@ -250,7 +250,7 @@ class StoreFolder:
             self._lock.release()
 
     def _was_in_use(self) -> bool:
-        return bool(self._witness) and self._disk.exists(self._witness)
+        return bool(self._proof_of_use) and self._disk.exists(self._proof_of_use)
 
     def _open(self, marker: Marker) -> IKeyValueStore:
         return open_engine(marker.engine, self._disk, f"{self._path}/{marker.folder_name}", self._cache)

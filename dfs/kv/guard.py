@@ -20,7 +20,7 @@ from dfs.kv.interfaces import KEYS_END, MAX_BATCH, MAX_KEY, MAX_VALUE, Batch
 
 @define
 class Guard:
-    """The life of one store: open, then closed or failed.  ``name`` opens each sentence."""
+    """The life of one store: open, then closed or failed.  ``name`` opens each message."""
 
     name: str
     disk: IDisk | None

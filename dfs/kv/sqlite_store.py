@@ -60,7 +60,7 @@ class SqliteStore:
         self._removed: list[int] = []
         self._cached = self._unwritten = 0  # bytes of the unchanged blocks, and about those of the changed ones
         self._for_commit = 0  # the most bytes that have waited for a commit
-        self._most_cached = min(cache, BLOCK_CACHE)
+        self._max_cached = min(cache, BLOCK_CACHE)
         with self._failing():
             first = Block(1, b"", None, [_META_KEY], [_META.pack(0, 1)])
             self._file = SqliteFile(disk, folder, first, min(cache, PAGE_CACHE))
@@ -115,7 +115,7 @@ class SqliteStore:
 
     def _keep(self, block: Block) -> None:
         """Cache a block that is as the database has it, and make room for it."""
-        while self._unchanged and self._cached >= self._most_cached:
+        while self._unchanged and self._cached >= self._max_cached:
             oldest, _ = self._unchanged.popitem(last=False)
             self._cached -= max(oldest.length, BLOCK)
             self._drop(oldest)
@@ -215,9 +215,9 @@ class SqliteStore:
         block.delete(key)
         self._count -= 1
         if block.length < BLOCK // 4 or not block.keys:
-            self._join_neighbour(block)
+            self._join_adjacent(block)
 
-    def _join_neighbour(self, block: Block) -> None:
+    def _join_adjacent(self, block: Block) -> None:
         """
         Merge a block with a neighbour, if both fit into one or the block is empty.  The first block is never empty.
         """

@@ -297,7 +297,7 @@ def _keep_copies(tables: _Tables, replicas: Replicas) -> None:
 def _recount(state: Transaction, file_id: int, index: int) -> None:
     """Note whether a chunk has fewer or more replicas than it wants now."""
     if (chunk := state.chunk(file_id, index)) is not None and chunk.committed:
-        state.put_short(file_id, index, len(chunk.nodes), wanted(state, file_id, index) or 0)
+        state.index_replica_count(file_id, index, len(chunk.nodes), wanted(state, file_id, index) or 0)
 
 
 def _forget_chunks(tables: _Tables, file_id: int) -> None:

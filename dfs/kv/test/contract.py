@@ -115,7 +115,7 @@ class StoreContract:
         store.sync()
         self.assertEqual(self.pairs(self.opened(self.copied())), after(2))
 
-    def test_told_what_is_stored(self: Any) -> None:
+    def test_batch_says_what_is_stored(self: Any) -> None:
         """A batch that says which of its keys are stored leaves the records and the count that it would leave else."""
         store = self.opened()
         store.apply(Batch({b"a": b"1", b"b": b"2"}, {b"a": False}))

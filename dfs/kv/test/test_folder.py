@@ -195,7 +195,7 @@ class FoundingAgainTests(SynchronousTestCase):
     """A server has set its damaged tables aside, and makes empty ones."""
 
     def found(self, disk: SimulatedDisk) -> None:
-        tables = StoreFolder(disk, "/data/tables", MEMORY, witness="/data/raft")
+        tables = StoreFolder(disk, "/data/tables", MEMORY, proof_of_use="/data/raft")
         tables.open()
         tables.close()
 

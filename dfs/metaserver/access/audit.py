@@ -105,8 +105,8 @@ class AuditLog:
             return
         source = self._sources.setdefault(key, _Source(line))
         kind = repr((line.get("request"), line.get("names", ())[:1], line.get("outcome")))
-        has_room = len(source.kinds) < MAX_KINDS and not (is_stranger and self._strangers >= MAX_STRANGERS)
-        if has_room and kind not in source.kinds:
+        is_within_limits = len(source.kinds) < MAX_KINDS and not (is_stranger and self._strangers >= MAX_STRANGERS)
+        if is_within_limits and kind not in source.kinds:
             source.kinds.add(kind)
             self._strangers += is_stranger
             self.note(line, is_second=is_stranger)
@@ -213,8 +213,8 @@ class AuditLog:
             offset = 0
         return AuditPage((), request.head, request.offset)
 
-    def _bytes(self, path: str, most: int, offset: int) -> bytes:
-        if (length := min(most, self._disk.stat(path).length - offset)) <= 0:
+    def _bytes(self, path: str, limit: int, offset: int) -> bytes:
+        if (length := min(limit, self._disk.stat(path).length - offset)) <= 0:
             return b""
         file = self._disk.open(path, writable=False)
         try:

@@ -66,7 +66,7 @@ async def decide(
 
     read = services.database.read
     unknown = set[int]()
-    if _must_look(principal, asked):
+    if _needs_tables(principal, asked):
         needs, unknown = await read(resolve, principal, asked, is_direct)
     else:
         needs = [_named(actions, subject) for actions, subject in asked]
@@ -123,7 +123,7 @@ def _is_cut(principal: Principal, need: NamedNeed) -> bool:
     return isinstance(subject, Listing) and not principal.listing(actions & LISTINGS, subject).has(subject.prefix)
 
 
-def _must_look(principal: Principal, asked: list[Need]) -> bool:
+def _needs_tables(principal: Principal, asked: list[Need]) -> bool:
     if principal.uses_tags or (principal.denials & CREATE_BUCKET and any(actions == PUT for actions, _ in asked)):
         return True
     if principal.denials & Action.LISTEN.value and any(actions == FEED for actions, _ in asked):

@@ -336,7 +336,7 @@ def _check_rank(user: Principal, rank: Rank) -> None:
 
 
 def _refusal(user: Principal, need: NamedNeed, named: set[str]) -> DFSError:
-    """:param named: the request has these names, so the sentence may tell them."""
+    """:param named: the request has these names, so the message may tell them."""
     actions = need[0]
     name = name_of(need[1])
     if not actions:

@@ -26,8 +26,8 @@ def admitted(accounts: Accounts, number: int, request: object) -> object | None:
     if not _is_about(request, name, [key for key in keys if key != main]):
         return None
     if main.number != number or main.terms.policy or main.expires_ms:
-        sentence = f"permission denied: only the first key of {name} manages keys, and only without a policy or an end"
-        raise PermissionDenied(sentence, "use that key, or ask an admin")
+        message = f"permission denied: only the first key of {name} manages keys, and only without a policy or an end"
+        raise PermissionDenied(message, "use that key, or ask an admin")
     if any(accounts.policies[each].denies_admin for each in accounts.policies_of(name)):
         raise PermissionDenied(f"permission denied: a policy of {name} denies admin actions", "ask an admin for a key")
     if isinstance(request, m.AddKey | m.ChangeKey):
@@ -39,16 +39,16 @@ def _check_choices(accounts: Accounts, name: str, request: m.AddKey | m.ChangeKe
     """A user's name as an access key would pose as that user, or become the main key.  Naming a policy lets the user
     read it, and keeps an admin from removing it."""
     if isinstance(request, m.AddKey) and request.chosen and request.chosen.access_key in accounts.by_name:
-        sentence = f"permission denied: {request.chosen.access_key} is the name of a user"
-        raise PermissionDenied(sentence, "choose another access key")
+        message = f"permission denied: {request.chosen.access_key} is the name of a user"
+        raise PermissionDenied(message, "choose another access key")
     is_further = not (isinstance(request, m.ChangeKey) and request.former.terms.policy)
     if request.settings.own_policy and is_further and len(accounts.policies) >= MAX_OWN_POLICIES:
-        sentence = f"permission denied: the cluster has {MAX_OWN_POLICIES} policies, and only an admin may add more"
-        raise PermissionDenied(sentence, "revoke keys that have a policy of their own, or ask an admin")
+        message = f"permission denied: the cluster has {MAX_OWN_POLICIES} policies, and only an admin may add more"
+        raise PermissionDenied(message, "revoke keys that have a policy of their own, or ask an admin")
     known = {"", *BUILT_IN, *accounts.policies_of(name), *accounts.by_name[name].policies}
     if (policy := request.settings.terms.policy) not in known:
-        sentence = f"permission denied: {name} does not have the policy {policy!r}"
-        raise PermissionDenied(sentence, "give the key a policy of its own, with --allow or --file")
+        message = f"permission denied: {name} does not have the policy {policy!r}"
+        raise PermissionDenied(message, "give the key a policy of its own, with --allow or --file")
 
 
 def _is_about(request: object, name: str, further: list[m.KeyInfo]) -> bool:

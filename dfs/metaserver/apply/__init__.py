@@ -17,6 +17,6 @@ The rules, by what they are about; each gets a Transaction and a command, and re
     chunks/       replicas and shards
     cluster/      chunk servers, users, time
 
-The sentence of a refusal is remembered in the tables.  Other words would give other members another state hash, so a
-sentence that was released stays as it is.
+The message of a refusal is remembered in the tables.  Other words would give other members another state hash, so a
+message that was released stays as it is.
 """

@@ -1,6 +1,6 @@
 """What ``apply`` answers: bytes that are remembered and replayed, and that the proposer turns back into values.
 
-An answer is one byte, then: 0 a DFSError (code, sentence, hint), else a codec's bytes.  Placements travel without
+An answer is one byte, then: 0 a DFSError (code, message, hint), else a codec's bytes.  Placements travel without
 grants: the leader's shell signs those when it answers.
 """
 
@@ -144,9 +144,9 @@ def encode_answer(answer: object) -> bytes:
     return bytes([code]) + CODECS[code].encode(answer)
 
 
-def _cut(sentence: str) -> str:
+def _cut(message: str) -> str:
     """Truncate a message to 4,096 bytes of UTF-8.  It may quote a name that is itself that long."""
-    return sentence.encode()[:4096].decode(errors="ignore")
+    return message.encode()[:4096].decode(errors="ignore")
 
 
 def decode_answer(data: bytes) -> object:

@@ -72,7 +72,7 @@ class Difference:
     odd: tuple[str, ...]
     others: tuple[str, ...]
 
-    def sentence(self) -> str:
+    def message(self) -> str:
         """Describe the difference, and what the operator should do."""
         odd = " and ".join(self.odd)
         if not self.others:

@@ -62,7 +62,7 @@ def stored(state: Transaction, file_id: int, file: FileRecord, has_new_chunks: b
         is_right = chunk is not None and chunk.scheme == (policy.scheme if policy.scheme.is_coded else None)
     if not is_right:
         mark(state, Check.SCHEME, file_id)
-        state.tell(FileStored(file_id))
+        state.notify(FileStored(file_id))
 
 
 def moved(state: Transaction, file_id: int) -> None:
@@ -70,7 +70,7 @@ def moved(state: Transaction, file_id: int) -> None:
     mark(state, Check.SHARING, file_id)
     if (file := state.file(file_id)) is not None and not file.extents:
         mark(state, Check.SCHEME, file_id)
-    state.tell(FileMoved(file_id))
+    state.notify(FileMoved(file_id))
 
 
 def is_moving(state: Transaction, file_id: int | None) -> bool:
@@ -104,7 +104,7 @@ def sharing_changed(state: Transaction, content: int) -> None:
         state.put(WALKS, Walker.CONVERSIONS, evolve(walk, due_ms=due_ms))
 
 
-def keep_place(state: Transaction, command: KeepPlace) -> Changed:
+def save_position(state: Transaction, command: KeepPlace) -> Changed:
     """Changed(0) if the walk was asked to begin anew meanwhile.  A due time that was brought forward stays."""
     former = state.get(WALKS, command.walker) or WalkRecord()
     walk = command.walk

@@ -43,7 +43,7 @@ async def check_clock(leader: Leader) -> bool:
     clocks = await services.database.read_stale(clock.read)
     head = await leader.head.read_stale()
     if head is not None and leader.active:
-        found = clock.complaint(clocks, present_stamp(head), services.wall_ms())
+        found = clock.describe_problem(clocks, present_stamp(head), services.wall_ms())
         message = f"the cluster's clock, which is that of {services.config.node}, {found}"
         services.alarms.replace(ProblemKind.CLOCK, {"": message} if found else {})
     return False

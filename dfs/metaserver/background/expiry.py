@@ -22,7 +22,7 @@ from dfs.metaserver.apply.commands import (
 )
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import expiry, multipart, schema
-from dfs.metaserver.tables.expiry import VersionLook
+from dfs.metaserver.tables.expiry import VersionScan
 from dfs.metaserver.tables.records import ExpiryRecord
 from dfs.protocol.limits import MAX_TOGETHER
 from dfs.protocol.messages import ListMultiparts
@@ -69,7 +69,7 @@ async def _maintain_folder(leader: Leader, folder: str) -> bool:
     return True
 
 
-async def _expire(leader: Leader, folder: str, names: list[str]) -> list[VersionLook]:
+async def _expire(leader: Leader, folder: str, names: list[str]) -> list[VersionScan]:
     """End what is too old of these names.  The files go first, because they may leave versions behind."""
     services = leader.services
     database = leader.services.database
@@ -77,14 +77,14 @@ async def _expire(leader: Leader, folder: str, names: list[str]) -> list[Version
     rules = await database.read_stale(expiry.get_expiry, folder)
     if files := await database.read_stale(expiry.expired_files, rules, names, now_ms):
         await database.propose(ExpireFiles(folder, services.wall_ms(), files), Changed)
-    looks = [VersionLook(name) for name in names]
+    looks = [VersionScan(name) for name in names]
     while not all(look.is_over for look in looks):
         await database.read_stale(expiry.read_versions, rules, looks, now_ms)
         await _erase(leader, folder, rules, looks)
     return looks
 
 
-async def _erase(leader: Leader, folder: str, rules: Expiry, looks: list[VersionLook]) -> None:
+async def _erase(leader: Leader, folder: str, rules: Expiry, looks: list[VersionScan]) -> None:
     old = [
         OldVersion(each.name, each.version_id, each.changed_ms, rules.rules.index(rule) if rule else None)
         for look in looks

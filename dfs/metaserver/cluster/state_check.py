@@ -48,7 +48,7 @@ class StateCheck:
             seen[member] = {each.index: each.state_hash for each in answer.checkpoints}
         difference, compared = compare(seen)
         if difference is not None:
-            self._alarms.set(ProblemKind.METADATA_DIFFERS, "", difference.sentence(), critical=True)
+            self._alarms.set(ProblemKind.METADATA_DIFFERS, "", difference.message(), critical=True)
         elif set(compared) >= set(self._members):
             self._alarms.clear(ProblemKind.METADATA_DIFFERS)
             if all(applied in hashes for hashes in seen.values()):

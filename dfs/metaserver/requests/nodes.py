@@ -151,7 +151,7 @@ class NodeRequests:
         name = entry.record.name
         match request.change:
             case NodeChange.DRAIN:
-                wanted = await self._services.database.read(queries.most_wanted, number)
+                wanted = await self._services.database.read(queries.max_disks_needed, number)
                 leader.check()
                 return self._drain_consequences(leader, number, entry, wanted)
             case NodeChange.UNDRAIN:

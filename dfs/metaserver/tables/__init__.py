@@ -25,7 +25,7 @@
     conversions   reading which chunks differ from the scheme of their folder
     walks         reading where the leader's walks go on, and which files are marked for it
     space         reading what holds the space: the past of folders, unfinished uploads
-    quoting       names in remembered sentences
+    quoting       names in remembered messages
     survey        all files with their chunks, page by page
     census        all chunks, counted by which losses they survive
     overlay       changes of one run of entries over what the store holds

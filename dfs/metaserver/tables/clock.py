@@ -187,7 +187,7 @@ def is_date_void(until_ms: int, deadline_ms: int, offset_ms: int, allowed_ms: in
 # ---- health
 
 
-def complaint(clocks: Clocks, present: int, wall_ms: int) -> str:
+def describe_problem(clocks: Clocks, present: int, wall_ms: int) -> str:
     """What is plainly wrong with the leader's clock, which shows ``wall_ms``, or "".
 
     Only the owner knows which side of a jump is right, so a jump is reported for a day.  No jump is reported that

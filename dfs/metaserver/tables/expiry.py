@@ -16,7 +16,7 @@ from dfs.protocol.limits import MAX_TOGETHER
 from dfs.protocol.messages import Expiry, ExpiryRule
 from dfs.protocol.messages.history import Version
 
-LONGEST_REST_MS = 3_600_000  # between two looks at the same thing; a tenth of the shortest age if that is less
+LONGEST_REST_MS = 3_600_000  # between two scans at the same thing; a tenth of the shortest age if that is less
 COUNTING_REST_MS = 60_000  # the same where a rule goes by the number of versions alone
 PAGE = MAX_TOGETHER  # names or versions that are read at a time
 
@@ -45,7 +45,7 @@ def common_prefix(expiry: Expiry) -> str | None:
 
 
 def rest_ms(rules: Sequence[ExpiryRule]) -> int:
-    """How long may pass between two looks, and so how late something may expire."""
+    """How long may pass between two scans, and so how late something may expire."""
     ages = [age for rule in rules for age in (rule.after_ms, rule.uploads_after_ms)]
     ages += [10 * COUNTING_REST_MS if rule.keeps_only_newest else rule.older_after_ms for rule in rules]
     return max(1, min([LONGEST_REST_MS, *(age // 10 for age in ages if age)]))
@@ -124,8 +124,8 @@ def covers(rule: ExpiryRule, older: Version) -> bool:
 
 
 @define
-class VersionLook:
-    """A look at all versions of one name, the newest first, a page at a time.
+class VersionScan:
+    """A scan at all versions of one name, the newest first, a page at a time.
 
     :ivar index: the log entry as of which it began.
     :ivar due_ms: when the first of those that were seen expires, or may be tried again; None: never.
@@ -154,16 +154,16 @@ class VersionLook:
                 self.rank += 1
                 own = (r for r in rules if r.older_after_ms and self.rank > r.keep_older and covers(r, version))
                 rule = min(own, key=lambda rule: rule.older_after_ms, default=None)
-                if rule and self._judge(store, version, _came_ms(*self.newer), rule.older_after_ms) <= now_ms:
+                if rule and self._note_due(store, version, _came_ms(*self.newer), rule.older_after_ms) <= now_ms:
                     self.old.append((version, rule if rule.filter else None))
             self.newer = version, stamp
         self.is_over = len(page) < PAGE
         if self.is_over and not self.rank and self.newer is not None and self.newer[0].info is None:
             ages = [0 if rule.lone_markers else rule.after_ms for rule in rules if rule.lone_markers or rule.after_ms]
-            if ages and self._judge(store, self.newer[0], _came_ms(*self.newer), min(ages)) <= now_ms:
+            if ages and self._note_due(store, self.newer[0], _came_ms(*self.newer), min(ages)) <= now_ms:
                 self.old.append((self.newer[0], None))
 
-    def _judge(self, store: IKeyValueStore, version: Version, since_ms: int, age_ms: int) -> int:
+    def _note_due(self, store: IKeyValueStore, version: Version, since_ms: int, age_ms: int) -> int:
         """Note and return when a version expires.  One under a legal hold is checked again when its lock changes."""
         due_ms = max(0, since_ms + age_ms)
         lock = version.info and version.info.spec and version.info.spec.lock
@@ -185,13 +185,13 @@ def _unlocked_ms(store: IKeyValueStore, file_id: int) -> int:
     return queries.readable_file(store, file_id).past.deadline_ms
 
 
-def read_versions(store: IKeyValueStore, expiry: Expiry, looks: Sequence[VersionLook], now_ms: int) -> None:
-    """Advance the unfinished looks by a page each, until about a page of versions has been read."""
+def read_versions(store: IKeyValueStore, expiry: Expiry, scans: Sequence[VersionScan], now_ms: int) -> None:
+    """Advance the unfinished scans by a page each, until about a page of versions has been read."""
     left = PAGE
-    for look in (each for each in looks if not each.is_over):
-        rank = look.rank
-        look.read(store, rules_for(expiry, look.name), now_ms)
-        if (left := left - 1 - (look.rank - rank)) <= 0:
+    for scan in (each for each in scans if not each.is_over):
+        rank = scan.rank
+        scan.read(store, rules_for(expiry, scan.name), now_ms)
+        if (left := left - 1 - (scan.rank - rank)) <= 0:
             break
 
 

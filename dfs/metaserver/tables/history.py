@@ -196,16 +196,16 @@ def list_files(store: IKeyValueStore, request: m.ListFiles, time: TimeLimit = NO
     files: list[m.FileInfo] = []
     folders: list[str] = []
     names = Names(store, schema.FORMER, prefix)
-    room = PageBudget(request.limit, time)
+    budget = PageBudget(request.limit, time)
     for looked in range(MAX_NAMES):
         if (name := names.after(token)) is None:
             return m.FilePage(tuple(files), b"", tuple(folders))
-        if room.is_full or (looked and not room.count and room.is_late):
+        if budget.is_full or (looked and not budget.count and budget.is_late):
             break
         token = name.encode()
         if (found := _file_at(store, name, when)) is None:
             continue
-        room.add(len(token) + ROW_BYTES + length_of(found[1].properties))
+        budget.add(len(token) + ROW_BYTES + length_of(found[1].properties))
         if folder := _folder_of(name, prefix, request.delimiter):
             folders.append(folder)
             token = folder.encode() + AFTER_ALL
@@ -277,19 +277,19 @@ def list_versions(store: IKeyValueStore, request: m.ListVersions, time: TimeLimi
     versions: list[m.Version] = []
     folders: list[str] = []
     last = (request.after, request.after_id)
-    room = PageBudget(request.limit, time)
+    budget = PageBudget(request.limit, time)
     for entry, order in _entries(store, request):
-        if room.is_full:
+        if budget.is_full:
             return m.VersionPage(tuple(versions), tuple(folders), True, *last)
         if isinstance(entry, str):
             folders.append(entry)
             last = entry, None
-            room.add(len(entry.encode()))
+            budget.add(len(entry.encode()))
         else:
             versions.append(evolve(entry, stamp=order))
             last = entry.name, order or None  # nothing lies behind a version from before there were stamps
             properties = entry.info.properties if entry.info else None
-            room.add(2 * len(entry.name.encode()) + ROW_BYTES + length_of(properties))
+            budget.add(2 * len(entry.name.encode()) + ROW_BYTES + length_of(properties))
     return m.VersionPage(tuple(versions), tuple(folders), False, "", None)
 
 

@@ -229,25 +229,25 @@ def list_files(
     check_limit(limit)
     begin = schema.NAMES.prefix(prefix)
     mark = delimiter.encode()
-    room = PageBudget(limit, time)
+    budget = PageBudget(limit, time)
     end = prefix_end(begin)
     ahead = LEVEL_SCAN if mark else SCAN
     files: list[FileInfo] = []
     folders: list[str] = []
     while True:
         at = max(begin, schema.NAMES.letter + token + b"\0") if token else begin
-        wanted = min(ahead, room.left + 1)
+        wanted = min(ahead, budget.left + 1)
         pairs = store.scan(at, end, wanted)
         ahead = min(2 * ahead, SCAN)
         for key, value in pairs:
             if (name := key[1:]) <= token:  # it lies in the last folder
                 continue
-            if room.is_full:
+            if budget.is_full:
                 return FilePage(tuple(files), token, tuple(folders))
             if mark and (cut := key.find(mark, len(begin))) >= 0:
                 folder = key[1 : cut + len(mark)]
                 folders.append(folder.decode())
-                room.add(len(folder))
+                budget.add(len(folder))
                 token = folder + AFTER_ALL
                 ahead = LEVEL_SCAN
                 continue
@@ -255,7 +255,7 @@ def list_files(
             if file is not None:
                 files.append(describe(file_id, file, with_properties))
                 is_long = with_properties and len(value) == 9  # a copy is a quicker measure than the properties
-                room.add(len(name) + ROW_BYTES + (length_of(file.properties) if is_long else len(value)))
+                budget.add(len(name) + ROW_BYTES + (length_of(file.properties) if is_long else len(value)))
         if len(pairs) < wanted:
             return FilePage(tuple(files), b"", tuple(folders))
 
@@ -513,7 +513,7 @@ def is_known(store: IKeyValueStore, file_id: int) -> bool:
     return any(store.get(table.key(file_id)) is not None for table in (schema.FILES, schema.UPLOADS))
 
 
-def most_wanted(store: IKeyValueStore, number: int, limit: int = 256) -> int:
+def max_disks_needed(store: IKeyValueStore, number: int, limit: int = 256) -> int:
     """The most disks that one of the first chunks of a node needs; 0 where it holds none."""
     held = [copies(store, file_id, index) for file_id, index, _ in replicas_page(store, number, limit=limit)]
     return max((chunk.scheme.pieces for chunk in held if chunk is not None), default=0)

@@ -106,26 +106,28 @@ class ReplicaSums:
         """The last place that :meth:`are_recorded` can answer for."""
         return self._nodes.get(node, _Blocks()).end
 
-    def is_recorded(self, store: IKeyValueStore, node: int, after: bytes, told: RangeDigest) -> bool:
+    def is_recorded(self, store: IKeyValueStore, node: int, after: bytes, reported: RangeDigest) -> bool:
         """Whether the table has exactly the replicas that a node tells of one range, under the same numbers.
 
-        It reads the range, but never much more than the node has told or MAX_BLOCK records.
+        It reads the range, but never much more than the node has reported or MAX_BLOCK records.
         """
         known = self.known_upto(node)
-        learns = after <= known < told.upto < schema.LAST_PLACE  # new files come last, and would all have to be hashed
-        pairs = _scan(store, node, after, told.upto, max(told.count, MAX_BLOCK if learns else 0) + 1)
+        learns = (
+            after <= known < reported.upto < schema.LAST_PLACE
+        )  # new files come last, and would all have to be hashed
+        pairs = _scan(store, node, after, reported.upto, max(reported.count, MAX_BLOCK if learns else 0) + 1)
         if learns and len(pairs) <= MAX_BLOCK:
             new = [pair for pair in pairs if pair[0][_PLACE] > known]
-            self._nodes.setdefault(node, _Blocks()).append(told.upto, new)
-        return len(pairs) == told.count and digest_of(_sum(pairs)) == told.digest
+            self._nodes.setdefault(node, _Blocks()).append(reported.upto, new)
+        return len(pairs) == reported.count and digest_of(_sum(pairs)) == reported.digest
 
-    def are_recorded(self, store: IKeyValueStore, node: int, after: bytes, told: Sequence[RangeDigest]) -> bool:
+    def are_recorded(self, store: IKeyValueStore, node: int, after: bytes, reported: Sequence[RangeDigest]) -> bool:
         """The same for ranges that follow one another, taken as one.  It reads parts of two blocks at most.
 
         False also if the blocks do not tell: the ranges go beyond them, or lie within one.
         """
         blocks = self._nodes.get(node, _Blocks())
-        upto = told[-1].upto
+        upto = reported[-1].upto
         first = bisect_left(blocks.ends, after)  # the whole blocks are those behind this one
         last = bisect_right(blocks.ends, upto) - 1
         if upto > blocks.end or first > last:
@@ -135,5 +137,5 @@ class ReplicaSums:
         parts += _scan(store, node, blocks.ends[last], upto, MAX_BLOCK)
         count = len(parts) + sum(blocks.counts[first + 1 : last + 1])
         total = _sum(parts) + sum(blocks.sums[first + 1 : last + 1])
-        told_total = sum(int.from_bytes(each.digest) for each in told)
-        return count == sum(each.count for each in told) and digest_of(total) == digest_of(told_total)
+        reported_total = sum(int.from_bytes(each.digest) for each in reported)
+        return count == sum(each.count for each in reported) and digest_of(total) == digest_of(reported_total)

@@ -196,7 +196,7 @@ class Transaction:
     def next_change(self) -> None:
         self._stamp = 0
 
-    def tell(self, event: Event) -> None:
+    def notify(self, event: Event) -> None:
         """Note for the leader's planner; no part of the state."""
         self.events.append(event)
 
@@ -337,7 +337,7 @@ class Transaction:
         if record is not None:
             self.put_node(node, record.counted(chunks, length, number))
 
-    def put_short(
+    def index_replica_count(
         self, file_id: int, index: int, recorded: int, wanted: int, may_be_dead: bool = False, had_none: bool = False
     ) -> None:
         """Keep the tables of under-replicated and over-replicated chunks true.
@@ -354,7 +354,7 @@ class Transaction:
         elif not had_none and self.has(schema.OVER_REPLICATED, file_id, index):
             self.put(schema.OVER_REPLICATED, file_id, index, None)
         if recorded < wanted or may_be_dead:
-            self.tell(ShortChunk(file_id, index))
+            self.notify(ShortChunk(file_id, index))
 
     def is_dead(self, node: int) -> bool:
         """Whether a node is recorded as dead, so that its replicas do not count."""
@@ -367,7 +367,7 @@ class Transaction:
     def life(self, number: int) -> NodeAdminRecord:
         return self.get(schema.NODE_ADMIN, number) or NodeAdminRecord()
 
-    def disturb(self, nodes: tuple[int, ...]) -> None:
+    def invalidate_drains(self, nodes: tuple[int, ...]) -> None:
         """
         Invalidate the drain checks of these nodes, because a chunk that they hold has changed its replicas.  A drained
         node becomes draining again.
@@ -379,7 +379,7 @@ class Transaction:
             self.put(schema.NODE_ADMIN, number, evolve(self.life(number), disturbed=self.index))
             if record.standing == Standing.DRAINED:
                 self.put_node(number, evolve(record, standing=int(Standing.DRAINING)))
-                self.tell(NodeChanged(number))
+                self.notify(NodeChanged(number))
 
     def events_and_balance(self) -> EventsAndBalance:
         return self.get(schema.EVENTS_AND_BALANCE) or EventsAndBalance()

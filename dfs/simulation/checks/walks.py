@@ -42,7 +42,7 @@ def _unscheduled(store: IKeyValueStore) -> str:
         if record is None or record.scheduled != schema.ALL_COUNTED:
             continue
         rules = expiry.rules_for(record.expiry, name)
-        look = expiry.VersionLook(name)
+        look = expiry.VersionScan(name)
         while not look.is_over:
             look.read(store, rules, now_ms)
         times = [] if look.due_ms is None else [look.due_ms]

@@ -146,8 +146,8 @@ def _targets(state: Transaction, command: CreateUploads) -> tuple[Target, ...]:
     return tuple(targets[: command.replication])
 
 
-def _cut(sentence: str, limit: int) -> str:
-    return sentence.encode()[:limit].decode(errors="ignore")
+def _cut(message: str, limit: int) -> str:
+    return message.encode()[:limit].decode(errors="ignore")
 
 
 # ---- files with reserved ids: one entry begins and finishes them

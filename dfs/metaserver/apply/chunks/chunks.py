@@ -109,15 +109,15 @@ def _record(
         if not known:
             nodes = (*nodes, replica.node)
         has_died |= state.is_dead(replica.node)  # since it was written: the walk over what it held may have gone by
-        state.disturb((replica.node,))
+        state.invalidate_drains((replica.node,))
     tried = tuple(node for node in chunk.tried if node not in nodes)
     state.put_chunk(item.file_id, item.index, evolve(chunk, nodes=nodes, tried=tried))
-    state.put_short(item.file_id, item.index, len(nodes), replication, has_died, had_none=not chunk.nodes)
+    state.index_replica_count(item.file_id, item.index, len(nodes), replication, has_died, had_none=not chunk.nodes)
     if not replication:
         walks.mark(state, Check.SCHEME, item.file_id)
-        state.tell(SparePiece(item.file_id, chunk_of(item.index)))
+        state.notify(SparePiece(item.file_id, chunk_of(item.index)))
     elif is_shard(item.index) and len(nodes) > replication:  # a conversion and a repair may both have written it
-        state.tell(ShortChunk(item.file_id, item.index))
+        state.notify(ShortChunk(item.file_id, item.index))
 
 
 def _may_return(state: Transaction, item: ChunkCommit, replica: DurableReplica) -> bool:
@@ -246,6 +246,6 @@ def remove(state: Transaction, command: RemoveReplicas) -> Changed:
             tried = tried_with(chunk.tried, command.node)
             state.put_chunk(item.file_id, item.index, evolve(chunk, nodes=nodes, tried=tried))
             replication = wanted(state, item.file_id, item.index) or 0
-            state.put_short(item.file_id, item.index, len(nodes), replication, may_be_dead=bool(nodes))
-            state.disturb(nodes)
+            state.index_replica_count(item.file_id, item.index, len(nodes), replication, may_be_dead=bool(nodes))
+            state.invalidate_drains(nodes)
     return Changed(count)

@@ -44,6 +44,6 @@ def free(state: Transaction, file_id: int, index: int, node: int) -> None:
         state.put_chunk(file_id, index, evolve(chunk, nodes=nodes, tried=tried))
         return
     state.put_chunk(file_id, index, None)
-    state.put_short(file_id, index, 0, 0)
+    state.index_replica_count(file_id, index, 0, 0)
     if chunk.committed and not is_shard(index):
         state.head.chunks -= 1

@@ -57,9 +57,9 @@ def set_copies(state: Transaction, command: SetCopies) -> Changed:
             state.put_file(place.file_id, evolve(file, replication=command.copies, spec=spec))
             if (last := command.places[-1]).file_id == place.file_id and last.index < file.count - 1:
                 walks.mark(state, Check.SCHEME, place.file_id, is_recounting=True)  # the next command may never come
-                state.tell(FileStored(place.file_id))
+                state.notify(FileStored(place.file_id))
         if chunk is not None and chunk.committed and chunk.scheme is None:
-            state.put_short(place.file_id, place.index, len(chunk.nodes), command.copies, may_be_dead=True)
+            state.index_replica_count(place.file_id, place.index, len(chunk.nodes), command.copies, may_be_dead=True)
     return Changed(len(command.places))
 
 
@@ -104,9 +104,9 @@ def switch(state: Transaction, command: SwitchScheme) -> Changed:
         assert record is not None
         if index in kept:
             count = kept.count(index)
-            state.put_short(file_id, index, len(record.nodes), count, may_be_dead=len(record.nodes) > count)
+            state.index_replica_count(file_id, index, len(record.nodes), count, may_be_dead=len(record.nodes) > count)
         else:
-            state.put_short(file_id, index, 0, 0)
+            state.index_replica_count(file_id, index, 0, 0)
             for node in record.nodes if record.committed else ():
                 take_off(state, node, file_id, index)
     return Changed(1)
@@ -134,7 +134,7 @@ def adopt(state: Transaction, command: AdoptScheme) -> Changed:
             record = evolve(blank_shard(chunk, index), tried=record.tried if record else ())
             state.put_chunk(file_id, index, record)
         count = chunk.wants(command.index, index, file.replication)
-        state.put_short(file_id, index, len(record.nodes), count, may_be_dead=bool(count))
+        state.index_replica_count(file_id, index, len(record.nodes), count, may_be_dead=bool(count))
     return Changed(1)
 
 

@@ -42,8 +42,8 @@ def _retire(state: Transaction, item: Retirement) -> bool:
     if retirement_refusal(item.node, item.number, item.survivors, recorded, replication):
         return False
     nodes = take_off(state, item.node, item.file_id, item.index)
-    state.put_short(item.file_id, item.index, len(nodes), replication)
-    state.disturb(nodes)
+    state.index_replica_count(item.file_id, item.index, len(nodes), replication)
+    state.invalidate_drains(nodes)
     return True
 
 

@@ -17,12 +17,12 @@ def set_clock(state: Transaction, command: SetClock) -> Changed:
     state.head.wall_offset_ms = max(1, min(command.wall_ms, MAX_TIME_MS) - state.head.time_ms)
     if state.has_level(LEVEL_5):
         if len(stamps := state.keys(CLOCKS, MAX_CLOCKS)) == MAX_CLOCKS:
-            state.put(CLOCKS, _least_needed(state, [stamp for (stamp,) in stamps]), None)
+            state.put(CLOCKS, _clock_to_drop(state, [stamp for (stamp,) in stamps]), None)
         state.put(CLOCKS, state.stamp(), NumberRecord(state.head.wall_offset_ms))
     return Changed(1)
 
 
-def _least_needed(state: Transaction, stamps: list[int]) -> int:
+def _clock_to_drop(state: Transaction, stamps: list[int]) -> int:
     """The row that makes room: the oldest, unless one has held only briefly.  So a clock that jumps to and fro for an
     afternoon does not push the record of earlier years out."""
     length, stamp = min((later - stamp, stamp) for stamp, later in pairwise(stamps[1:]))

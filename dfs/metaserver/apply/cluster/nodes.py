@@ -66,12 +66,12 @@ def _node(state: Transaction, number: int) -> NodeRecord:
     return record
 
 
-def _stand(state: Transaction, number: int, standing: Standing, kind: EventKind, detail: str = "") -> Changed:
+def _set_standing(state: Transaction, number: int, standing: Standing, kind: EventKind, detail: str = "") -> Changed:
     record = _node(state, number)
     if record.standing != standing:
         state.put_node(number, evolve(record, standing=int(standing), since=state.index))
     note(state, kind, number, detail)
-    state.tell(NodeChanged(number))
+    state.notify(NodeChanged(number))
     return Changed(1)
 
 
@@ -100,7 +100,7 @@ def register(state: Transaction, command: RegisterNode) -> NodeRegistered:
     if after != record or holder != number or returned:
         state.put_node(number, after)
         state.put(schema.NODE_NAMES, command.name, NumberRecord(number))
-        state.tell(NodeChanged(number))
+        state.notify(NodeChanged(number))
     if record.rack != command.rack:
         note(state, EventKind.RELABELLED, number, f"from rack {quoted(record.rack)} to {quoted(command.rack)}")
     if returned:
@@ -136,7 +136,7 @@ def _join(state: Transaction, command: RegisterNode) -> NodeRegistered:
     state.put(schema.NODE_NAMES, command.name, NumberRecord(number))
     state.put(schema.INCARNATIONS, command.incarnation, NumberRecord(number))
     note(state, EventKind.JOINED, number, f"at {command.address}, rack {quoted(command.rack)}")
-    state.tell(NodeChanged(number))
+    state.notify(NodeChanged(number))
     return NodeRegistered(number, joined=True, returned=False)
 
 
@@ -149,7 +149,9 @@ def _readmit(state: Transaction, command: RegisterNode) -> NodeRegistered:
         )
     registered = _join(state, command)
     state.put(schema.NODE_ADMIN, registered.node, NodeAdminRecord(wish=int(DesiredState.REMOVE)))
-    _stand(state, registered.node, Standing.DRAINING, EventKind.REMOVING, "it had been forgotten, and has returned")
+    _set_standing(
+        state, registered.node, Standing.DRAINING, EventKind.REMOVING, "it had been forgotten, and has returned"
+    )
     return registered
 
 
@@ -161,7 +163,7 @@ def died(state: Transaction, command: NodeDied) -> Changed:
     state.put(schema.EVENTS_AND_BALANCE, evolve(state.events_and_balance(), loss=state.index))
     if record.standing == Standing.DEAD:
         return Changed(0)
-    return _stand(state, command.node, Standing.DEAD, EventKind.DEAD)
+    return _set_standing(state, command.node, Standing.DEAD, EventKind.DEAD)
 
 
 def _return(state: Transaction, node: int) -> Changed:
@@ -171,7 +173,7 @@ def _return(state: Transaction, node: int) -> Changed:
     returns = min(life.returns + 1, MAX_RETURNS) if now - life.returned_ms < OF_LATE_MS else 1
     state.put(schema.NODE_ADMIN, node, evolve(life, returned_ms=now, returns=returns, until_ms=0))
     standing = Standing.ALIVE if life.wish == DesiredState.STAY else Standing.DRAINING
-    return _stand(state, node, standing, EventKind.RETURNED)
+    return _set_standing(state, node, standing, EventKind.RETURNED)
 
 
 def returned(state: Transaction, command: NodeReturned) -> Changed:
@@ -217,7 +219,7 @@ def drain(state: Transaction, command: DrainNode) -> Changed:
     state.put(schema.NODE_ADMIN, command.node, evolve(life, wish=int(DesiredState.DRAIN), until_ms=0))
     state.put(schema.EVENTS_AND_BALANCE, evolve(state.events_and_balance(), loss=state.index))
     standing = Standing.DEAD if record.standing == Standing.DEAD else Standing.DRAINING
-    return _stand(state, command.node, standing, EventKind.DRAINING)
+    return _set_standing(state, command.node, standing, EventKind.DRAINING)
 
 
 def undrain(state: Transaction, command: UndrainNode) -> Changed:
@@ -227,7 +229,7 @@ def undrain(state: Transaction, command: UndrainNode) -> Changed:
         return Changed(0)
     state.put(schema.NODE_ADMIN, command.node, evolve(life, wish=int(DesiredState.STAY)))
     standing = Standing.DEAD if record.standing == Standing.DEAD else Standing.ALIVE
-    return _stand(state, command.node, standing, EventKind.UNDRAINED)
+    return _set_standing(state, command.node, standing, EventKind.UNDRAINED)
 
 
 def drained(state: Transaction, command: NodeDrained) -> Changed:
@@ -238,7 +240,7 @@ def drained(state: Transaction, command: NodeDrained) -> Changed:
         return Changed(0)
     if max(life.disturbed, state.events_and_balance().loss, record.since) > command.since:
         return Changed(0)
-    return _stand(state, command.node, Standing.DRAINED, EventKind.DRAINED)
+    return _set_standing(state, command.node, Standing.DRAINED, EventKind.DRAINED)
 
 
 def begin_maintenance(state: Transaction, command: BeginMaintenance) -> Changed:
@@ -250,7 +252,7 @@ def begin_maintenance(state: Transaction, command: BeginMaintenance) -> Changed:
         raise BadRequest(f"maintenance may last up to {MAX_MAINTENANCE_MS // 3_600_000} hours")
     state.put(schema.NODE_ADMIN, command.node, evolve(life, until_ms=command.until_ms))
     seconds = (command.until_ms - state.head.time_ms) // 1000
-    return _stand(state, command.node, Standing.MAINTENANCE, EventKind.MAINTENANCE, f"for {seconds} s")
+    return _set_standing(state, command.node, Standing.MAINTENANCE, EventKind.MAINTENANCE, f"for {seconds} s")
 
 
 def end_maintenance(state: Transaction, command: EndMaintenance) -> Changed:
@@ -259,7 +261,9 @@ def end_maintenance(state: Transaction, command: EndMaintenance) -> Changed:
     if record.standing != Standing.MAINTENANCE or (command.lapsed and life.until_ms > state.head.time_ms):
         return Changed(0)
     state.put(schema.NODE_ADMIN, command.node, evolve(life, until_ms=0))
-    return _stand(state, command.node, Standing.ALIVE, EventKind.MAINTENANCE_ENDED, "lapsed" if command.lapsed else "")
+    return _set_standing(
+        state, command.node, Standing.ALIVE, EventKind.MAINTENANCE_ENDED, "lapsed" if command.lapsed else ""
+    )
 
 
 def remove(state: Transaction, command: RemoveNode) -> Changed:
@@ -274,7 +278,7 @@ def remove(state: Transaction, command: RemoveNode) -> Changed:
         return Changed(0)
     state.put(schema.NODE_ADMIN, command.node, evolve(life, wish=int(DesiredState.REMOVE)))
     state.put(schema.EVENTS_AND_BALANCE, evolve(state.events_and_balance(), loss=state.index))
-    return _stand(state, command.node, Standing(record.standing), EventKind.REMOVING)
+    return _set_standing(state, command.node, Standing(record.standing), EventKind.REMOVING)
 
 
 def forget_replicas(state: Transaction, command: ForgetReplicas) -> Changed:
@@ -293,8 +297,8 @@ def forget_replicas(state: Transaction, command: ForgetReplicas) -> Changed:
             continue
         state.remove_replica(command.node, place.file_id, place.index)
         state.put_chunk(place.file_id, place.index, evolve(chunk, nodes=others))
-        state.put_short(place.file_id, place.index, len(others), replication)
-        state.disturb(others)
+        state.index_replica_count(place.file_id, place.index, len(others), replication)
+        state.invalidate_drains(others)
         count += 1
     return Changed(count)
 
@@ -326,7 +330,7 @@ def forget(state: Transaction, command: ForgetNode) -> Changed:
         state.put(schema.NODE_NAMES, record.name, None)
         if state.has(schema.LABELS, record.name):
             state.put(schema.LABELS, record.name, None)
-    state.tell(NodeChanged(command.node))
+    state.notify(NodeChanged(command.node))
     return Changed(1)
 
 

@@ -26,9 +26,9 @@ def change_target(state: Transaction, command: ChangeNotifyTarget) -> Done:
     elif any(map(is_given, targets)):
         targets = tuple(given if is_given(each) else each for each in targets)
     else:
-        most = MAX_EVENT_TARGETS if given.name else MAX_TARGETS
-        if sum(bool(each.name) == bool(given.name) for each in targets) >= most:
-            raise BadRequest(f"there are {most} targets already", "remove one with `dfs notify remove`")
+        limit = MAX_EVENT_TARGETS if given.name else MAX_TARGETS
+        if sum(bool(each.name) == bool(given.name) for each in targets) >= limit:
+            raise BadRequest(f"there are {limit} targets already", "remove one with `dfs notify remove`")
         targets = (*targets, given)
     state.put(schema.NOTIFY_TARGETS, NotifyRecord(targets))
     return Done()

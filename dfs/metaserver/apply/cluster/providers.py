@@ -47,8 +47,8 @@ def _check_distinct(state: Transaction, provider: Provider) -> None:
         account = state.account(name) if name.endswith(SUFFIX) and name != provider.name + SUFFIX else None
         other = account.provider if account else None
         if other and (other.issuer, other.client_id) == (provider.issuer, provider.client_id):
-            sentence = f"the provider {other.name} has this issuer and client id already"
-            raise BadRequest(sentence, hint="give all rules to that one, or use another client id")
+            message = f"the provider {other.name} has this issuer and client id already"
+            raise BadRequest(message, hint="give all rules to that one, or use another client id")
 
 
 def remove_provider(state: Transaction, command: RemoveProvider) -> Done:

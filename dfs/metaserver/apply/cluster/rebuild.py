@@ -229,7 +229,7 @@ def _put_chunks(state: Transaction, command: RecoverFile) -> tuple[UploadRecord,
     for chunk in fresh:
         record = ChunkRecord(chunk.generation, RECOVERED, True, chunk.length, chunk.sha256, (), ())
         state.put_chunk(command.file_id, chunk.index, record)
-        state.put_short(command.file_id, chunk.index, 0, command.replication)
+        state.index_replica_count(command.file_id, chunk.index, 0, command.replication)
     for found in command.shards:
         if any(chunk.index == found.index for chunk in fresh):
             _put_shards(state, command.file_id, found)
@@ -258,12 +258,12 @@ def _put_shards(state: Transaction, file_id: int, found: FoundShards) -> None:
         found.scheme.check()
         needed = found.scheme.indexes(found.index)
         state.put_chunk(file_id, found.index, evolve(chunk, scheme=found.scheme))
-        state.put_short(file_id, found.index, 0, 0)
+        state.index_replica_count(file_id, found.index, 0, 0)
     for index in sorted({*hashes, *needed}):
         length = piece_length(index, chunk.length)
         sha256 = hashes.get(index, NO_DIGEST)
         state.put_chunk(file_id, index, evolve(chunk, committed=index in hashes, length=length, sha256=sha256))
-        state.put_short(file_id, index, 0, needed.count(index))
+        state.index_replica_count(file_id, index, 0, needed.count(index))
 
 
 def _is_new(state: Transaction, file_id: int, chunk: CommittedChunk) -> bool:

@@ -54,8 +54,8 @@ def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
     if command.replaces is not None:
         end_keys(state, account, [_key(account, command.replaces)])
         account = _account(state, name)
-    if len(account.keys) >= (most := MAX_KEYS if state.has_level(LEVEL_6) else FORMER_MAX_KEYS):
-        raise BadRequest(f"{name} has {most} keys already", hint=f"end one: `dfs user revoke {name} --key ID`")
+    if len(account.keys) >= (limit := MAX_KEYS if state.has_level(LEVEL_6) else FORMER_MAX_KEYS):
+        raise BadRequest(f"{name} has {limit} keys already", hint=f"end one: `dfs user revoke {name} --key ID`")
     if chosen := command.key.info.access_key:
         for (other,) in state.keys(schema.USERS, MAX_USERS + 1):
             if (theirs := state.account(other)) and any(key.info.access_key == chosen for key in theirs.keys):

@@ -96,14 +96,14 @@ def _add_parts(state: Transaction, command: CompleteMultipart, assembly: Assembl
     place = assembly.place
     taken = assembly.taken
     rows: list[extents.Row] = []
-    while 0 <= place - command.first < len(command.parts) and (room := extents.MAX_ROWS - len(rows)):
+    while 0 <= place - command.first < len(command.parts) and (rows_left := extents.MAX_ROWS - len(rows)):
         chosen = command.parts[place - command.first]
         part = state.part(command.upload_id, chosen.number)
         if part is None or part.version != chosen.version or taken > part.length:
             raise BadRequest(f"part {chosen.number} is missing, or was sent again", hint="list the parts anew")
         offset = part.offset + taken
         length = part.length - taken
-        for row in extents.first_rows(state, part.content, part.extents, offset, length, room):
+        for row in extents.first_rows(state, part.content, part.extents, offset, length, rows_left):
             rows.append(evolve(row, part=place + 1))
             taken += row.length
         if taken == part.length:

@@ -1,6 +1,7 @@
 """What becomes of a file that has lost its name.  Only this module ends such a file (doc/adr/history.md).
 
-It has one holder at a time.  They are tried in this order, and when one lets go :func:`_judge` tries the next:
+It has one holder at a time.  They are tried in this order, and when one lets go :func:`_with_next_holder` tries the
+next:
 
 1. *version*: it is an S3 version.  Only its erasure ends that, which a lock forbids.
 2. *trash*: for the cluster's trash time.  Only a lack of room or the owner's limit ends this early.
@@ -55,8 +56,8 @@ def check_countable(state: Transaction, size: int) -> None:
 
 def keep(state: Transaction, file_id: int, file: FileRecord, is_version: bool, is_spared: bool = False) -> None:
     """The file has just lost its name."""
-    file = _judge(state, _closed(state, file), is_version, wants_trash=True)
-    _place(state, file_id, _spared(file) if is_spared and not is_version else file)
+    file = _with_next_holder(state, _closed(state, file), is_version, wants_trash=True)
+    _store_or_end(state, file_id, _spared(file) if is_spared and not is_version else file)
 
 
 def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
@@ -66,12 +67,12 @@ def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
     _hold(state, file_id, file, -1)
     if was_version := file.past.holder is Holder.VERSION:
         file = evolve(file, history=evolve(file.past, is_stand_in=False))
-    judged = _judge(state, file, False, was_version)
-    if judged.state is FileState.LIVE and file.past.holder in (Holder.WINDOW, Holder.SNAPSHOT):
+    passed_on = _with_next_holder(state, file, False, was_version)
+    if passed_on.state is FileState.LIVE and file.past.holder in (Holder.WINDOW, Holder.SNAPSHOT):
         rebuild = state.get(REBUILD)
-        judged = _spared(file) if rebuild is not None and file.past.until <= rebuild.stamp else judged
-    _place(state, file_id, judged)
-    if judged.state is FileState.HELD and file.state is FileState.TRASHED and file.past.is_stand_in:
+        passed_on = _spared(file) if rebuild is not None and file.past.until <= rebuild.stamp else passed_on
+    _store_or_end(state, file_id, passed_on)
+    if passed_on.state is FileState.HELD and file.state is FileState.TRASHED and file.past.is_stand_in:
         walks.moved(state, file_id)  # in the trash it may have been too fleeting for its bytes to follow it
 
 
@@ -80,7 +81,7 @@ def spare_in_trash(state: Transaction, file_id: int) -> None:
     file = state.file(file_id)
     if file is not None and not file.past.is_stand_in:
         _hold(state, file_id, file, -1)
-        _place(state, file_id, _spared(file))
+        _store_or_end(state, file_id, _spared(file))
 
 
 def _spared(file: FileRecord) -> FileRecord:
@@ -102,11 +103,11 @@ def purge_early(state: Transaction, file_id: int, file: FileRecord) -> None:
 def leave_stand_in(state: Transaction, file_id: int, file: FileRecord, is_version: bool) -> int:
     """The id is about to go on.  A copy takes over its span, if anything holds that.  Returns the copy's id, or 0."""
     if file.state is FileState.LIVE:
-        file = _judge(state, _closed(state, file), is_version, wants_trash=True)
+        file = _with_next_holder(state, _closed(state, file), is_version, wants_trash=True)
     else:
         _hold(state, file_id, file, -1)
         if file.past.holder is Holder.VERSION and not is_version:
-            file = _judge(state, file, False, wants_trash=True)
+            file = _with_next_holder(state, file, False, wants_trash=True)
     if not file.past.until:
         return 0  # it lost its name before there were stamps
     if file.state is FileState.LIVE:
@@ -120,7 +121,7 @@ def leave_stand_in(state: Transaction, file_id: int, file: FileRecord, is_versio
         file = extents.composed(state, file, extents.rows_of(state, file_id, file, 0, file.size))
     history = evolve(file.past, origin=file.past.origin or file_id, origin_digest=digest, is_stand_in=True)
     stand_in = new_id(state)
-    _place(state, stand_in, evolve(file, epoch=1, history=history))
+    _store_or_end(state, stand_in, evolve(file, epoch=1, history=history))
     walks.stored(state, stand_in, file)
     return stand_in
 
@@ -152,7 +153,7 @@ def _closed(state: Transaction, file: FileRecord) -> FileRecord:
     return evolve(file, history=evolve(file.past, until=state.stamp())) if state.has_level(LEVEL_5) else file
 
 
-def _judge(state: Transaction, file: FileRecord, is_version: bool, wants_trash: bool) -> FileRecord:
+def _with_next_holder(state: Transaction, file: FileRecord, is_version: bool, wants_trash: bool) -> FileRecord:
     """The record with its next holder, or with ``ends_ms`` 0 if nothing holds it."""
     holder = Holder.TRASH
     snapshot = 0
@@ -174,7 +175,7 @@ def _judge(state: Transaction, file: FileRecord, is_version: bool, wants_trash: 
     return evolve(file, ends_ms=ends_ms, history=file.history and evolve(file.past, holder=holder, snapshot=snapshot))
 
 
-def _place(state: Transaction, file_id: int, file: FileRecord) -> None:
+def _store_or_end(state: Transaction, file_id: int, file: FileRecord) -> None:
     """Store the file under the holder that was judged, or end it."""
     if file.state is FileState.LIVE:
         _forget(state, file)

@@ -214,7 +214,7 @@ def due_ms(state: Transaction, folder: str) -> int:
     return min(times)
 
 
-def tend(state: Transaction, command: TendHistory) -> Changed:
+def maintain_history(state: Transaction, command: TendHistory) -> Changed:
     """Run one step of the upkeep of a folder's history: take scheduled snapshots, trim the feed, release old files."""
     folder = command.folder
     if folder:  # the files outside buckets have a past too, if a whole mirror reads them
@@ -229,9 +229,9 @@ def tend(state: Transaction, command: TendHistory) -> Changed:
     due = _outside_window(state, folder, STEP)
     if len(due) < STEP and not record.settings.history.window_ms:
         record = evolve(record, dropped_before=0)
-    if record.dropped and (room := STEP - len(due)):
-        held = [file_id for _, _, file_id in state.keys(IN_SNAPSHOT, room, folder, record.dropped[0])]
-        record = evolve(record, dropped=record.dropped[len(held) < room :])
+    if record.dropped and (rows_left := STEP - len(due)):
+        held = [file_id for _, _, file_id in state.keys(IN_SNAPSHOT, rows_left, folder, record.dropped[0])]
+        record = evolve(record, dropped=record.dropped[len(held) < rows_left :])
         due += held
     state.put_folder(folder, record)
     for file_id in due:

@@ -117,7 +117,7 @@ def enter(
     head.uploads += 1
     upload = filled(UploadRecord, part, shape, epoch=1, began_ms=head.time_ms, created_ms=wall_ms)
     state.add(schema.UPLOADS, file_id, upload)
-    state.tell(UploadBegan(file_id, upload.epoch))
+    state.notify(UploadBegan(file_id, upload.epoch))
     return upload
 
 
@@ -178,7 +178,7 @@ def resume(state: Transaction, command: ResumeUpload) -> UploadGranted:
         raise gone(state, command.file_id)
     upload = evolve(upload, epoch=upload.epoch + 1)
     state.put_upload(command.file_id, upload)
-    state.tell(UploadBegan(command.file_id, upload.epoch))
+    state.notify(UploadBegan(command.file_id, upload.epoch))
     placements = allocate_range(state, command.file_id, upload, 0, command.placements)
     return granted(command.file_id, upload, placements)
 
@@ -346,4 +346,4 @@ def end_upload(state: Transaction, file_id: int) -> None:
 def mark_garbage(state: Transaction, file_id: int, was_committed: bool) -> None:
     state.put_garbage(file_id, GarbageRecord(state.index, state.head.time_ms, was_committed))
     state.head.garbage += 1
-    state.tell(FileEnded(file_id))
+    state.notify(FileEnded(file_id))

@@ -173,7 +173,7 @@ class ExpiryTests(FolderCase):
     def rule(self, wall_ms, **fields):
         self.do(c.SetExpiry, "a/", m.Expiry((m.ExpiryRule("a/log", DAY, **fields),)), None, wall_ms)
 
-    def test_judged_in_the_entry(self):
+    def test_checked_in_the_entry(self):
         """Only files go that a rule covers when the entry is applied: no marker, none that was renamed meanwhile."""
         stored = self.store("a/log/", "a/log/1", "a/log/2", "a/other")
         self.rule(2 * DAY, enabled=False)

@@ -93,7 +93,7 @@ class ModelTests(PastCase):
         for time_ms in {max(self.bench.machine.head.time_ms, min(each, 1 << 50)) for each in (due_ms - 1, due_ms)}:
             overlay = Overlay(self.tables)
             state = Transaction(overlay, evolve(self.bench.machine.head, time_ms=time_ms))
-            snapshots.tend(state, c.TendHistory("a/"))
+            snapshots.maintain_history(state, c.TendHistory("a/"))
             self.assertEqual(bool(overlay.batch().changes), due_ms <= time_ms)
         return due_ms, self.bench.machine.head.keep_ms
 
@@ -402,7 +402,7 @@ class RestoreTests(PastCase):
 
 
 class FilterTests(PastCase):
-    def test_judged_again(self):
+    def test_checked_again(self):
         """A file or a version that has lost its tag since the leader looked stays, though a longer rule covers it."""
         self.do(m.SetVersioning, "a/", Versioning.ENABLED)
         self.put("a/1")

@@ -89,6 +89,6 @@ class ProvenanceTests(PastCase):
         self.do(m.SetVersioning, "a/", Versioning.ENABLED)
         first, second = self.bring(), self.bring()
         self.do(m.MarkDeleted, "a/1", second.file_id, Provenance(WALL - DAY, DAY, 7))
-        look = expiry.VersionLook("a/1")
+        look = expiry.VersionScan("a/1")
         look.read(self.tables, [m.ExpiryRule("a/", 0, older_after_ms=5 * DAY)], self.bench.time_ms)
         self.assertEqual([each.version_id for each, _ in look.old], [first.version_id])

@@ -167,7 +167,7 @@ class CommitTests(SynchronousTestCase):
         placement = self.granted.placements[index]
         return self.bench.written(self.granted.file_id, index, placement.generation, nodes)
 
-    def test_each_is_judged_alone(self) -> None:
+    def test_each_is_applied_alone(self) -> None:
         """In one batch good commits are recorded beside stale and gone ones."""
         good, stale, gone = self.written(0), self.written(1), evolve(self.written(2), file_id=FileId(77))
         stale = evolve(stale, generation=Generation(99))

@@ -56,7 +56,7 @@ class WalksCase(PastCase):
     def look(self):
         """The versions of the names that are due."""
         rules, now_ms = expiry.get_expiry(self.tables, "a/"), self.bench.time_ms
-        looks = [expiry.VersionLook(name) for name in expiry.due_names(self.tables, now_ms)]
+        looks = [expiry.VersionScan(name) for name in expiry.due_names(self.tables, now_ms)]
         while not all(each.is_over for each in looks):
             expiry.read_versions(self.tables, rules, looks, now_ms)
         return c.PostponeNames(tuple(c.DueName(each.name, each.index, each.due_ms) for each in looks))

@@ -268,7 +268,7 @@ class LockTests(ClockCase):
 class ComplaintTests(ClockCase):
     def complaint(self, later=0):
         wall_ms = self.right() + self.error + later
-        return clock.complaint(clock.read(self.tables), self.now() + 1000 * later, wall_ms)
+        return clock.describe_problem(clock.read(self.tables), self.now() + 1000 * later, wall_ms)
 
     def test_jumps(self):
         """A clock that is plainly wrong is reported for a day, or until it is right again."""

@@ -64,14 +64,14 @@ class CompareTests(SynchronousTestCase):
         assert difference is not None
         self.assertEqual((difference.index, difference.odd, difference.others), (2, ("a",), ("b", "c")))
         self.assertEqual(compared, ("a", "b", "c"))
-        self.assertIn("a has other metadata than b and c at log entry 2", difference.sentence())
+        self.assertIn("a has other metadata than b and c at log entry 2", difference.message())
 
     def test_nobody_knows(self) -> None:
         """Of two that differ both are named."""
         difference, _ = compare({"a": {1: b"x"}, "b": {1: b"y"}})
         assert difference is not None
         self.assertEqual((difference.odd, difference.others), (("a", "b"), ()))
-        self.assertIn("no majority", difference.sentence())
+        self.assertIn("no majority", difference.message())
 
 
 class AlarmTests(SynchronousTestCase):

@@ -34,19 +34,19 @@ class SumsTests(SynchronousTestCase):
         if node == NODE:
             self.held[file_id] = number
 
-    def told(self, after, upto):
+    def reported(self, after, upto):
         inside = [(each, 0, number) for each, number in self.held.items() if number and after < each <= upto]
         return RangeDigest(schema.place(upto, 0), len(inside), digest_of(sum(replica_hash(*each) for each in inside)))
 
     def take_inventory(self, step=BLOCK):
         for after in range(0, IDS, step):
-            told = self.told(after, after + step)
-            self.assertTrue(self.sums.is_recorded(self.store, NODE, schema.place(after, 0), told))
+            reported = self.reported(after, after + step)
+            self.assertTrue(self.sums.is_recorded(self.store, NODE, schema.place(after, 0), reported))
 
     def agrees(self, after, upto):
         middle = (after + upto) // 2
-        told = self.told(after, middle), self.told(middle, upto)
-        return self.sums.are_recorded(self.store, NODE, schema.place(after, 0), told)
+        reported = self.reported(after, middle), self.reported(middle, upto)
+        return self.sums.are_recorded(self.store, NODE, schema.place(after, 0), reported)
 
     def test_any_changes(self):
         """After adds, removes and new numbers, any long range agrees, unless the node has one replica otherwise."""

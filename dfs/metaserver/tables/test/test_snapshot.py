@@ -170,7 +170,7 @@ class SnapshotTests(SynchronousTestCase):
             with self.assertRaises(BadStream):
                 sink.commit()
 
-    def test_planner_is_told(self) -> None:
+    def test_planner_is_notified(self) -> None:
         """After an install the leader's planner is told that events were missed."""
         sink = self.target.machine.receive_snapshot()
         for piece in self.stream():

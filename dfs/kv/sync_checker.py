@@ -17,7 +17,7 @@ from dfs.disk.errors import NotFound
 from dfs.disk.interfaces import IDisk, IDiskFile
 
 
-class SyncWitness:
+class SyncChecker:
     """Descriptors on the files of one folder."""
 
     def __init__(self, disk: IDisk, folder: str) -> None:
