@@ -61,7 +61,7 @@ MAGIC = b"dfsbatc\x01"
 DELETED = -1
 COMPACT_AT = 4 << 20  # bytes beyond twice the live ones before a compaction pays
 REWRITE_PIECE = 1 << 20
-WINDOW = 1 << 20
+READ_AHEAD_BYTES = 1 << 20
 
 _HEAD = Struct("!ii8sQQ")  # on the path of every batch: construct would cost ten times as much
 _LENGTHS = Struct("!ii")
@@ -129,7 +129,7 @@ class _Window:
         """Exactly ``length`` bytes, or fewer at the end of the file."""
         skip = offset - self._start
         if skip < 0 or skip + length > len(self._buffer):
-            self._buffer = self.file.pread(max(length, WINDOW), offset)
+            self._buffer = self.file.pread(max(length, READ_AHEAD_BYTES), offset)
             self._start = offset
             skip = 0
         return self._buffer[skip : skip + length]
@@ -155,7 +155,7 @@ def _is_damage(window: _Window, bad: int) -> bool:
     probe = _Window(window.file, window.size)
     offset = bad + 1
     while offset < window.size:
-        piece = window.read(offset, min(WINDOW, window.size - offset))
+        piece = window.read(offset, min(READ_AHEAD_BYTES, window.size - offset))
         at = piece.find(MAGIC)
         while at >= 0:
             start = offset + at - _LENGTHS.size

@@ -14,11 +14,11 @@ import marshal
 import zlib
 from heapq import heappop, heappush
 
-OVERHEAD = 160
+IMAGE_OVERHEAD = 160
 """Bytes of the Python objects of an image that is not packed."""
-RUN = 2 << 20
+RUN_BYTES = 2 << 20
 """Bytes of new images after which all loose ones are packed."""
-BLOCK = 256
+BLOCK_IMAGES = 256
 """Images that are compressed together."""
 
 Image = tuple[bytes, int, bytes | None]
@@ -26,7 +26,7 @@ Image = tuple[bytes, int, bytes | None]
 
 
 def _size(image: Image) -> int:
-    return OVERHEAD + len(image[0]) + len(image[2] or b"")
+    return IMAGE_OVERHEAD + len(image[0]) + len(image[2] or b"")
 
 
 class BeforeImages:
@@ -54,14 +54,14 @@ class BeforeImages:
         self._push(image)
         self.count += 1
         self._run_size += _size(image)
-        if self._run_size > RUN:
+        if self._run_size > RUN_BYTES:
             self._pack()
 
     def first(self) -> Image | None:
         """The oldest image of the lowest key."""
         while self._packed and (not self._loose or self._packed[0][0] <= self._loose[0][0]):
             key, block = heappop(self._packed)
-            self.size -= OVERHEAD + len(key) + len(block)
+            self.size -= IMAGE_OVERHEAD + len(key) + len(block)
             for image in marshal.loads(zlib.decompress(block)):
                 self._push(image)
         return self._loose[0] if self._loose else None
@@ -81,9 +81,9 @@ class BeforeImages:
         images = sorted(self._loose)
         self._loose = []
         self.size -= sum(map(_size, images))
-        for at in range(0, len(images), BLOCK):
+        for at in range(0, len(images), BLOCK_IMAGES):
             key = images[at][0]
-            block = zlib.compress(marshal.dumps(images[at : at + BLOCK]), 1)
+            block = zlib.compress(marshal.dumps(images[at : at + BLOCK_IMAGES]), 1)
             heappush(self._packed, (key, block))
-            self.size += OVERHEAD + len(key) + len(block)
+            self.size += IMAGE_OVERHEAD + len(key) + len(block)
         self._run, self._run_size, self._keys_of_run = self._run + 1, 0, set()

@@ -13,10 +13,11 @@ offset  bytes  a block, big endian; ``low`` is the key of its row
 8       2      n, how many records there are; at least one
 10      4n     the offsets of the n keys, then of the n values
 \\              ``high`` (empty in the last block), the keys in ascending order, the values
-\\              zeros, until ``low`` and the block together have BLOCK bytes
+\\              zeros, until ``low`` and the block together have BLOCK_BYTES bytes
 ======  =====  ===========================================================================
 
-Only a block of one record can be longer than BLOCK.  The padding lets SQLite overwrite a row in place, in one page.
+Only a block of one record can be longer than BLOCK_BYTES.  The padding lets SQLite overwrite a row in place, in one
+page.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from crc32c import crc32c
 
 from dfs.kv.errors import StoreCorrupt
 
-BLOCK = 4050  # with SQLite's own bytes it fills a page of 4 KiB
+BLOCK_BYTES = 4050  # with SQLite's own bytes it fills a page of 4 KiB
 
 _CRC = Struct("!I")
 _HEAD = Struct("!IH")
@@ -97,12 +98,12 @@ class Block:
 
     @property
     def is_overfull(self) -> bool:
-        return self.length > BLOCK and len(self.keys) > 1
+        return self.length > BLOCK_BYTES and len(self.keys) > 1
 
     def split(self, row: int) -> Block:
         """Give the upper records to a new block.  Keys that come in ascending order leave full blocks behind."""
         at = min(self._inserted + 1, len(self.keys) - 1) if self._is_ascending else len(self.keys) // 2
-        while at > 1 and self._length_below(at) + len(self.keys[at]) > BLOCK:  # the new bound takes room too
+        while at > 1 and self._length_below(at) + len(self.keys[at]) > BLOCK_BYTES:  # the new bound takes room too
             at -= 1
         shared = commonprefix(self.keys[at - 1 : at + 1])  # noqa: RUF071 - keys are not paths
         bound = self.keys[at][: len(shared) + 1]
@@ -125,7 +126,7 @@ class Block:
         items = self.keys + self.values
         *offsets, end = accumulate(map(len, items), initial=_START + _OFFSETS * len(self.keys) + len(high))
         parts = _HEAD.pack(end, len(self.keys)), pack(f"!{len(offsets)}H", *offsets), high, *items
-        body = b"".join(parts).ljust(BLOCK - len(self.low) - _CRC.size, b"\x00")
+        body = b"".join(parts).ljust(BLOCK_BYTES - len(self.low) - _CRC.size, b"\x00")
         return _CRC.pack(crc32c(body, crc32c(self.low))) + body
 
 

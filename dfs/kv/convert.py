@@ -18,7 +18,7 @@ from dfs.kv.errors import NotConverted, StoreError
 from dfs.kv.folder import IStoreFolder, StoreFolder
 from dfs.kv.interfaces import Batch, IKeyValueStore
 
-SLICE = 1000  # records
+SLICE_RECORDS = 1000  # records
 
 
 class Conversion:
@@ -62,15 +62,15 @@ class Conversion:
         position = self._compared if self._copied is None else self._copied
         if position is None:
             return False
-        pairs = self._source.scan(position, None, SLICE)
-        following = pairs[-1][0] + b"\x00" if len(pairs) == SLICE else None
+        pairs = self._source.scan(position, None, SLICE_RECORDS)
+        following = pairs[-1][0] + b"\x00" if len(pairs) == SLICE_RECORDS else None
         with self._on_copy():
             if self._copied is not None:
                 self._copy.apply(Batch(dict(pairs)))
                 self._copied = following
                 if following is None:
                     self._copy.sync()
-            elif self._copy.scan(position, None, SLICE) == pairs:
+            elif self._copy.scan(position, None, SLICE_RECORDS) == pairs:
                 self._compared = following
             else:
                 raise StoreError("the copy differs from its source")

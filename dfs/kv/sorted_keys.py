@@ -10,7 +10,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator
 
-BLOCK = 512
+BLOCK_KEYS = 512
 
 
 class SortedKeys:
@@ -18,7 +18,7 @@ class SortedKeys:
 
     def __init__(self, keys: Iterable[bytes] = ()) -> None:
         ordered = sorted(keys)
-        self._blocks = [ordered[i : i + BLOCK] for i in range(0, len(ordered), BLOCK)]
+        self._blocks = [ordered[i : i + BLOCK_KEYS] for i in range(0, len(ordered), BLOCK_KEYS)]
         self._lasts = [block[-1] for block in self._blocks]
         self._count = len(ordered)
 
@@ -36,10 +36,10 @@ class SortedKeys:
         block = self._blocks[index]
         insort(block, key)
         self._lasts[index] = block[-1]
-        if len(block) > 2 * BLOCK:
-            self._blocks.insert(index + 1, block[BLOCK:])
-            self._lasts.insert(index, block[BLOCK - 1])
-            del block[BLOCK:]
+        if len(block) > 2 * BLOCK_KEYS:
+            self._blocks.insert(index + 1, block[BLOCK_KEYS:])
+            self._lasts.insert(index, block[BLOCK_KEYS - 1])
+            del block[BLOCK_KEYS:]
 
     def remove(self, key: bytes) -> None:
         """Take out a key that is there; KeyError where it is not."""

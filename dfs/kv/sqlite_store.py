@@ -23,7 +23,7 @@ from zope.interface import implementer
 
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
-from dfs.kv.blocks import BLOCK, Block
+from dfs.kv.blocks import BLOCK_BYTES, Block
 from dfs.kv.errors import StoreCorrupt, StoreFailed
 from dfs.kv.guard import Guard, check_batch
 from dfs.kv.interfaces import Batch, IKeyValueStore
@@ -117,19 +117,19 @@ class SqliteStore:
         """Cache a block that is as the database has it, and make room for it."""
         while self._unchanged and self._cached >= self._max_cached:
             oldest, _ = self._unchanged.popitem(last=False)
-            self._cached -= max(oldest.length, BLOCK)
+            self._cached -= max(oldest.length, BLOCK_BYTES)
             self._drop(oldest)
         self._unchanged[block] = None
-        self._cached += max(block.length, BLOCK)
+        self._cached += max(block.length, BLOCK_BYTES)
 
     def _hold(self, block: Block) -> None:
         """Keep a block until the next commit.  Call it before the block is changed."""
         if block not in self._changed:
             if block in self._unchanged:
                 del self._unchanged[block]
-                self._cached -= max(block.length, BLOCK)
+                self._cached -= max(block.length, BLOCK_BYTES)
             self._changed.add(block)
-            self._unwritten += max(block.length, BLOCK)
+            self._unwritten += max(block.length, BLOCK_BYTES)
 
     # ---- reading --------------------------------------------------------------------------------
 
@@ -195,9 +195,9 @@ class SqliteStore:
         self._hold(block)
         before = block.length
         self._count += block.put(key, value)
-        if block.length > BLOCK:
+        if block.length > BLOCK_BYTES:
             self._split(block)
-            self._unwritten += max(0, block.length - max(before, BLOCK))
+            self._unwritten += max(0, block.length - max(before, BLOCK_BYTES))
 
     def _split(self, block: Block) -> None:
         while block.is_overfull:
@@ -214,7 +214,7 @@ class SqliteStore:
         self._hold(block)
         block.delete(key)
         self._count -= 1
-        if block.length < BLOCK // 4 or not block.keys:
+        if block.length < BLOCK_BYTES // 4 or not block.keys:
             self._join_adjacent(block)
 
     def _join_adjacent(self, block: Block) -> None:
@@ -223,12 +223,12 @@ class SqliteStore:
         """
         if block.low:
             lower = self._block_below(block.low)
-            if lower.length + block.length <= BLOCK or not block.keys:
+            if lower.length + block.length <= BLOCK_BYTES or not block.keys:
                 self._join(lower, block)
                 return
         if block.high is not None:
             upper = self._block_at(block.high)
-            if block.length + upper.length <= BLOCK:
+            if block.length + upper.length <= BLOCK_BYTES:
                 self._join(block, upper)
 
     def _join(self, lower: Block, upper: Block) -> None:

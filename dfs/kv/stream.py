@@ -45,7 +45,7 @@ VERSION = 1
 PAIRS = 1
 END = 2
 MAX_HEADER = 1 << 20
-BLOCK = 256 << 10
+BLOCK_BYTES = 256 << 10
 MAX_PAYLOAD = 3 << 20  # one largest pair, or a block of the shortest ones with their lengths
 
 # Parsed only from buffers that hold their full size: compiled parsers do not notice a cut.
@@ -99,7 +99,7 @@ class SnapshotWriter:
         return piece
 
     def _next_block(self) -> bytes:
-        pairs = self._snapshot.read(BLOCK)
+        pairs = self._snapshot.read(BLOCK_BYTES)
         if not pairs and not self._snapshot.has_paused:
             self.summary = StreamSummary(self._count, self._sha.digest())
             return _encode_block(END, TRAILER.build({"count": self._count, "digest": self.summary.digest}))
@@ -144,8 +144,8 @@ class SnapshotLoader:
             raise BadStream(self._failure)
         view = memoryview(piece)
         try:  # a huge piece is fed in slices: the buffer stays at one block
-            for start in range(0, len(view), BLOCK):
-                self._buffer += view[start : start + BLOCK]
+            for start in range(0, len(view), BLOCK_BYTES):
+                self._buffer += view[start : start + BLOCK_BYTES]
                 while self._step():
                     pass
         except BaseException as error:

@@ -430,7 +430,7 @@ class KeepingTests(HistoryCase):
 
     def test_deleted_files_can_be_found(self):
         """`dfs ls` leads to what is left only as versions or in the trash, and shows the last file of each name."""
-        self.patch(history, "FEW", 2)
+        self.patch(history, "SCAN_ROWS", 2)
         self.dfs("versioning q --enable")
         for content in b"1", b"22", b"333":
             self.put("p/sub/c", content)

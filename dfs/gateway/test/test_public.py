@@ -67,7 +67,7 @@ class LeaderTests(PublicCase):
     def test_maintenance_counts_anew(self):
         """It follows the files also in a cluster that is too large to be counted for every other probe."""
         self.patch(census, "PAGES", 1)
-        self.patch(census_pages, "PAGE", 2)
+        self.patch(census_pages, "PAGE_ROWS", 2)
         probe = "GET /minio/health/cluster?maintenance=true"
         self.cluster.world.clock.advance(5)
         self.wait(self.fs.monitor.health())

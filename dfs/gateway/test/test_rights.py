@@ -22,7 +22,7 @@ from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.gateway.test.test_http import Socket
 from dfs.gateway.test.test_sts import ROLE, keys_in
 from dfs.metaserver.access import own_keys
-from dfs.metaserver.access.audit import COUNTING
+from dfs.metaserver.access.audit import COUNTING_INTERVAL
 from dfs.metaserver.access.test.test_guard import LARGE, collect
 from dfs.protocol import messages as m
 from dfs.protocol.connection.connection import Connection
@@ -496,7 +496,7 @@ class AuditTests(RightsCase):
             outcome(s3.get_object, Key="a")
             waits.append(self.clock.seconds() - began >= refusals.DELAY)
         self.assertEqual(waits, [False] * refusals.FREE_TRIES + [True, True, False])
-        self.clock.advance(COUNTING)
+        self.clock.advance(COUNTING_INTERVAL)
         first, rest = self.audit(user="ann")
         self.assertEqual(rest, first | {"time": rest["time"], "count": refusals.FREE_TRIES + 1})
         self.assertEqual((first["address"], first["outcome"]), ("10.5.0.1", "SignatureDoesNotMatch"))

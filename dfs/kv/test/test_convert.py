@@ -29,7 +29,7 @@ class ConversionTests(SynchronousTestCase):
     """Slices are of five records, and a batch comes after each."""
 
     def setUp(self) -> None:
-        self.patch(convert, "SLICE", 5)
+        self.patch(convert, "SLICE_RECORDS", 5)
 
     def fill(self, disk: IDisk, path: str = FOLDER, engine: str = MEMORY) -> None:
         self.folder = StoreFolder(disk, path, engine)

@@ -61,8 +61,8 @@ class SnapshotMemoryTests(SynchronousTestCase):
 class PackedImagesTests(SynchronousTestCase):
     def test_isolation(self) -> None:
         """A view gives its moment, although keys change again after their images were packed."""
-        self.patch(before_images, "RUN", 2000)
-        self.patch(before_images, "BLOCK", 3)
+        self.patch(before_images, "RUN_BYTES", 2000)
+        self.patch(before_images, "BLOCK_IMAGES", 3)
         self.patch(snapshot, "MAX_SKIPPED", 2)
         for seed in range(60):
             draw, store = Random(seed), MemoryStore()
@@ -77,10 +77,10 @@ class PackedImagesTests(SynchronousTestCase):
 
     def test_size(self) -> None:
         """New keys take a tenth of the memory of their objects, and all of it is given back."""
-        images, count = BeforeImages(), 2 * (before_images.RUN // (before_images.OVERHEAD + 9) + 1)
+        images, count = BeforeImages(), 2 * (before_images.RUN_BYTES // (before_images.IMAGE_OVERHEAD + 9) + 1)
         for number in range(count):
             images.add(b"F" + number.to_bytes(8, "big"), None)
-        self.assertLess(images.size, count * before_images.OVERHEAD / 10)
+        self.assertLess(images.size, count * before_images.IMAGE_OVERHEAD / 10)
         while images.first() is not None:
             images.drop_first()
         self.assertEqual((images.count, images.size), (0, 0))

@@ -15,7 +15,7 @@ class SortedKeysTests(SynchronousTestCase):
 
     def test_against_a_sorted_list(self) -> None:
         """Additions, removals and walks in any order agree with a sorted list, with blocks of three."""
-        self.patch(sorted_keys, "BLOCK", 3)
+        self.patch(sorted_keys, "BLOCK_KEYS", 3)
         chance = random.Random(7)
         model: set[bytes] = {b"%03d" % i for i in range(0, 300, 7)}
         keys = SortedKeys(model)

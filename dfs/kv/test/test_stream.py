@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.kv.errors import BadStream
 from dfs.kv.interfaces import MAX_KEY, MAX_VALUE, Batch
 from dfs.kv.memory import MemoryStore
-from dfs.kv.stream import BLOCK, MAX_HEADER, SnapshotLoader, SnapshotWriter
+from dfs.kv.stream import BLOCK_BYTES, MAX_HEADER, SnapshotLoader, SnapshotWriter
 
 GOLDEN = bytes.fromhex("0164667353000000032780595068647201000000154adaf856000000010000000261313100000001000000016232")
 """Version 1: header ``hdr``, pairs a=11 and b=2; the end block follows."""
@@ -176,4 +176,4 @@ class StreamTests(SynchronousTestCase):
             peak = tracemalloc.get_traced_memory()[1]
         finally:
             tracemalloc.stop()
-        self.assertTrue(peak < 6 * BLOCK, peak)
+        self.assertTrue(peak < 6 * BLOCK_BYTES, peak)

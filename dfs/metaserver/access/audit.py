@@ -36,13 +36,13 @@ _log = Logger()
 
 FILE_NAMES = {False: "audit.log", True: "audit-refused.log"}
 REFUSED_SHARE = 8  # the second file has an eighth of the size
-DELAY = 1.0
-COUNTING = 60.0  # seconds
+FLUSH_DELAY = 1.0
+COUNTING_INTERVAL = 60.0  # seconds
 MAX_WAITING = 8 << 20  # bytes
 LINE_LENGTH = 200  # about, without names
 MAX_HELD = 1 << 20  # bytes of lines that wait for a resting disk
-RESERVE = 256 << 10  # bytes that a file holds behind its end, at most
-MAX_STRANGERS = 10  # lines in one DELAY
+RESERVE_BYTES = 256 << 10  # bytes that a file holds behind its end, at most
+MAX_STRANGERS = 10  # lines in one FLUSH_DELAY
 MAX_SOURCES = 1024  # keys and addresses whose refusals are counted
 MAX_KINDS = 8  # different refusals of one of them that get a line of their own
 
@@ -121,7 +121,7 @@ class AuditLog:
 
     def _count_later(self) -> None:
         if self._counting is None and not self._stopped and (self._sources or self._left_out[True]):
-            self._counting = self._runtime.reactor.callLater(COUNTING, self._write_counts)
+            self._counting = self._runtime.reactor.callLater(COUNTING_INTERVAL, self._write_counts)
 
     def _write_counts(self) -> None:
         """A source is forgotten after a minute without a repeated refusal."""
@@ -136,9 +136,9 @@ class AuditLog:
         self._count_later()
 
     def flush(self) -> None:
-        """Write what waits, after DELAY."""
+        """Write what waits, after FLUSH_DELAY."""
         if self._timer is None and not self._stopped and self._length:
-            self._timer = self._runtime.reactor.callLater(DELAY, self._writing.run, self._flush)
+            self._timer = self._runtime.reactor.callLater(FLUSH_DELAY, self._writing.run, self._flush)
 
     def stop(self) -> Deferred[None]:
         """Write what waits."""
@@ -197,7 +197,7 @@ class AuditLog:
             end = length + file.pwrite([b"\n" + data if is_torn else data], length)
 
             # In steps of half the reserve, so that most writes find their space allocated.
-            step = RESERVE // 2
+            step = RESERVE_BYTES // 2
             preallocate(self._disk, file, min((end // step + 2) * step, max_length))
 
     def _read(self, request: ReadAudit) -> AuditPage:

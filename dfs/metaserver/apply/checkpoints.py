@@ -17,17 +17,17 @@ from attrs import frozen
 
 from dfs.raft.interfaces import Command
 
-EVERY = 128
+CHECKPOINT_INTERVAL = 128
 """Entries from one checkpoint to the next; the same on all members."""
 
-KEPT = 512
+MAX_CHECKPOINTS = 512
 """Checkpoints in memory: 65,536 entries back."""
 
 
 class Checkpoints:
     """The latest of one member, in memory: a member that starts, or installs a snapshot, begins anew."""
 
-    def __init__(self, every: int = EVERY) -> None:
+    def __init__(self, every: int = CHECKPOINT_INTERVAL) -> None:
         self.every = every
         self._hashes: dict[int, bytes] = {}
 
@@ -48,7 +48,7 @@ class Checkpoints:
     def note(self, index: int, state_hash: bytes) -> None:
         """The state after this entry."""
         self._hashes[index] = state_hash
-        if len(self._hashes) > KEPT:
+        if len(self._hashes) > MAX_CHECKPOINTS:
             del self._hashes[min(self._hashes)]
 
     def forget(self) -> None:

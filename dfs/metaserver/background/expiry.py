@@ -50,7 +50,7 @@ async def expire_files(leader: Leader) -> bool:
         looks = await _expire(leader, folder, own)
         command = PostponeNames(tuple(DueName(each.name, each.index or 0, each.due_ms) for each in looks))
         await services.database.propose(command, Changed)
-    if has_more := is_scheduling or len(names) == expiry.PAGE:
+    if has_more := is_scheduling or len(names) == expiry.PAGE_ROWS:
         await deferLater(services.runtime.reactor, max(PAGE_PAUSE, min(1.0, services.seconds() - began)))
     return has_more
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.apply.checkpoints import KEPT, compare
+from dfs.metaserver.apply.checkpoints import MAX_CHECKPOINTS, compare
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.members import Members
@@ -57,4 +57,4 @@ class StateCheck:
 
     def _own(self, _store: IKeyValueStore) -> dict[int, bytes]:
         """This member's latest state hashes.  Runs on the tables' thread."""
-        return self._machine.latest_hashes(KEPT)
+        return self._machine.latest_hashes(MAX_CHECKPOINTS)

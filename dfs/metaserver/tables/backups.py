@@ -16,8 +16,8 @@ MAX_ROWS = 256
 HOUR_MS = 3_600_000
 HOURLY_LENGTH = 100 << 20
 """Tables that are n times as long are backed up every n hours, and at least daily, unless the backup has to rest."""
-URGENCY = 60
-SLOWEST_READ = 400
+URGENT_SPEEDUP = 60
+MIN_READ_RATE = 400
 """Bytes a millisecond: a page for each seek.  If a backup seems to have been slower, the wall clock has jumped."""
 
 _OF_RIGHTS = (schema.USERS.letter, schema.NAMED_POLICIES.letter, schema.GROUPS.letter)
@@ -102,7 +102,7 @@ def newest_index(store: IKeyValueStore) -> int:
 
 def _took_ms(backup: KeepBackup, file: FileRecord) -> int:
     """How long a backup read the tables: its file was committed at the end of that."""
-    return max(0, min(file.created_ms - backup.moment.wall_ms, backup.length // SLOWEST_READ))
+    return max(0, min(file.created_ms - backup.moment.wall_ms, backup.length // MIN_READ_RATE))
 
 
 def describe(
@@ -140,7 +140,7 @@ def describe(
     is_urgent = changes.urgent > moment.index or must_replace
     is_current = changes.index <= moment.index and not is_urgent
     is_urgent |= moment.index <= stale
-    interval = HOUR_MS * min(24, max(1, newest.length / HOURLY_LENGTH)) / (URGENCY if is_urgent else 1)
+    interval = HOUR_MS * min(24, max(1, newest.length / HOURLY_LENGTH)) / (URGENT_SPEEDUP if is_urgent else 1)
     if not must_replace:
         took_ms = _took_ms(newest, files[newest.file_id])
         interval = max(interval, took_ms + rest_after(took_ms))

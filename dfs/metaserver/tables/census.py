@@ -17,7 +17,7 @@ from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import ChunkGroup, LostFiles
 from dfs.protocol.redundancy import Scheme, is_shard, losses_survived
 
-PAGE = 200  # rows that are read at a time; meanwhile no command is applied
+PAGE_ROWS = 200  # rows that are read at a time; meanwhile no command is applied
 LAST_INDEX = 0xFFFFFFFF
 
 Loss = Literal["present", "past", "shared"]
@@ -114,8 +114,8 @@ def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Failure
     Chunks of uploads in progress and of files that have ended are left out.
     """
     page = Page()
-    left = PAGE
-    pairs = schema.CHUNKS.scan(store, PAGE, after=after)
+    left = PAGE_ROWS
+    pairs = schema.CHUNKS.scan(store, PAGE_ROWS, after=after)
     known_id = -1
     file = None
     margin_of = cache(lambda scheme, holders: margin(scheme, holders, places))  # a few disks have few combinations
@@ -143,7 +143,7 @@ def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Failure
         page.bytes[found] += chunk.length
         if found.left < found.scheme.data and file_id not in page.lost:
             page.lost[file_id] = _loss(store, file_id, file)
-    return page, after if len(pairs) == PAGE else None
+    return page, after if len(pairs) == PAGE_ROWS else None
 
 
 def _loss(store: IKeyValueStore, file_id: int, file: FileRecord) -> Loss:

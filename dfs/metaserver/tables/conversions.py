@@ -17,7 +17,7 @@ from dfs.protocol.messages.folders import PastUsage, top_folder
 from dfs.protocol.redundancy import Policy, Scheme, can_be_coded, follows_policy
 from dfs.protocol.values import PIECE
 
-ROWS = 200  # files and chunks that one call of :func:`walk` looks at
+PAGE_ROWS = 200  # files and chunks that one call of :func:`walk` looks at
 MAX_TRACED = 10_000
 
 
@@ -150,7 +150,7 @@ class Walked:
 
 def _files(state: Transaction, store: IKeyValueStore, first: int, is_one_file: bool) -> list[tuple[int, FileRecord]]:
     if not is_one_file:
-        return schema.FILES.page(store, ROWS + 1, start=(first,))
+        return schema.FILES.page(store, PAGE_ROWS + 1, start=(first,))
     return [] if (file := state.file(first)) is None else [(first, file)]
 
 
@@ -173,7 +173,7 @@ def trace(store: IKeyValueStore, start: Key, is_one_file: bool, traced: dict[tup
         to share one list.
     """
     found = Walked()
-    rows = ROWS
+    rows = PAGE_ROWS
     state = Transaction.for_reading(store)
     found.mark = _mark(state, Check.SHARING, start[0]) if is_one_file else 0
     if state.first(schema.EXTENT_LISTS) is None and state.first(schema.FOLLOWED) is None:
@@ -187,7 +187,7 @@ def trace(store: IKeyValueStore, start: Key, is_one_file: bool, traced: dict[tup
             break
         rows -= 1
         if file.extents and not policies.is_fleeting(file):
-            shown = list(contents(state, file, first, ROWS))
+            shown = list(contents(state, file, first, PAGE_ROWS))
             rows -= len(shown)
             if len(traced) >= MAX_TRACED:
                 traced.clear()
@@ -196,8 +196,8 @@ def trace(store: IKeyValueStore, start: Key, is_one_file: bool, traced: dict[tup
             shown = [file_id] if file.state is not FileState.CONTENT and state.has(schema.FOLLOWED, file_id) else []
         if any(policies.after_showing(file, content) for content in shown):
             found.shared.append((file_id, first))
-        if len(shown) == ROWS:
-            found.next = file_id, first + ROWS
+        if len(shown) == PAGE_ROWS:
+            found.next = file_id, first + PAGE_ROWS
             break
     return found
 
@@ -208,7 +208,7 @@ def walk(store: IKeyValueStore, start: Key, is_one_file: bool, folder: str = "")
     :param folder: pass over the files that the policy of this top folder cannot affect.
     """
     state = Transaction.for_reading(store)
-    rows = ROWS
+    rows = PAGE_ROWS
     found = Walked(is_traced=walks.is_traced(state))
     policies = Policies(state)
     found.mark = _mark(state, Check.SCHEME, start[0]) if is_one_file else 0
@@ -227,7 +227,7 @@ def walk(store: IKeyValueStore, start: Key, is_one_file: bool, folder: str = "")
                 found.lowered.add(file_id)
         elif not first and is_one_file and (mark := state.get(schema.MARKS, Check.SCHEME, file_id)):
             found.recounted += [(file_id, file.count, file.replication)] if mark.is_recounting else []
-        last = min(file.count, first + ROWS) if min(file.size, file.chunk_size) > PIECE else 0
+        last = min(file.count, first + PAGE_ROWS) if min(file.size, file.chunk_size) > PIECE else 0
         for index, chunk in queries.chunks_page(store, file_id, first, last - first) if first < last else ():
             rows -= 1
             goal = goal_of(file, index, chunk, policy)

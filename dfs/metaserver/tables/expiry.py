@@ -16,9 +16,9 @@ from dfs.protocol.limits import MAX_TOGETHER
 from dfs.protocol.messages import Expiry, ExpiryRule
 from dfs.protocol.messages.history import Version
 
-LONGEST_REST_MS = 3_600_000  # between two scans at the same thing; a tenth of the shortest age if that is less
+MAX_REST_MS = 3_600_000  # between two scans at the same thing; a tenth of the shortest age if that is less
 COUNTING_REST_MS = 60_000  # the same where a rule goes by the number of versions alone
-PAGE = MAX_TOGETHER  # names or versions that are read at a time
+PAGE_ROWS = MAX_TOGETHER  # names or versions that are read at a time
 
 
 def get_expiry(store: IKeyValueStore, folder: str) -> Expiry:
@@ -48,7 +48,7 @@ def rest_ms(rules: Sequence[ExpiryRule]) -> int:
     """How long may pass between two scans, and so how late something may expire."""
     ages = [age for rule in rules for age in (rule.after_ms, rule.uploads_after_ms)]
     ages += [10 * COUNTING_REST_MS if rule.keeps_only_newest else rule.older_after_ms for rule in rules]
-    return max(1, min([LONGEST_REST_MS, *(age // 10 for age in ages if age)]))
+    return max(1, min([MAX_REST_MS, *(age // 10 for age in ages if age)]))
 
 
 # ---- what is due
@@ -81,7 +81,7 @@ def next_name_ms(store: IKeyValueStore) -> int:
 def due_names(store: IKeyValueStore, now_ms: int) -> list[str]:
     """The first page of the names that are due for expiry."""
     table = schema.DUE_NAMES
-    return [table.parse(key)[1] for key, _ in store.scan(table.letter, table.prefix(now_ms + 1), PAGE)]
+    return [table.parse(key)[1] for key, _ in store.scan(table.letter, table.prefix(now_ms + 1), PAGE_ROWS)]
 
 
 # ---- files
@@ -148,7 +148,7 @@ class VersionScan:
             self.index = Transaction.for_reading(store).head.index
         below = self.newer[1] if self.newer else NEVER
         self.old = []
-        page = list(islice(history.versions_of(store, self.name, below, PAGE), PAGE)) if rules else []
+        page = list(islice(history.versions_of(store, self.name, below, PAGE_ROWS), PAGE_ROWS)) if rules else []
         for version, stamp in page:
             if self.newer is not None:
                 self.rank += 1
@@ -157,7 +157,7 @@ class VersionScan:
                 if rule and self._note_due(store, version, _came_ms(*self.newer), rule.older_after_ms) <= now_ms:
                     self.old.append((version, rule if rule.filter else None))
             self.newer = version, stamp
-        self.is_over = len(page) < PAGE
+        self.is_over = len(page) < PAGE_ROWS
         if self.is_over and not self.rank and self.newer is not None and self.newer[0].info is None:
             ages = [0 if rule.lone_markers else rule.after_ms for rule in rules if rule.lone_markers or rule.after_ms]
             if ages and self._note_due(store, self.newer[0], _came_ms(*self.newer), min(ages)) <= now_ms:
@@ -187,7 +187,7 @@ def _unlocked_ms(store: IKeyValueStore, file_id: int) -> int:
 
 def read_versions(store: IKeyValueStore, expiry: Expiry, scans: Sequence[VersionScan], now_ms: int) -> None:
     """Advance the unfinished scans by a page each, until about a page of versions has been read."""
-    left = PAGE
+    left = PAGE_ROWS
     for scan in (each for each in scans if not each.is_over):
         rank = scan.rank
         scan.read(store, rules_for(expiry, scan.name), now_ms)

@@ -12,8 +12,8 @@ from dfs.protocol.messages import FileInfo, FolderRename, Usage, UsagePage
 from dfs.protocol.messages.folders import MAX_REMOVALS, FolderInfo, FolderRemoval, PastUsage, top_folder
 from dfs.protocol.values import Properties
 
-STEP = 256  # names that one log entry renames, counts or expires
-PAGE = 200  # folders; with the longest names a page still fits a frame
+NAMES_PER_ENTRY = 256  # names that one log entry renames, counts or expires
+PAGE_FOLDERS = 200  # folders; with the longest names a page still fits a frame
 MAX_RENAMES = 64  # records of renames; the oldest that is over makes room
 
 
@@ -51,11 +51,11 @@ def list_usage(store: IKeyValueStore, prefix: str, token: bytes) -> UsagePage:
     """A page of the usage of top folders.  Raises Unavailable until the files of an older version are counted."""
     if not is_counted(store):
         raise Unavailable("the files that were stored before the upgrade are still being counted", hint="ask later")
-    pairs = schema.USAGE.scan(store, PAGE, prefix, after=token)
+    pairs = schema.USAGE.scan(store, PAGE_FOLDERS, prefix, after=token)
     records = [(key[1:].decode(), schema.USAGE.codec.decode(value)) for key, value in pairs]
     usages = [Usage(folder, each.files, each.bytes, each.quota, _kept(each.past)) for folder, each in records]
     folders = tuple(usage for usage in usages if usage.files or usage.quota is not None or usage.past)
-    return UsagePage(folders, pairs[-1][0][1:] if len(pairs) == PAGE else b"")
+    return UsagePage(folders, pairs[-1][0][1:] if len(pairs) == PAGE_FOLDERS else b"")
 
 
 def _kept(past: PastUsage | None) -> PastUsage | None:

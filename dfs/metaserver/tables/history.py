@@ -27,7 +27,7 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.values import MAX_NAME, MAX_PROPERTIES, Properties, When, check_name, length_of, without_tags
 
 MAX_NAMES = 2000  # that one page looks at; it may be empty then
-FEW = 64  # former files of a name that one scan reads
+SCAN_ROWS = 64  # former files of a name that one scan reads
 
 
 class Get(Protocol):
@@ -109,12 +109,12 @@ def list_snapshots(store: IKeyValueStore, folder: str) -> m.Snapshots:
 
 def _last_file(store: IKeyValueStore, name: str) -> tuple[int, FileRecord] | None:
     """The last former file of a name.  The store cannot scan backwards, so a long history is bisected."""
-    rows = schema.FORMER.page(store, FEW, name + "\0")
+    rows = schema.FORMER.page(store, SCAN_ROWS, name + "\0")
     end = NEVER
     if not rows:
         return None
     until, last = rows[-1]
-    while len(rows) == FEW and until + 1 < end:  # no row lies at ``end`` or behind it
+    while len(rows) == SCAN_ROWS and until + 1 < end:  # no row lies at ``end`` or behind it
         middle = (until + end) // 2
         if later := schema.FORMER.page(store, 1, name + "\0", start=(name, middle)):
             until, last = later[0]

@@ -18,8 +18,8 @@ from typing import Any, TypeVar
 from dfs.codec.compile import Codec
 from dfs.kv.interfaces import Batch, IKeyValueStore, prefix_end
 
-NEAR = 9  # bytes of a key by which changed keys are kept together: a table's letter and a file id
-PAGE = 64  # keys that a walk reads from the store at once
+GROUP_PREFIX_LENGTH = 9  # bytes of a key by which changed keys are kept together: a table's letter and a file id
+SCAN_KEYS = 64  # keys that a walk reads from the store at once
 _ABSENT: Any = object()
 Record = TypeVar("Record")
 
@@ -66,7 +66,7 @@ class _Walk:
                 if key not in self._changes:
                     return key
             start = self._page[-1] + b"\x00" if self._page else self._position
-            self._page = [key for key, _ in self._store.scan(start, prefix_end(self._prefix), PAGE)]
+            self._page = [key for key, _ in self._store.scan(start, prefix_end(self._prefix), SCAN_KEYS)]
             self._position = start
             if not self._page:
                 return None
@@ -140,7 +140,7 @@ class Overlay:
             self.originals[key] = self._store.get(key)
         changes[key] = value
         if self._near is not None:
-            self._near.setdefault(key[:NEAR], {})[key] = None
+            self._near.setdefault(key[:GROUP_PREFIX_LENGTH], {})[key] = None
         if value is not None and self._walks:
             for walk in self._walks_at(key):
                 walk.changed(key)
@@ -154,7 +154,7 @@ class Overlay:
         grows neither with the table nor with the batch."""
         walk = self._walks.get(prefix)
         if walk is None:
-            near = self._changed_near(prefix) if len(prefix) == NEAR else self.changes
+            near = self._changed_near(prefix) if len(prefix) == GROUP_PREFIX_LENGTH else self.changes
             fresh = [key for key in near if key.startswith(prefix)]
             walk = self._walks[prefix] = _Walk(self._store, self.changes, prefix, fresh)
             self._lengths[len(prefix)] = None
@@ -171,7 +171,7 @@ class Overlay:
         if self._near is None:
             self._near = {}
             for key in self.changes:
-                self._near.setdefault(key[:NEAR], {})[key] = None
+                self._near.setdefault(key[:GROUP_PREFIX_LENGTH], {})[key] = None
         return self._near.get(prefix, {})
 
     def mark(self) -> None:

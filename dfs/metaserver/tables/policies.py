@@ -20,7 +20,7 @@ from dfs.protocol.messages import FolderPolicy
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme
 
-USUAL = Policy(Scheme.copies(DEFAULT_COPIES), DEFAULT_COPIES)
+USUAL_POLICY = Policy(Scheme.copies(DEFAULT_COPIES), DEFAULT_COPIES)
 """What a folder without a policy gives its new files."""
 
 
@@ -29,7 +29,7 @@ def _safety(policy: Policy | None) -> tuple[int, int]:
     A sort key by which safer policies are greater.  With equal parity, fewer pieces are safer: they can be spread over
     as many machines.
     """
-    scheme = (policy or USUAL).scheme
+    scheme = (policy or USUAL_POLICY).scheme
     return scheme.parity, -scheme.data
 
 
@@ -70,9 +70,9 @@ class Policies:
         policies = [self.of_folder(folder).policy for folder in folders]
         if None in policies:  # such a folder is content with whatever survives as much as its new files
             present = scheme_of(self._state, file_id, file)
-            kept = Policy(present, present.pieces) if present.parity >= USUAL.scheme.parity else USUAL
+            kept = Policy(present, present.pieces) if present.parity >= USUAL_POLICY.scheme.parity else USUAL_POLICY
             known = list(filter(None, policies))
-            if kept is not USUAL and all(_safety(kept) > _safety(each) for each in known):
+            if kept is not USUAL_POLICY and all(_safety(kept) > _safety(each) for each in known):
                 return None
             return _safest([*known, kept])
         return _safest(list(filter(None, policies)))

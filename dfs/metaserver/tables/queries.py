@@ -49,7 +49,7 @@ from dfs.protocol.redundancy import FIRST_SHARD, Scheme, chunk_of, is_shard
 from dfs.protocol.values import FileId, Generation, NodeState, check_name, chunk_id, length_of
 
 MAX_PAGE = 1000
-SCAN = 128
+SCAN_NAMES = 128
 """Names that a listing reads at once, about eight pages of the disk."""
 LEVEL_SCAN = 2
 """The same behind a folder, because the next names may all lie in another one."""
@@ -231,14 +231,14 @@ def list_files(
     mark = delimiter.encode()
     budget = PageBudget(limit, time)
     end = prefix_end(begin)
-    ahead = LEVEL_SCAN if mark else SCAN
+    ahead = LEVEL_SCAN if mark else SCAN_NAMES
     files: list[FileInfo] = []
     folders: list[str] = []
     while True:
         at = max(begin, schema.NAMES.letter + token + b"\0") if token else begin
         wanted = min(ahead, budget.left + 1)
         pairs = store.scan(at, end, wanted)
-        ahead = min(2 * ahead, SCAN)
+        ahead = min(2 * ahead, SCAN_NAMES)
         for key, value in pairs:
             if (name := key[1:]) <= token:  # it lies in the last folder
                 continue

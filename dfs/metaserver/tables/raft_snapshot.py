@@ -39,7 +39,7 @@ from dfs.metaserver.tables.records import Head
 from dfs.metaserver.tables.scrub import check_sum, with_records
 from dfs.raft.interfaces import ISnapshotSink, ISnapshotSource, SnapshotMark
 
-LARGE = 4 << 20
+LARGE_STREAM_BYTES = 4 << 20
 """Bytes of a stream.  One that grows longer is loaded anew, into the engine that would soon take over."""
 
 
@@ -151,7 +151,7 @@ class Sink:
     def write(self, piece: bytes) -> None:
         if self._beginning is not None:
             self._beginning += piece
-            if len(self._beginning) > LARGE:
+            if len(self._beginning) > LARGE_STREAM_BYTES:
                 piece = bytes(self._beginning)
                 self._beginning = None
                 self._loader.abort()

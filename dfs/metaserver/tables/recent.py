@@ -11,10 +11,10 @@ from collections.abc import Mapping
 
 from dfs.kv.interfaces import IKeyValueStore
 
-GENERATION = 2 << 20
+GENERATION_BYTES = 2 << 20
 """Bytes after which the young records become the old ones, and the old ones are forgotten."""
 
-ENTRY = 128  # bytes that Python needs for a record, beside its key and value
+ENTRY_OVERHEAD = 128  # bytes that Python needs for a record, beside its key and value
 
 
 class NotRecent(Exception):
@@ -32,9 +32,11 @@ class Recent:
     def note(self, records: Mapping[bytes, bytes | None]) -> None:
         """The store has these values now."""
         self._young.update(records)
-        self._size += ENTRY * len(records) + sum(map(len, records)) + sum(map(len, filter(None, records.values())))
-        if self._size > GENERATION:
-            self._old = self._young if self._size <= 2 * GENERATION else {}
+        self._size += (
+            ENTRY_OVERHEAD * len(records) + sum(map(len, records)) + sum(map(len, filter(None, records.values())))
+        )
+        if self._size > GENERATION_BYTES:
+            self._old = self._young if self._size <= 2 * GENERATION_BYTES else {}
             self._young = {}
             self._size = 0
 

@@ -22,9 +22,9 @@ from dfs.metaserver.tables import schema
 from dfs.protocol.digests import digest_of, sum_of_hashes
 from dfs.protocol.messages import RangeDigest
 
-BLOCK = 1024
+BLOCK_REPLICAS = 1024
 """Neighbours are joined while they have no more replicas together."""
-MAX_BLOCK = 4 * BLOCK
+MAX_BLOCK = 4 * BLOCK_REPLICAS
 """A block that grows beyond this is forgotten, with all behind it.  The next inventory learns them again."""
 
 _LETTER = schema.REPLICAS.letter[0]
@@ -82,7 +82,7 @@ class _Blocks:
 
     def _join_if_small(self, at: int) -> None:
         """Join a block to the next one, so that years of deletes leave no trail of empty blocks."""
-        if 0 <= at < len(self.ends) - 1 and self.counts[at] + self.counts[at + 1] <= BLOCK:
+        if 0 <= at < len(self.ends) - 1 and self.counts[at] + self.counts[at + 1] <= BLOCK_REPLICAS:
             self.counts[at + 1] += self.counts[at]
             self.sums[at + 1] += self.sums[at]
             del self.ends[at], self.counts[at], self.sums[at]

@@ -12,7 +12,7 @@ from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import Lock
 
-PAGE = 256
+PAGE_ROWS = 256
 
 
 @frozen
@@ -32,15 +32,15 @@ class FolderPast:
 
 def folder_pasts(store: IKeyValueStore, start: str) -> tuple[list[FolderPast], str | None]:
     """A page of the history usage of folders from ``start`` on, and the folder at which the next page begins."""
-    rows = schema.USAGE.page(store, PAGE + 1, start=(start,))
+    rows = schema.USAGE.page(store, PAGE_ROWS + 1, start=(start,))
     found = []
-    for folder, usage in rows[:PAGE]:
+    for folder, usage in rows[:PAGE_ROWS]:
         if usage.past is not None:
             record = schema.FOLDERS.get(store, folder) or FolderRecord()
             outlives = bool(record.snapshots or record.settings.history.window_ms)
             is_locked = bool(record.snapshots) and _has_locked_snapshot(store, folder, len(record.snapshots))
             found.append(FolderPast(folder, usage.past, outlives, is_locked, record.settings.locking is not None))
-    return found, rows[PAGE][0] if len(rows) > PAGE else None
+    return found, rows[PAGE_ROWS][0] if len(rows) > PAGE_ROWS else None
 
 
 def _has_locked_snapshot(store: IKeyValueStore, folder: str, count: int) -> bool:
@@ -50,20 +50,20 @@ def _has_locked_snapshot(store: IKeyValueStore, folder: str, count: int) -> bool
 
 def uploads(store: IKeyValueStore, start: int) -> list[tuple[int, UploadRecord]]:
     """The unfinished uploads from this file id on."""
-    return schema.UPLOADS.page(store, PAGE, start=(start,))
+    return schema.UPLOADS.page(store, PAGE_ROWS, start=(start,))
 
 
 def open_multiparts(store: IKeyValueStore, start: int) -> tuple[list[tuple[int, int]], int | None]:
     """The id and the cluster time of the last use of those from ``start`` on, and where the next page begins."""
-    rows = schema.MULTIPARTS.page(store, PAGE + 1, start=(start,))
-    found = [(upload_id, record.active_ms) for upload_id, record in rows[:PAGE] if record.is_open]
-    return found, rows[PAGE][0] if len(rows) > PAGE else None
+    rows = schema.MULTIPARTS.page(store, PAGE_ROWS + 1, start=(start,))
+    found = [(upload_id, record.active_ms) for upload_id, record in rows[:PAGE_ROWS] if record.is_open]
+    return found, rows[PAGE_ROWS][0] if len(rows) > PAGE_ROWS else None
 
 
 def parts_length(store: IKeyValueStore, upload_id: int, start: int) -> tuple[int, int | None]:
     """The bytes of some parts of a multipart upload from the number ``start`` on, and where the next page begins."""
-    rows = schema.PARTS.page(store, PAGE + 1, upload_id, start=(upload_id, start))
-    return sum(part.length for _, part in rows[:PAGE]), rows[PAGE][0] if len(rows) > PAGE else None
+    rows = schema.PARTS.page(store, PAGE_ROWS + 1, upload_id, start=(upload_id, start))
+    return sum(part.length for _, part in rows[:PAGE_ROWS]), rows[PAGE_ROWS][0] if len(rows) > PAGE_ROWS else None
 
 
 def scheme_for(store: IKeyValueStore, name: str) -> Scheme:

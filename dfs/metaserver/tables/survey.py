@@ -28,7 +28,7 @@ LAST_INDEX = 0xFFFFFFFF
 ROW_BYTES = 64  # of a chunk, a file or a node besides names and numbers, at most
 
 BY_NAME: tuple[Table[Any], ...] = (schema.NAMES, schema.FORMER, schema.OPEN_MULTIPARTS)
-FEW = 64  # rows that one scan reads
+SCAN_ROWS = 64  # rows that one scan reads
 _WITHIN = struct.Struct(">BBI")
 """Under a prefix a token has a place, which is that of a file that may go on in the next page.  Then come one of
 BY_NAME, a section and a number (see :func:`_shown`), and the key in that table without its letter."""
@@ -177,9 +177,9 @@ def _under(store: IKeyValueStore, prefix: str, within: bytes) -> Iterator[tuple[
 
 
 def _rows(store: IKeyValueStore, start: bytes, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
-    while start.startswith(prefix) and (pairs := store.scan(start, prefix_end(prefix), FEW)):
+    while start.startswith(prefix) and (pairs := store.scan(start, prefix_end(prefix), SCAN_ROWS)):
         yield from pairs
-        start = pairs[-1][0] + b"\0" if len(pairs) == FEW else b""
+        start = pairs[-1][0] + b"\0" if len(pairs) == SCAN_ROWS else b""
 
 
 def _shown(

@@ -12,7 +12,7 @@ from dfs.metaserver.tables.visible import within
 from dfs.protocol.messages import ListTrash, TrashedFile, TrashOrder, TrashPage
 from dfs.protocol.rights.evaluation import Principal
 
-PLACE = 16  # bytes of a key of WAITING, behind its letter
+KEY_LENGTH = 16  # bytes of a key of WAITING, behind its letter
 
 
 def list_trash(store: IKeyValueStore, request: ListTrash, user: Principal) -> TrashPage:
@@ -49,12 +49,12 @@ def _rows(store: IKeyValueStore, request: ListTrash, user: Principal) -> list[tu
 
 def _keys_before(store: IKeyValueStore, token: bytes, limit: int) -> list[bytes]:
     """The last keys of WAITING before a token, last first.  The store cannot scan backwards, so this bisects."""
-    end = WAITING.letter + token[:PLACE] if token else prefix_end(WAITING.letter)
+    end = WAITING.letter + token[:KEY_LENGTH] if token else prefix_end(WAITING.letter)
     low = 0
-    high = int.from_bytes(token[:PLACE].ljust(PLACE, b"\0")) if token else 1 << 8 * PLACE
+    high = int.from_bytes(token[:KEY_LENGTH].ljust(KEY_LENGTH, b"\0")) if token else 1 << 8 * KEY_LENGTH
     start = low
     while True:  # fewer than `limit` keys lie from `high` on, and too many from `low` on
-        pairs = store.scan(WAITING.letter + start.to_bytes(PLACE), end, 2 * limit)
+        pairs = store.scan(WAITING.letter + start.to_bytes(KEY_LENGTH), end, 2 * limit)
         if len(pairs) == 2 * limit:
             low = int.from_bytes(pairs[0][0][1:])
         elif len(pairs) < limit and start:

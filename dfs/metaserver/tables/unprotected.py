@@ -11,7 +11,7 @@ from dfs.protocol.messages import Mirror, Right, Usage
 from dfs.protocol.messages.mirrors import ALL_BUCKETS, MAX_MIRRORS
 from dfs.protocol.rights.evaluation import Principal
 
-PAGE = 256
+PAGE_ROWS = 256
 
 
 def page(store: IKeyValueStore, user: Principal, start: str) -> tuple[list[Usage], str | None]:
@@ -22,21 +22,21 @@ def page(store: IKeyValueStore, user: Principal, start: str) -> tuple[list[Usage
 
     # After the first round of a whole mirror, a bucket without a backup is among the few in which that has work.
     if finished := [each.name for each in wholes if each.position]:
-        work = schema.MIRROR_WORK.page(store, PAGE + 1, finished[0], "", start=(finished[0], start))
+        work = schema.MIRROR_WORK.page(store, PAGE_ROWS + 1, finished[0], "", start=(finished[0], start))
         rows = [(folder, schema.USAGE.get(store, folder) or UsageRecord()) for folder, _ in work]
     else:
         rows = within(store, user, _usage_from, start)
 
     found = []
-    for folder, usage in rows[:PAGE]:
+    for folder, usage in rows[:PAGE_ROWS]:
         is_shown = folder != ALL_BUCKETS and usage.bytes > 0 and user.may(Right.LIST, folder)
         if is_shown and folder not in copied and not _is_covered(store, folder, wholes):
             found.append(Usage(folder, usage.files, usage.bytes, None))
-    return found, rows[-1][0] if len(rows) > PAGE else None
+    return found, rows[-1][0] if len(rows) > PAGE_ROWS else None
 
 
 def _usage_from(store: IKeyValueStore, start: str) -> list[tuple[str, UsageRecord]]:
-    return schema.USAGE.page(store, PAGE + 1, start=(start,))
+    return schema.USAGE.page(store, PAGE_ROWS + 1, start=(start,))
 
 
 def _is_covered(store: IKeyValueStore, folder: str, wholes: list[Mirror]) -> bool:

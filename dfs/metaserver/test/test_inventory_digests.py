@@ -125,7 +125,7 @@ class CompareTests(SynchronousTestCase):
         difference is still found, in its range."""
         assert self.term is not None
         self.patch(inventories, "MIN_SUMMED", 32)
-        self.patch(replica_sums, "BLOCK", 8)
+        self.patch(replica_sums, "BLOCK_REPLICAS", 8)
         machine, rows = self.term.services.machine, Counter[bytes]()
         encode = REPLICAS.codec.encode
         added = {REPLICAS.key(self.node, each, 0): encode(ReplicaRecord(each, 1)) for each in range(1, 505)}

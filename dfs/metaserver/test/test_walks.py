@@ -142,7 +142,7 @@ class ConversionTests(WalkCase):
 
     def test_walk_keeps_its_place(self):
         """The next leader goes on with the walk for a new policy, and passes no file by."""
-        for module, name, value in ((conversions, "ROWS", 2), (walk, "MAX_PAGES", 1), (walk, "KEEP_EVERY", 1.0)):
+        for module, name, value in ((conversions, "PAGE_ROWS", 2), (walk, "MAX_PAGES", 1), (walk, "KEEP_EVERY", 1.0)):
             self.patch(module, name, value)
         self.fill_many()
         self.set_policy("", "2")
@@ -236,7 +236,7 @@ class ExpiryTests(WalkCase):
         """A rule that keeps the newest versions reads only the names that have changed, however many versions these
         have."""
         self.patch(expiry, "COUNTING_REST_MS", 2_000)
-        self.patch(expiry, "PAGE", 3)
+        self.patch(expiry, "PAGE_ROWS", 3)
         self.do(SetVersioning, "big/", Versioning.ENABLED)
         self.fill_many()
         self.fill_many()

@@ -12,7 +12,7 @@ from attrs import evolve
 from dfs.client.errors import FileNotFound
 from dfs.disk.errors import DiskFull
 from dfs.kv.interfaces import Batch, scan_all
-from dfs.metaserver.apply.checkpoints import EVERY
+from dfs.metaserver.apply.checkpoints import CHECKPOINT_INTERVAL
 from dfs.metaserver.background.leadership import JOBS
 from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.server import MetaServer
@@ -215,7 +215,7 @@ async def a_member_differs(env: Environment) -> None:
     batch = Batch()
     batch.put(key, schema.NODES.codec.encode(evolve(record, bytes=record.bytes + 1)))
     store.apply(batch)
-    for number in range(EVERY // 2):
+    for number in range(CHECKPOINT_INTERVAL // 2):
         await env.put(f"f{number}", 1)
     await env.sleep(interval + 1.0)
     (alarm,) = await alarms(env)

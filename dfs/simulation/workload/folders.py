@@ -11,7 +11,7 @@ from attrs import evolve
 
 from dfs.client import Client
 from dfs.client.errors import DFSError, FileExists, FileNotFound, FolderNotEmpty, QuotaExceeded
-from dfs.metaserver.tables.folders import STEP
+from dfs.metaserver.tables.folders import NAMES_PER_ENTRY
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, FilePage, ListFiles, Usage
 from dfs.protocol.values import TAG, Properties
 from dfs.runtime.concurrency import gather, pause
@@ -23,7 +23,7 @@ from dfs.simulation.world.dice import Dice
 FOLDERS = [f"{LIMITED}a/", f"{LIMITED}b/", f"{FREE}a/", EXPIRING]
 FILES = ["x", "sub/y"]
 LARGE = f"{CHANGING}-large/"  # holds a folder that is renamed in two steps, to and fro between 0/ and 1/
-LARGE_NAMES = [f"{number:03}" for number in range(STEP + 1)]
+LARGE_NAMES = [f"{number:03}" for number in range(NAMES_PER_ENTRY + 1)]
 YEAR_MS = 365 * 86_400_000  # no clock steps so far
 REGISTER = "the folders"
 

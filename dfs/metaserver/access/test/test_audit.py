@@ -8,7 +8,7 @@ from itertools import islice, pairwise
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.access.audit import COUNTING, RESERVE, AuditLog
+from dfs.metaserver.access.audit import COUNTING_INTERVAL, RESERVE_BYTES, AuditLog
 from dfs.metaserver.access.audit_fields import describe
 from dfs.protocol import messages as m
 from dfs.protocol.messages import table
@@ -46,7 +46,7 @@ class AuditTests(SynchronousTestCase):
             for number in range(30):
                 self.log.note_refusal({"user": "ann", "address": f"10.0.0.1:{number}"}, is_stranger=False)
                 self.log.note_refusal({"key": f"{minute} {number}"}, is_stranger=True)
-            self.world.run(COUNTING)
+            self.world.run(COUNTING_INTERVAL)
         self.assertEqual([line.get("request") for line in self.read(False)], ["DeleteFiles", None])
         self.assertIn(30, [line.get("count") for line in self.read(True)])
 
@@ -93,7 +93,7 @@ class AuditTests(SynchronousTestCase):
         self.log.note({"number": 2, "names": ["x" * 100_000]})
         self.assertEqual([line["number"] for line in self.read(False)], [1, 2])
 
-        self.log.note({"number": 3, "names": ["x" * RESERVE]})
+        self.log.note({"number": 3, "names": ["x" * RESERVE_BYTES]})
         self.log.note({"time": "of a copy", "position": 0})
         self.world.run(2.0)
         length = self.disk.stat("/data/audit.log").length

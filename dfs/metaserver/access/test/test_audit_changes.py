@@ -115,7 +115,7 @@ class OutcomeTests(ChangeCase):
 
     def test_folder_rename(self):
         """The steps that the leader takes by itself have the user too."""
-        self.patch(rename, "STEP", 2)
+        self.patch(rename, "NAMES_PER_ENTRY", 2)
         for number in range(5):
             self.do(self.ann.upload(b"", f"box/a/{number}"))
         self.do(self.ann.folders.rename("box/a/", "box/b/"))

@@ -19,13 +19,13 @@ from dfs.protocol.redundancy import chunk_of, is_shard
 
 KEEP_MS = 3_600_000
 """A report of what a node held before it gave a replica up has arrived by then, or never will."""
-SOUND = (Standing.ALIVE, Standing.MAINTENANCE)
+STAYING = (Standing.ALIVE, Standing.MAINTENANCE)
 
 
 def stays(state: Transaction, node: int) -> bool:
     """Whether a replica there counts for the future: the node is neither dead nor leaving."""
     record = state.node(node)
-    return record is not None and record.standing in SOUND and state.life(node).wish == DesiredState.STAY
+    return record is not None and record.standing in STAYING and state.life(node).wish == DesiredState.STAY
 
 
 def retire(state: Transaction, command: RetireReplicas) -> Retired:

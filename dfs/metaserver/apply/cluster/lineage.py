@@ -17,12 +17,14 @@ from dfs.protocol.messages.forks import MAX_FORKS, with_evidence, with_room_for
 from dfs.protocol.tally import Tallies
 from dfs.raft.survivor import epoch_of
 
-SKIP = 1 << 30
+MAX_SKIPPED_IDS = 1 << 30
 """A run skips up to so many file ids.  The 48 bits of the counter last for half a million runs."""
 
 
 def draw(entropy: Callable[[int], bytes], time_ms: int, wall_ms: int, first_id: int) -> BeginRun:
-    return BeginRun(int.from_bytes(entropy(8)), time_ms, wall_ms, first_id, int.from_bytes(entropy(4)) % SKIP)
+    return BeginRun(
+        int.from_bytes(entropy(8)), time_ms, wall_ms, first_id, int.from_bytes(entropy(4)) % MAX_SKIPPED_IDS
+    )
 
 
 def lineage_of(head: Head, runs: tuple[Run, ...], tallies: Tallies = ()) -> Lineage:
@@ -51,7 +53,7 @@ def begin_run(state: Transaction, command: BeginRun) -> Changed:
     lineage = with_run(lineage_of(head, record.runs), command, state.index)
     after = head.incarnation << 48 | head.file_counter
     if record.runs or head.file_counter:
-        head.file_counter = max(head.file_counter, head.reserved) + command.skipped % SKIP
+        head.file_counter = max(head.file_counter, head.reserved) + command.skipped % MAX_SKIPPED_IDS
     head.changes = max(1, lineage.changes)
     skips = (*record.skips, Skip(after, head.incarnation << 48 | head.file_counter))
     state.put(schema.LINEAGE, evolve(record, runs=lineage.runs, skips=skips[-MAX_RUNS:]))

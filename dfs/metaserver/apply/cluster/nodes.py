@@ -49,10 +49,10 @@ from dfs.protocol.errors import BadRequest, Forbidden, Unavailable
 from dfs.protocol.levels import LEVEL_6, READMISSION_LEVEL
 from dfs.protocol.messages import Done, EventKind
 
-OF_LATE_MS = 3_600_000
+FLAPPING_WINDOW_MS = 3_600_000
 MAX_RETURNS = 16
 MAX_MAINTENANCE_MS = 7 * 24 * 3600 * 1000
-PAGE = 256  # records of a node that is forgotten, at a time
+RETIRED_PER_ENTRY = 256  # records of a node that is forgotten, at a time
 
 
 def _standing(record: NodeRecord) -> str:
@@ -170,7 +170,7 @@ def _return(state: Transaction, node: int) -> Changed:
     """Back from the dead, to what was wished of it.  Whoever comes back often of late is relied on later."""
     life = state.life(node)
     now = state.head.time_ms
-    returns = min(life.returns + 1, MAX_RETURNS) if now - life.returned_ms < OF_LATE_MS else 1
+    returns = min(life.returns + 1, MAX_RETURNS) if now - life.returned_ms < FLAPPING_WINDOW_MS else 1
     state.put(schema.NODE_ADMIN, node, evolve(life, returned_ms=now, returns=returns, until_ms=0))
     standing = Standing.ALIVE if life.wish == DesiredState.STAY else Standing.DRAINING
     return _set_standing(state, node, standing, EventKind.RETURNED)
@@ -316,7 +316,7 @@ def forget(state: Transaction, command: ForgetNode) -> Changed:
     record = _check_removing(state, command.node)
     if record.chunks:
         raise BadRequest(f"{record.chunks} replicas are recorded at {quoted(record.name)}")
-    for _ in range(PAGE):
+    for _ in range(RETIRED_PER_ENTRY):
         place = state.first(schema.RETIRED, command.node)
         if place is None:
             break

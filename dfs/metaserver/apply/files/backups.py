@@ -11,7 +11,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import FileNotFound
 from dfs.protocol.messages.backups import BACKUPS_KEPT, KeepBackup
 
-UNCHECKED = 2
+MAX_UNCHECKED = 2
 """Backups that may wait to be read back.  So repeated failures neither fill the disks nor displace good backups."""
 
 
@@ -19,7 +19,7 @@ def stored(state: Transaction, file_id: int, is_recovered: bool) -> None:
     """Record a backup whose upload was committed, or that a rebuild has found."""
     state.put(schema.BACKUPS, file_id, BackupRecord(None, is_recovered))
     extents.refer(state, file_id, 1)
-    _end(state, _ids(state, counting=False)[:-UNCHECKED])
+    _end(state, _ids(state, counting=False)[:-MAX_UNCHECKED])
 
 
 def keep(state: Transaction, command: KeepBackup) -> Changed:

@@ -21,7 +21,7 @@ from dfs.protocol.levels import LEVEL_6
 from dfs.protocol.messages import ExpiryRule
 from dfs.protocol.messages.folders import top_folder
 
-STEP = 64  # names that one entry schedules.  Each may cost a seek, during which the member serves nothing.
+NAMES_PER_ENTRY = 64  # names that one entry schedules.  Each may cost a seek, during which the member serves nothing.
 
 
 def changed(state: Transaction, name: str, file: FileRecord | None) -> None:
@@ -45,10 +45,14 @@ def schedule_names(state: Transaction, command: ScheduleNames) -> Changed:
     prefix = expiry.common_prefix(record.expiry)
     after = record.scheduled.decode()
     after = after if after.startswith(prefix or "") else ""  # some of the rules have ended meanwhile
-    names = [] if prefix is None else state.names(prefix, after, STEP)
-    versions = [] if prefix is None else state.keys(VERSIONS, STEP, prefix, after=(after, NEVER) if after else ())
+    names = [] if prefix is None else state.names(prefix, after, NAMES_PER_ENTRY)
+    versions = (
+        [] if prefix is None else state.keys(VERSIONS, NAMES_PER_ENTRY, prefix, after=(after, NEVER) if after else ())
+    )
     with_versions = [name for name, _ in versions]
-    end = min((each[-1].encode() for each in (names, with_versions) if len(each) == STEP), default=ALL_COUNTED)
+    end = min(
+        (each[-1].encode() for each in (names, with_versions) if len(each) == NAMES_PER_ENTRY), default=ALL_COUNTED
+    )
     state.put(EXPIRY, command.folder, evolve(record, scheduled=end))
     has_versions = dict.fromkeys(names, False) | dict.fromkeys(with_versions, True)
     for name in (each for each in has_versions if each.encode() <= end):

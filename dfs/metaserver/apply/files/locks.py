@@ -30,7 +30,7 @@ from dfs.protocol.values import LAST_DATE_MS, FileSpec, Lock, LockMode, Provenan
 
 SLACK_MS = 1000  # by which cluster time may lag behind wall time
 UNLOCKED = Lock()
-LONGEST_MS = Locking().longest_ms
+MAX_LOCK_MS = Locking().longest_ms
 
 
 @frozen
@@ -44,12 +44,12 @@ class Term:
     lock: Lock = UNLOCKED
     deadline_ms: int = 0
     is_default: bool = False
-    longest_ms: int = LONGEST_MS
+    longest_ms: int = MAX_LOCK_MS
 
 
 def _is_date_void(state: Transaction, term: Term) -> bool:
     """A default lock is a duration.  Any other date may be meant as it stands, unless no lock could reach so far."""
-    allowed_ms = 2 * clock.DAY_MS if term.is_default else max(term.longest_ms, LONGEST_MS)
+    allowed_ms = 2 * clock.DAY_MS if term.is_default else max(term.longest_ms, MAX_LOCK_MS)
     offset_ms = state.head.wall_offset_ms
     return state.has_level(LEVEL_6) and clock.is_date_void(term.lock.until_ms, term.deadline_ms, offset_ms, allowed_ms)
 
@@ -209,5 +209,5 @@ def set_lock(state: Transaction, command: SetLock) -> FileInfo:
 
 def new_lock(state: Transaction, lock: Lock | None) -> int:
     """The deadline of the lock of a new snapshot.  Raises BadRequest."""
-    _check_new(state, lock or UNLOCKED, LONGEST_MS)
+    _check_new(state, lock or UNLOCKED, MAX_LOCK_MS)
     return _deadline(state, lock or UNLOCKED)

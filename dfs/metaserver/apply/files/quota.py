@@ -6,7 +6,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CountNames
-from dfs.metaserver.tables.folders import STEP
+from dfs.metaserver.tables.folders import NAMES_PER_ENTRY
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import UsageRecord
 from dfs.metaserver.tables.schema import ALL_COUNTED, COUNTED, USAGE
@@ -87,8 +87,8 @@ def count_names(state: Transaction, command: CountNames) -> Changed:
     mark = state.get(COUNTED) or b""
     if mark == ALL_COUNTED:
         return Changed(0)
-    names = state.names("", mark.decode(), STEP)
-    state.put(COUNTED, names[-1].encode() if len(names) == STEP else ALL_COUNTED)
+    names = state.names("", mark.decode(), NAMES_PER_ENTRY)
+    state.put(COUNTED, names[-1].encode() if len(names) == NAMES_PER_ENTRY else ALL_COUNTED)
     for name in names:
         file = state.file(state.name(name) or 0)
         assert file is not None

@@ -17,10 +17,10 @@ from dfs.metaserver.tables.records import RANGE_IDS, RangeRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import AbortReserved, ReservedAborted
 
-SPAN = 2 * RANGE_IDS
+RANGE_SPAN = 2 * RANGE_IDS
 """A range has the odd ids of so many.  The log issues the even ones meanwhile, so that later files have higher ids."""
 
-COUNTER = (1 << 48) - 1  # the bits of an id below its incarnation
+COUNTER_MASK = (1 << 48) - 1  # the bits of an id below its incarnation
 KEEP_MS = 30 * 86_400_000  # a closed range stays so long, for chunk servers that are away
 
 
@@ -33,14 +33,14 @@ class Unused(enum.Enum):
 
 def place_of(file_id: int) -> tuple[int, int]:
     """Where the range of an odd id begins, and which of its ids that is."""
-    return file_id - file_id % SPAN, file_id % SPAN // 2
+    return file_id - file_id % RANGE_SPAN, file_id % RANGE_SPAN // 2
 
 
 def reserve(state: Transaction, command: ReserveRange) -> RangeReserved:
     """The next ids, and a generation for each."""
     head = state.head
-    head.file_counter = (max(head.file_counter, head.reserved) // SPAN + 1) * SPAN
-    head.reserved = head.file_counter + SPAN - 1
+    head.file_counter = (max(head.file_counter, head.reserved) // RANGE_SPAN + 1) * RANGE_SPAN
+    head.reserved = head.file_counter + RANGE_SPAN - 1
     first = head.incarnation << 48 | head.file_counter
     generation = head.generation + 1
     head.generation += RANGE_IDS
@@ -95,7 +95,7 @@ def use(state: Transaction, file_id: int, generation: int) -> bool:
     assert record is not None
     used = _with(record.used, at)
     state.put(schema.OPEN_RANGES, first, RangeRecord(record.generation, record.ends_ms, used, record.aborted))
-    state.head.file_counter = max(state.head.file_counter, file_id & COUNTER)
+    state.head.file_counter = max(state.head.file_counter, file_id & COUNTER_MASK)
     return True
 
 

@@ -1,7 +1,7 @@
 """The rules of renaming files and folders.
 
-Names are flat, so a folder is renamed in steps of at most STEP names.  The tables record where the next step begins,
-and any leader goes on from there (dfs.metaserver.background.folders).
+Names are flat, so a folder is renamed in steps of at most NAMES_PER_ENTRY names.  The tables record where the next step
+begins, and any leader goes on from there (dfs.metaserver.background.folders).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from dfs.metaserver.apply.files import names, quota, settings
 from dfs.metaserver.apply.files.folders import check_folder, has_content
 from dfs.metaserver.apply.files.uploads import named_file
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.folders import MAX_RENAMES, STEP
+from dfs.metaserver.tables.folders import MAX_RENAMES, NAMES_PER_ENTRY
 from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import RenameRecord
@@ -101,11 +101,11 @@ def _step(state: Transaction, record: RenameRecord) -> RenameRecord:
     Move the next files of a folder rename.  A file stays where it is if its new name is taken or too long, or if it
     does not fit the quota.
     """
-    step = state.names(record.folder, record.after, STEP + 1)
+    step = state.names(record.folder, record.after, NAMES_PER_ENTRY + 1)
     moved = record.progress.moved
     size = record.progress.bytes
     left = record.progress.left
-    for name in step[:STEP]:
+    for name in step[:NAMES_PER_ENTRY]:
         target = record.target + name.removeprefix(record.folder)
         state.begin(state.index)
         try:
@@ -116,7 +116,9 @@ def _step(state: Transaction, record: RenameRecord) -> RenameRecord:
         except DFSError:
             state.roll_back()
             left += 1
-    if len(step) <= STEP:
+    if len(step) <= NAMES_PER_ENTRY:
         settings.end_if_empty(state, record.folder)
         return evolve(record, after="", progress=FolderRename(0, moved, size, left))
-    return evolve(record, after=step[STEP - 1], progress=FolderRename(record.progress.number, moved, size, left))
+    return evolve(
+        record, after=step[NAMES_PER_ENTRY - 1], progress=FolderRename(record.progress.number, moved, size, left)
+    )

@@ -1,7 +1,8 @@
 """The rules of windows, snapshots and their schedules: what an admin decides about a folder's past.
 
 A snapshot is one row, whatever the folder holds.  It takes effect when a file is judged (see past.py).
-When a window moves on or a snapshot is dropped, the leader has the files that they held judged again, STEP an entry.
+When a window moves on or a snapshot is dropped, the leader has the files that they held judged again, NAMES_PER_ENTRY
+an entry.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from dfs.metaserver.apply.commands import TendHistory
 from dfs.metaserver.apply.files import feed, locks, past, settings, subscriptions
 from dfs.metaserver.apply.files.folders import check_top_folder
 from dfs.metaserver.tables.clock import date_of, wall_time
-from dfs.metaserver.tables.folders import STEP
+from dfs.metaserver.tables.folders import NAMES_PER_ENTRY
 from dfs.metaserver.tables.history import floor_of, present_stamp
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import MAX_CLOCKS, NEVER, FolderRecord, SnapshotRecord
@@ -35,7 +36,7 @@ from dfs.protocol.messages.history import (
 )
 from dfs.protocol.messages.mirrors import MAX_MIRRORS, FinishRound
 
-SHORTEST_PERIOD_MS = 1000
+MIN_PERIOD_MS = 1000
 
 
 def set_history(state: Transaction, command: SetHistory) -> Done:
@@ -43,7 +44,7 @@ def set_history(state: Transaction, command: SetHistory) -> Done:
     history = command.history
     check_top_folder(folder)
     periods = [schedule.every_ms for schedule in history.schedules]
-    if len(set(periods)) < len(periods) or any(period < SHORTEST_PERIOD_MS for period in periods):
+    if len(set(periods)) < len(periods) or any(period < MIN_PERIOD_MS for period in periods):
         raise BadRequest("each schedule needs a period of its own, of at least a second")
     counts = [schedule.count for schedule in history.schedules]
     if 0 in counts or sum(counts) + len(counts) > MAX_SNAPSHOTS:
@@ -221,15 +222,15 @@ def maintain_history(state: Transaction, command: TendHistory) -> Changed:
         check_top_folder(folder)
     if _is_scheduled(state, state.folder(folder)):
         _run_schedules(state, folder)
-    feed.trim(state, folder, STEP)
+    feed.trim(state, folder, NAMES_PER_ENTRY)
     subscriptions.note_missed(state, folder)
     for stamp in settings.outdated_removals(state, folder):
         state.put(REMOVALS, folder, stamp, None)
     record = state.folder(folder)
-    due = _outside_window(state, folder, STEP)
-    if len(due) < STEP and not record.settings.history.window_ms:
+    due = _outside_window(state, folder, NAMES_PER_ENTRY)
+    if len(due) < NAMES_PER_ENTRY and not record.settings.history.window_ms:
         record = evolve(record, dropped_before=0)
-    if record.dropped and (rows_left := STEP - len(due)):
+    if record.dropped and (rows_left := NAMES_PER_ENTRY - len(due)):
         held = [file_id for _, _, file_id in state.keys(IN_SNAPSHOT, rows_left, folder, record.dropped[0])]
         record = evolve(record, dropped=record.dropped[len(held) < rows_left :])
         due += held

@@ -4,7 +4,7 @@ Each bucket has a Mirror of its own, which follows the rules of mirrors.py.  It 
 and ends when a round has finished and the bucket is gone.  The whole mirror's own record takes no snapshot.  It says
 who runs it, whether it waits, and when the users were saved.
 
-No command touches more than STEP buckets.
+No command touches more than NAMES_PER_ENTRY buckets.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from dfs.metaserver.apply.files import feed, mirror_work, mirrors, quota
-from dfs.metaserver.tables.folders import STEP
+from dfs.metaserver.tables.folders import NAMES_PER_ENTRY
 from dfs.metaserver.tables.mirrors import MAX_SUMMED, bucket_title, is_current
 from dfs.metaserver.tables.records import NEVER, WholeRecord
 from dfs.metaserver.tables.schema import MIRROR_BUCKETS, MIRROR_TROUBLES, MIRROR_WORK, MIRRORS, USAGE, WHOLE_MIRRORS
@@ -47,10 +47,12 @@ def remove(state: Transaction, command: m.RemoveMirror) -> Mirror:
         return mirrors.remove(state, command)
 
     name = whole.name
-    folders = [folder for table in (MIRROR_BUCKETS, MIRROR_WORK) for _, folder in state.keys(table, STEP, name, "")]
-    for folder in folders[:STEP]:
+    folders = [
+        folder for table in (MIRROR_BUCKETS, MIRROR_WORK) for _, folder in state.keys(table, NAMES_PER_ENTRY, name, "")
+    ]
+    for folder in folders[:NAMES_PER_ENTRY]:
         _forget(state, name, folder)
-    if len(folders) >= STEP:  # it waits meanwhile, so that a removal which was cut short raises an alarm
+    if len(folders) >= NAMES_PER_ENTRY:  # it waits meanwhile, so that a removal which was cut short raises an alarm
         return _store(state, evolve(whole, doubted=RESTORED))
 
     state.head.whole_mirrors = tuple(each for each in state.head.whole_mirrors if each != name)
@@ -163,11 +165,11 @@ def _list_buckets(state: Transaction, name: str) -> None:
     if record.is_listed:
         return
     after = () if record.listed_to is None else (record.listed_to,)
-    folders = [folder for (folder,) in state.keys(USAGE, STEP, after=after)]
+    folders = [folder for (folder,) in state.keys(USAGE, NAMES_PER_ENTRY, after=after)]
     for folder in folders:
         if quota.usage(state, folder).files:
             mirror_work.add(state, name, folder)
-    is_listed = len(folders) < STEP
+    is_listed = len(folders) < NAMES_PER_ENTRY
     state.put(WHOLE_MIRRORS, name, evolve(record, listed_to=None if is_listed else folders[-1], is_listed=is_listed))
 
 
@@ -175,7 +177,7 @@ def _has_copied_all(state: Transaction, whole: Mirror) -> bool:
     """Whether the first round is over.  If there is much work, only some of it is looked at."""
     if not _record(state, whole.name).is_listed:
         return False
-    for _, folder in state.keys(MIRROR_WORK, STEP, whole.name, ""):
+    for _, folder in state.keys(MIRROR_WORK, NAMES_PER_ENTRY, whole.name, ""):
         bucket = state.get(MIRROR_BUCKETS, whole.name, folder)
         is_copied = bucket is not None and bucket.position > 0 and is_current(bucket, whole)
         if folder != ALL_BUCKETS and not is_copied:

@@ -27,8 +27,8 @@ class FolderCase(SynchronousTestCase):
     """A step has two names here."""
 
     def setUp(self):
-        self.patch(rules, "STEP", 2)
-        self.patch(quota, "STEP", 2)
+        self.patch(rules, "NAMES_PER_ENTRY", 2)
+        self.patch(quota, "NAMES_PER_ENTRY", 2)
         self.bench = Bench()
         self.bench.nodes(3)
         self.tables = self.bench.machine.store

@@ -30,7 +30,7 @@ class PastCase(FolderCase):
 
     def setUp(self):
         super().setUp()
-        self.patch(snapshots, "STEP", 2)
+        self.patch(snapshots, "NAMES_PER_ENTRY", 2)
         self.patch(history, "MAX_NAMES", 3)
         self.bench.upgrade()
         self.bench.do(c.SetClock(WALL))

@@ -68,7 +68,7 @@ class RandomTests(WalksCase):
 
     def test_nothing_is_missed(self):
         """Whatever happens to files, versions, policies and rules, what differs is marked and what expires is due."""
-        self.patch(due, "STEP", 2)
+        self.patch(due, "NAMES_PER_ENTRY", 2)
         random, self.seen, looked = Random(1), {}, c.PostponeNames(())
         for step in range(500):
             if not step % 50:

@@ -10,7 +10,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.kv.interfaces import Batch
 from dfs.metaserver import server
 from dfs.metaserver.apply import commands, table
-from dfs.metaserver.apply.checkpoints import EVERY, KEPT, Checkpoints, compare
+from dfs.metaserver.apply.checkpoints import CHECKPOINT_INTERVAL, MAX_CHECKPOINTS, Checkpoints, compare
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import open_machine
@@ -28,24 +28,24 @@ class CheckpointTests(SynchronousTestCase):
         """S38: members note the state at the same entries and with the same hash, however entries were batched."""
         entries = [
             Command(index, 1, table.encode_command(index, commands.RegisterNode("n", bytes([index % 7]) * 16, "", "")))
-            for index in range(1, 3 * EVERY)
+            for index in range(1, 3 * CHECKPOINT_INTERVAL)
         ]
         noted = []
-        for size in (1, 7, EVERY - 1, EVERY, len(entries)):
+        for size in (1, 7, CHECKPOINT_INTERVAL - 1, CHECKPOINT_INTERVAL, len(entries)):
             machine = Bench().machine
             for start in range(0, len(entries), size):
                 machine.apply(entries[start : start + size])
-            noted.append(machine.checkpoints.latest(KEPT))
-        self.assertEqual(list(noted[0]), [EVERY, 2 * EVERY])
+            noted.append(machine.checkpoints.latest(MAX_CHECKPOINTS))
+        self.assertEqual(list(noted[0]), [CHECKPOINT_INTERVAL, 2 * CHECKPOINT_INTERVAL])
         self.assertEqual(noted, [noted[0]] * len(noted))
 
     def test_bounded(self) -> None:
         """Of many checkpoints the newest stay."""
         checkpoints = Checkpoints(1)
-        for index in range(1, KEPT + 11):
+        for index in range(1, MAX_CHECKPOINTS + 11):
             checkpoints.note(index, bytes(32))
-        self.assertEqual(list(checkpoints.latest(KEPT + 1)), list(range(11, KEPT + 11)))
-        self.assertEqual(list(checkpoints.latest(2)), [KEPT + 9, KEPT + 10])
+        self.assertEqual(list(checkpoints.latest(MAX_CHECKPOINTS + 1)), list(range(11, MAX_CHECKPOINTS + 11)))
+        self.assertEqual(list(checkpoints.latest(2)), [MAX_CHECKPOINTS + 9, MAX_CHECKPOINTS + 10])
 
 
 class CompareTests(SynchronousTestCase):

@@ -37,7 +37,7 @@ class EngineTests(SynchronousTestCase):
         self.installed = {SEMIDBM, SQLITE}
         for module in (engines, folder):
             self.patch(module, "is_installed", lambda engine: engine in self.installed)
-        self.patch(convert, "SLICE", 30)
+        self.patch(convert, "SLICE_RECORDS", 30)
         self.path = os.path.abspath(self.mktemp())
         with closing(open_tables(RealDisk(), f"{self.path}/tables", AUTO)) as tables:
             head = Head(CLUSTER, index=5, term=1, hash=updated(EMPTY, dict.fromkeys(RECORDS), RECORDS))
@@ -115,7 +115,7 @@ class EngineTests(SynchronousTestCase):
     def test_snapshot(self):
         """A large snapshot or backup is loaded into SQLite, unless semidbm was chosen.  A small one is not."""
         self.assertEqual(self.received(self.machine(f"{self.path}-small")), SEMIDBM)
-        self.patch(raft_snapshot, "LARGE", 500)
+        self.patch(raft_snapshot, "LARGE_STREAM_BYTES", 500)
         self.assertEqual(self.received(self.machine(f"{self.path}-large")), SQLITE)
         self.assertEqual(self.received(self.machine(f"{self.path}-chosen", SEMIDBM)), SEMIDBM)
 
@@ -130,7 +130,7 @@ class RunningTests(SynchronousTestCase):
     """Three simulated members, whose tables are too large at once."""
 
     def start(self, above=0):
-        self.patch(convert, "SLICE", 2)
+        self.patch(convert, "SLICE_RECORDS", 2)
         self.cluster = Cluster(configure=lambda config: growing(config, above, times=1))
         self.world = self.cluster.world
         for meta in self.cluster.metas:

@@ -87,7 +87,7 @@ class CensusTests(SafetyCase):
 
     def slow_pages(self, seconds):
         """Each file is a step of its own, which takes so long."""
-        self.patch(census, "PAGE", 2)
+        self.patch(census, "PAGE_ROWS", 2)
         self.patch(taker, "PAGES", 1)
         database = self.cluster.leader().program._service.services.database
         look = database.read_stale
@@ -137,7 +137,7 @@ class CensusTests(SafetyCase):
         self.patch(taker, "count_page", lambda *words: pages.append(words[1]) or count_page(*words))
         for name, value in (("PAGES", 1), ("WAIT", 0.0), ("KEEP_EVERY", 0.5)):
             self.patch(taker, name, value)
-        self.patch(census, "PAGE", 1)
+        self.patch(census, "PAGE_ROWS", 1)
         for number in range(16):
             self.do(self.fs.upload(bytes(1000), f"box/{number}"))
         self.wait(1)
@@ -160,7 +160,7 @@ class CensusTests(SafetyCase):
         pages, count_page = [], census.count_page
         self.patch(taker, "count_page", lambda *words: pages.append(words[1]) or count_page(*words))
         self.patch(taker, "RECOUNT_TIMEOUT", 0.0)
-        self.patch(census, "PAGE", 1)
+        self.patch(census, "PAGE_ROWS", 1)
         self.do(self.fs.upload(bytes(120 << 16), "box/a", chunk_size=1 << 16))
         services = self.cluster.leader().program._service.services
         reading = LoopingCall(lambda: Deferred.fromCoroutine(services.database.read(queries.head)))
@@ -206,7 +206,7 @@ class CensusTests(SafetyCase):
         for name, value in (("PAGES", 1), ("WAIT", 0.0), ("KEEP_EVERY", 0.5)):
             self.patch(taker, name, value)
         self.patch(rest, "CREDIT", 0.0)
-        self.patch(census, "PAGE", 1)
+        self.patch(census, "PAGE_ROWS", 1)
         for number in range(8):
             self.do(self.fs.upload(bytes(1000), f"box/{number}"))
         self.assertIsNone(self.counted())
@@ -223,7 +223,7 @@ class CensusTests(SafetyCase):
 
     def test_large_cluster(self):
         """It is counted in steps, and anew only for a client that asks for that.  Until then the count has an age."""
-        self.patch(census, "PAGE", 3)
+        self.patch(census, "PAGE_ROWS", 3)
         self.patch(taker, "PAGES", 1)
         self.patch(taker, "RECOUNT_TIMEOUT", 0.0)
         self.do(self.fs.folders.set_redundancy("coded/", Scheme(2, 2)))
@@ -257,7 +257,7 @@ class LossTests(SafetyCase):
 
     def test_lost_files(self):
         """Files that cannot be read are counted once each, and present ones apart from deleted ones."""
-        self.patch(census, "PAGE", 2)
+        self.patch(census, "PAGE_ROWS", 2)
         self.lose("box/a", "box/b")
         self.assertEqual(self.health().verdict.headline, "2 files cannot be read.")
         self.do(self.fs.delete("box/a"))

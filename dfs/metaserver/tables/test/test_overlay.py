@@ -8,9 +8,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.interfaces import Batch
 from dfs.kv.memory import MemoryStore
-from dfs.metaserver.tables.overlay import NEAR, Overlay
+from dfs.metaserver.tables.overlay import GROUP_PREFIX_LENGTH, Overlay
 
-_PREFIXES = (b"T", b"C" + b"f" * (NEAR - 1))
+_PREFIXES = (b"T", b"C" + b"f" * (GROUP_PREFIX_LENGTH - 1))
 _keys = some.builds(lambda prefix, end: prefix + bytes([end]), some.sampled_from(_PREFIXES), some.integers(0, 30))
 _steps = some.lists(some.tuples(some.sampled_from(["put", "delete", "mark", "undo", "first"]), _keys), max_size=60)
 

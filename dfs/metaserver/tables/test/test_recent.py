@@ -5,13 +5,13 @@ from random import Random
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.tables import recent
-from dfs.metaserver.tables.recent import ENTRY, NotRecent, Recent
+from dfs.metaserver.tables.recent import ENTRY_OVERHEAD, NotRecent, Recent
 
 
 class RecentTests(SynchronousTestCase):
     def test_model(self):
         """After any changes, also a batch beyond the bound, few keys are known and each has its latest value."""
-        self.patch(recent, "GENERATION", 5 * ENTRY)
+        self.patch(recent, "GENERATION_BYTES", 5 * ENTRY_OVERHEAD)
         draw, cache, model, counts = Random(1), Recent(), {}, set()
         for step in range(300):
             keys = [bytes([draw.randrange(30)]) for _ in range(draw.choice([1, 1, 1, 3, 25]))]

@@ -19,7 +19,7 @@ NODE, BLOCK, IDS = 2, 8, 400
 
 class SumsTests(SynchronousTestCase):
     def setUp(self):
-        self.patch(replica_sums, "BLOCK", BLOCK)
+        self.patch(replica_sums, "BLOCK_REPLICAS", BLOCK)
         self.patch(replica_sums, "MAX_BLOCK", 4 * BLOCK)
         self.store, self.sums = MemoryStore(), ReplicaSums()
         self.held = {}  # the number, by file id

@@ -58,7 +58,7 @@ class SnapshotTests(SynchronousTestCase):
 
     def test_no_call_reads_all_records(self) -> None:
         """Such a call would count as a hang from some million records on, and the member would never get its tables."""
-        self.patch(stream, "BLOCK", 1000)
+        self.patch(stream, "BLOCK_BYTES", 1000)
         pieces, scan, counts = self.stream(), MemoryStore.scan, []
 
         def counting(*arguments: Any) -> list[tuple[bytes, bytes]]:
