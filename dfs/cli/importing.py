@@ -31,11 +31,11 @@ class ImportPrinter(Printer, ImportObserver):
         super().__init__(as_json, bar)
         self.omissions: list[str] = []
 
-    def tell(self, sentence: str) -> None:
-        self.say(sentence, note=sentence)
+    def report(self, message: str) -> None:
+        self.say(message, note=message)
 
-    def left_out(self, sentence: str) -> None:
-        self.omissions.append(sentence)
+    def left_out(self, message: str) -> None:
+        self.omissions.append(message)
 
     def updated(self, name: str) -> None:
         self.tally.counts["updated"] += 1

@@ -32,7 +32,15 @@ from dfs.client.health.words import without_figures
 from dfs.client.results import Mismatch, RoundResult
 from dfs.client.sync.mirror import check as checking
 from dfs.client.sync.mirror import recover
-from dfs.client.sync.mirror.options import INTERVAL, SLOWEST, MirrorOptions, Setup, check_logins, check_place, prefix_of
+from dfs.client.sync.mirror.options import (
+    DEFAULT_INTERVAL,
+    MIN_RATE_LIMIT,
+    MirrorOptions,
+    Setup,
+    check_location,
+    check_logins,
+    prefix_of,
+)
 from dfs.client.sync.mirror.restore_all import restore_all
 from dfs.client.sync.mirror.whole import MirrorRunner
 from dfs.client.sync.options import S3, SCHEME, TransferOptions
@@ -303,7 +311,7 @@ def _bucket(text: str) -> str:
 def _place(text: str) -> str:
     if text.startswith(SCHEME):
         return _folder(text)
-    check_place(text)
+    check_location(text)
     return text
 
 
@@ -311,7 +319,7 @@ def _rate(text: str) -> int:
     """Bytes a second."""
     bits = re.fullmatch(r"(.*?[kmg]?)bit", text := text.removesuffix("/s"), re.IGNORECASE)
     rate = flags.size(f"{bits[1]}B") // 8 if bits else flags.size(text)
-    if rate < SLOWEST:
+    if rate < MIN_RATE_LIMIT:
         raise argparse.ArgumentTypeError(f"{text!r} is less than 10 kB a second; write it as in 5MB or 40Mbit")
     return rate
 
@@ -377,7 +385,13 @@ def _run_flags(parser: Parser) -> None:
     _target_flags(parser)
     add = parser.add_argument
     add("--limit", type=_rate, metavar="RATE", help="copy at most so much a second, such as 5MB or 40Mbit")
-    add("--interval", type=flags.duration, default=INTERVAL, metavar="TIME", help="between rounds (default: 10s)")
+    add(
+        "--interval",
+        type=flags.duration,
+        default=DEFAULT_INTERVAL,
+        metavar="TIME",
+        help="between rounds (default: 10s)",
+    )
     add("--once", action="store_true", help="bring the target up to date, then exit")
     add("--take-over", action="store_true", help="with --once: use a target that is another mirror's, or was promoted")
 

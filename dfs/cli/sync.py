@@ -76,7 +76,7 @@ class Printer(SyncObserver):
 def transfer_options(options: argparse.Namespace, settings: Settings | None = None) -> TransferOptions:
     """Without ``settings``, only what the flags say."""
     given = TransferOptions(
-        least_copies=options.replication or 0, checksum=options.checksum, endpoint_url=options.endpoint_url,
+        min_copies=options.replication or 0, checksum=options.checksum, endpoint_url=options.endpoint_url,
         profile=options.profile, ignore_etags=options.ignore_etags,
     )  # fmt: skip
     if settings is None:

@@ -76,7 +76,7 @@ class Client(BaseClient):
         from dfs.client.sync import calls
 
         transfer = calls.transfer_options(
-            self._context, parallel, replication=replication, least_copies=replication or 0, checksum=checksum,
+            self._context, parallel, replication=replication, min_copies=replication or 0, checksum=checksum,
             endpoint_url=endpoint_url, profile=profile, ignore_etags=ignore_etags,
         )  # fmt: skip
         recorder = calls.Recorder(told, found, progress)

@@ -46,9 +46,12 @@ class SharedLook:
     """
 
     def __init__(
-        self, services: Services, wait: float, judge: Callable[[], Coroutine[Any, Any, str]],
+        self,
+        services: Services,
+        wait: float,
+        judge: Callable[[], Coroutine[Any, Any, str]],
         failure: str = "unavailable",
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._services = services
         self._wait = wait
         self._judge = judge

@@ -463,9 +463,14 @@ class Files:
     async def _upload(self, inode: Inode, source: bytes | CopySource, append: bool = False) -> UploadResult:
         properties = LateProperties(self._properties(inode), lambda _: self._properties(inode))
         return await self._client.upload(
-            source, inode.name, replication=self._replication(inode), chunk_size=self.options.chunk_size, append=append,
-            if_version=None if append else inode.version or None, properties=properties,
-        )  # fmt: skip
+            source,
+            inode.name,
+            replication=self._replication(inode),
+            chunk_size=self.options.chunk_size,
+            append=append,
+            if_version=None if append else inode.version or None,
+            properties=properties,
+        )
 
     def _properties(self, inode: Inode) -> Properties:
         return evolve(for_other_bytes(inode.properties).changed({S3_TIME: None}), modified_ns=inode.modified_ns)

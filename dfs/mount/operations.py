@@ -141,9 +141,19 @@ class Operations:
         return pack("=Q8x", FRESH) + self._attributes(request.inode)
 
     async def setattr(
-        self, request: Request, valid: int, handle: int, size: int, atime: int, mtime: int, atime_ns: int,
-        mtime_ns: int, mode: int, uid: int, gid: int,
-    ) -> bytes:  # fmt: skip
+        self,
+        request: Request,
+        valid: int,
+        handle: int,
+        size: int,
+        atime: int,
+        mtime: int,
+        atime_ns: int,
+        mtime_ns: int,
+        mode: int,
+        uid: int,
+        gid: int,
+    ) -> bytes:
         inode = request.inode
         if valid & SET_SIZE and valid & SET_BY_HANDLE:
             await self.files.truncate(self._handles[handle].file, size, request.thread)

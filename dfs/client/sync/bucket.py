@@ -44,7 +44,7 @@ from dfs.runtime.settings import pasted
 
 T = TypeVar("T")
 
-RESUMES = 3
+MAX_RESUMES = 3
 """How often in a row a download is continued without getting any further."""
 
 MAX_FAILURES = 32
@@ -62,16 +62,16 @@ GATEWAY_ID = re.compile("[0-9a-f]{16}")  # the host id in the answers of a dfs g
 MINIO_OWNER = {"DisplayName": "minio", "ID": "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4"}
 """Of the buckets of every MinIO.  It shows one behind a proxy that replaces the header Server, as nginx does."""
 
-KEYS = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or choose a profile with --profile"
-ADDRESS = "check --endpoint-url or AWS_ENDPOINT_URL"
-PADDED = "AWS_SECRET_ACCESS_KEY begins or ends with a space; remove that, unless it belongs to the key"
-BROKEN = (boto.ConnectionError, boto.HTTPClientError, boto.IncompleteReadError)
-UNPARSABLE = (ResponseParserError, LookupError, ValueError, TypeError, AttributeError, OverflowError)
+KEYS_HINT = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or choose a profile with --profile"
+ADDRESS_HINT = "check --endpoint-url or AWS_ENDPOINT_URL"
+PADDED_SECRET_HINT = "AWS_SECRET_ACCESS_KEY begins or ends with a space; remove that, unless it belongs to the key"
+CONNECTION_ERRORS = (boto.ConnectionError, boto.HTTPClientError, boto.IncompleteReadError)
+PARSE_ERRORS = (ResponseParserError, LookupError, ValueError, TypeError, AttributeError, OverflowError)
 """What botocore raises for an answer that is not as its model says."""
 
 HINTS = {
-    "InvalidAccessKeyId": f"{ADDRESS}, and {KEYS}",
-    "SignatureDoesNotMatch": KEYS,
+    "InvalidAccessKeyId": f"{ADDRESS_HINT}, and {KEYS_HINT}",
+    "SignatureDoesNotMatch": KEYS_HINT,
     "RequestTimeTooSkewed": "correct the clock of this machine",
     "NoSuchBucket": "check its name; dfs does not create buckets",
     "NoSuchKey": "it was deleted during the run; run the same command again",
@@ -183,7 +183,7 @@ class WriteSpacing:
 class Service:
     """One S3 endpoint.  Creating it blocks, and raises CommandFailed.
 
-    :param patience: seconds without an answer after which a request is repeated.
+    :param timeout: seconds without an answer after which a request is repeated.
     :ivar now_ms: the time of its last answer, by its own clock.
     :ivar refuses_tags: it has refused an upload with tags, and taken the same one without.
     :ivar is_cloudflare: it may be R2, where the ETags of uploads in parts prove nothing, and names that are equal in
@@ -194,7 +194,7 @@ class Service:
     is_dfs = is_cloudflare = refuses_tags = False
 
     def __init__(
-        self, reactor: Any, threads: IThreads, endpoint: str | None, profile: str | None, patience: float, pool: int
+        self, reactor: Any, threads: IThreads, endpoint: str | None, profile: str | None, timeout: float, pool: int
     ) -> None:
         self._threads = threads
         self._failures = self.now_ms = 0
@@ -203,10 +203,14 @@ class Service:
         self._asking = Lock()
         self._spacing = WriteSpacing(reactor)
         config = Config(
-            connect_timeout=patience, read_timeout=patience, max_pool_connections=pool, signature_version="s3v4",
+            connect_timeout=timeout,
+            read_timeout=timeout,
+            max_pool_connections=pool,
+            signature_version="s3v4",
             # Many services refuse the checksums that boto3 adds by default.  All of them check Content-MD5.
-            request_checksum_calculation="when_required", response_checksum_validation="when_required",
-        )  # fmt: skip
+            request_checksum_calculation="when_required",
+            response_checksum_validation="when_required",
+        )
         try:
             session = Session(profile=profile)
             session.get_component("response_parser_factory").set_parser_defaults(timestamp_parser=_timestamp)
@@ -217,12 +221,12 @@ class Service:
         except (boto.BotoCoreError, ValueError) as error:
             raise CommandFailed(f"cannot use S3: {error}", "check the flags and the AWS configuration", 2) from error
         if credentials is None:
-            raise CommandFailed("no S3 credentials were found", KEYS, 7)
+            raise CommandFailed("no S3 credentials were found", KEYS_HINT, 7)
         if credentials.method == "env":  # the client signs with this object
             credentials.access_key = pasted(credentials.access_key)
             credentials.token = credentials.token and pasted(credentials.token)
             secret = credentials.secret_key = pasted(credentials.secret_key, keeps_spaces=True)
-            self._hints = HINTS if secret == pasted(secret) else HINTS | {"SignatureDoesNotMatch": PADDED}
+            self._hints = HINTS if secret == pasted(secret) else HINTS | {"SignatureDoesNotMatch": PADDED_SECRET_HINT}
         self._credentials = credentials
         self.access_key: Callable[[], str] = lambda: credentials.access_key  # it may block
         self.url: str = self.client.meta.endpoint_url
@@ -276,10 +280,10 @@ class Service:
         if answer.get("LastModified") and self.now_ms - _time_ms(answer) <= 1000:
             self._spacing.note(at["Bucket"], at["Key"])
 
-    async def document(self, bucket: str, query: Mapping[str, str], most: int, path: str = "") -> bytes:
-        """GET a resource of a bucket as it is, or else what lies at ``path``.  It may have ``most`` bytes."""
+    async def document(self, bucket: str, query: Mapping[str, str], limit: int, path: str = "") -> bytes:
+        """GET a resource of a bucket as it is, or else what lies at ``path``.  It may have ``limit`` bytes."""
         resource = _Resource(path and self.url.rstrip("/") + path, urlencode(query, quote_via=quote))
-        return await self.run(self._fetch, bucket, resource, most, path or f"/{bucket}?{next(iter(query))}")
+        return await self.run(self._fetch, bucket, resource, limit, path or f"/{bucket}?{next(iter(query))}")
 
     async def metrics(self, path: str, limit: int) -> bytes:
         """GET a page of MinIO's metrics, which takes a token instead of a signature.  It may have ``limit`` bytes."""
@@ -295,7 +299,7 @@ class Service:
 
         return await self.run(fetch)
 
-    def _fetch(self, bucket: str, resource: _Resource, limit: int, title: str, tries: int = RESUMES) -> bytes:
+    def _fetch(self, bucket: str, resource: _Resource, limit: int, title: str, tries: int = MAX_RESUMES) -> bytes:
         """Send a GetObject with another URL, because boto3 parses the answer of every other operation.  It blocks."""
         try:
             with closing(self.client.get_object(Bucket=bucket, Key="-", Resource=resource)["Body"]) as body:
@@ -368,14 +372,16 @@ class Service:
         except boto.SSLError as error:
             raise Unavailable(str(error), "if the certificate is your own, name it in AWS_CA_BUNDLE") from error
         except boto.ConnectionError as error:
-            raise Unavailable(f"{self.url} does not answer: {error}", f"{ADDRESS}, then run this again") from error
-        except BROKEN as error:  # some services hang up on an object that they refuse, so the others are still tried
+            raise Unavailable(f"{self.url} does not answer: {error}", f"{ADDRESS_HINT}, then run this again") from error
+        except (
+            CONNECTION_ERRORS
+        ) as error:  # some services hang up on an object that they refuse, so the others are still tried
             raise ServerError(f"{self.url} did not finish its answer: {error}", "run this again") from error
         except boto.BotoCoreError as error:
             raise Refused(" ".join(str(error).split())) from error
         except DFSError:  # some are a ValueError too
             raise
-        except UNPARSABLE as error:
+        except PARSE_ERRORS as error:
             reason = " ".join(str(error).split())[:200]
             raise BadAnswer(f"{self.url} sent an answer that cannot be read: {reason}", "run this again") from error
 
@@ -574,7 +580,7 @@ class Bucket:
         )
         while (page := await self.service.run(next, pages, None)) is not None:
             if "IsTruncated" not in page or (page["IsTruncated"] and not page.get("NextContinuationToken")):
-                raise Refused(f"{self.service.url} does not list objects as S3 does (ListObjectsV2)", ADDRESS)
+                raise Refused(f"{self.service.url} does not list objects as S3 does (ListObjectsV2)", ADDRESS_HINT)
             for found in sorted(page.get("Contents", ()), key=_key):
                 yield self._listed(found)
 
@@ -740,8 +746,8 @@ class Download:
     def _read(self, length: int) -> bytes:
         if not length:
             return b""
-        for _ in range(RESUMES):
-            with suppress(*BROKEN):
+        for _ in range(MAX_RESUMES):
+            with suppress(*CONNECTION_ERRORS):
                 if piece := bytes(self._body.read(length)):  # an answer without a length may just end
                     return piece
             self._body.close()

@@ -40,17 +40,19 @@ from dfs.runtime.errors import CommandFailed, UsageError
 _log = Logger()
 
 MAX_WARNINGS = 100
-ERRORS: dict[int, type[DFSError]] = {2: BadRequest, 3: FileNotFound, 7: PermissionDenied}
+ERROR_BY_EXIT_CODE: dict[int, type[DFSError]] = {2: BadRequest, 3: FileNotFound, 7: PermissionDenied}
 
 
 class Recorder(SyncObserver):
     """Keeps the sums, and calls the program's functions."""
 
     def __init__(
-        self, told: OnFileDone | None = None, found: Callable[[Mismatch], None] | None = None,
+        self,
+        on_file_done: OnFileDone | None = None,
+        found: Callable[[Mismatch], None] | None = None,
         progress: Observer | None = None,
-    ) -> None:  # fmt: skip
-        self._told = told
+    ) -> None:
+        self._on_file_done = on_file_done
         self._found = found
         self._progress = progress
         self._counts: Counter[str] = Counter()
@@ -72,8 +74,8 @@ class Recorder(SyncObserver):
             self._counts["failed"] += 1
         else:
             self._counts.update({"skipped": 1} if end.skipped else {"files": 1, "bytes": end.size})
-        if self._told:
-            self._told(end)
+        if self._on_file_done:
+            self._on_file_done(end)
 
     def deleted(self, path: str) -> None:
         self._counts["deleted"] += 1
@@ -115,8 +117,8 @@ class ImportRecorder(Recorder, ImportObserver):
         self.updates = 0
         self.omissions: list[str] = []
 
-    def left_out(self, sentence: str) -> None:
-        self.omissions.append(sentence)
+    def left_out(self, message: str) -> None:
+        self.omissions.append(message)
 
     def updated(self, name: str) -> None:
         self.updates += 1
@@ -129,7 +131,7 @@ def _as_dfs_errors() -> Iterator[None]:
     except UsageError as error:
         raise BadRequest(str(error), error.hint) from None
     except CommandFailed as error:
-        raise ERRORS.get(error.exit_code, DFSError)(error.message, error.hint) from None
+        raise ERROR_BY_EXIT_CODE.get(error.exit_code, DFSError)(error.message, error.hint) from None
 
 
 def transfer_options(context: Context, parallel: int | None, **more: Any) -> TransferOptions:
@@ -139,9 +141,15 @@ def transfer_options(context: Context, parallel: int | None, **more: Any) -> Tra
 
 
 async def sync(
-    client: BaseClient, context: Context, paths: Iterable[str | os.PathLike[str]], delete: bool, dry_run: bool,
-    exclude: Iterable[str], transfer: TransferOptions, recorder: Recorder,
-) -> SyncResult:  # fmt: skip
+    client: BaseClient,
+    context: Context,
+    paths: Iterable[str | os.PathLike[str]],
+    delete: bool,
+    dry_run: bool,
+    exclude: Iterable[str],
+    transfer: TransferOptions,
+    recorder: Recorder,
+) -> SyncResult:
     source, target = (each if isinstance(each, str) else os.path.abspath(each) for each in paths)
     patterns = (exclude,) if isinstance(exclude, str) else tuple(exclude)
     when = context.when
@@ -163,9 +171,13 @@ async def import_from(
         hint = "; ".join(done.warnings) or "if the source is in use, stop its writers and import again"
         raise Incomplete(f"the source and dfs differ in {count(compared.differing, 'name')}", hint)
     return evolve(
-        compared, copied=done.files, bytes=done.bytes, updated=recorder.updates, deleted=done.deleted,
+        compared,
+        copied=done.files,
+        bytes=done.bytes,
+        updated=recorder.updates,
+        deleted=done.deleted,
         left_out=tuple(recorder.omissions),
-    )  # fmt: skip
+    )
 
 
 def _connect(context: Context, login: Login | str | None) -> Connect:
@@ -179,35 +191,57 @@ def _connect(context: Context, login: Login | str | None) -> Connect:
 
 
 def _setup(
-    context: Context, place: str, source_login: Login | str | None, target_login: Login | str | None,
-    transfer: TransferOptions, recorder: Recorder,
-) -> Setup:  # fmt: skip
-    check_logins(place, transfer, bool(target_login), bool(source_login), "source_login or target_login")
+    context: Context,
+    target: str,
+    source_login: Login | str | None,
+    target_login: Login | str | None,
+    transfer: TransferOptions,
+    recorder: Recorder,
+) -> Setup:
+    check_logins(target, transfer, bool(target_login), bool(source_login), "source_login or target_login")
     return Setup(context.runtime, _connect(context, source_login), _connect(context, target_login), recorder, transfer)
 
 
 async def run_mirror(
-    context: Context, name: str, target: str, source_login: Login | str | None, target_login: Login | str | None,
-    transfer: TransferOptions, recorder: Recorder, **options: Any,
-) -> RoundResult:  # fmt: skip
+    context: Context,
+    name: str,
+    target: str,
+    source_login: Login | str | None,
+    target_login: Login | str | None,
+    transfer: TransferOptions,
+    recorder: Recorder,
+    **options: Any,
+) -> RoundResult:
     with _as_dfs_errors():
         setup = _setup(context, target, source_login, target_login, transfer, recorder)
         return await MirrorRunner(setup, MirrorOptions(name, target, **options)).run()
 
 
 async def check_mirror(
-    context: Context, name: str, target: str, source_login: Login | str | None, target_login: Login | str | None,
-    transfer: TransferOptions, recorder: Recorder, repair: bool,
-) -> CheckResult:  # fmt: skip
+    context: Context,
+    name: str,
+    target: str,
+    source_login: Login | str | None,
+    target_login: Login | str | None,
+    transfer: TransferOptions,
+    recorder: Recorder,
+    repair: bool,
+) -> CheckResult:
     with _as_dfs_errors():
         setup = _setup(context, target, source_login, target_login, transfer, recorder)
         return await check(setup, name, target, repair)
 
 
 async def restore_mirror(
-    context: Context, copy: str, key: str, login: Login | str | None, transfer: TransferOptions, recorder: Recorder,
-    force: bool, at: str | None,
-) -> RestoreResult:  # fmt: skip
+    context: Context,
+    copy: str,
+    key: str,
+    login: Login | str | None,
+    transfer: TransferOptions,
+    recorder: Recorder,
+    force: bool,
+    at: str | None,
+) -> RestoreResult:
     with _as_dfs_errors():
         check_logins(copy, transfer, bool(login), True, "login")
         setup = Setup(context.runtime, _connect(context, None), _connect(context, login), recorder, transfer)

@@ -16,12 +16,12 @@ from dfs.client.errors import DFSError, FileNotFound, Unavailable
 from dfs.client.remote_file import RemoteFile
 from dfs.client.sync import objects
 from dfs.client.sync.compare import Change, Entry
-from dfs.client.sync.route import PIECE, FlatRoute
+from dfs.client.sync.route import READ_LENGTH, FlatRoute
 from dfs.client.upload.begin import LARGE_CHUNK_SIZE
 from dfs.protocol.messages import FileInfo
 from dfs.runtime.cleanup import Afterwards
 
-AHEAD = 12 << 20
+READ_AHEAD_BYTES = 12 << 20
 """Bytes of a large file that are read while the target takes the ones before.  That keeps a far link busy."""
 
 LARGE_CHUNKS = 64 << 20
@@ -51,8 +51,8 @@ class ToCluster(FlatRoute):
             return objects.has_bytes_of(other.info, one.info)
         try:
             ours, theirs = await self.client.open(one.info.name), await self.target.open(other.info.name)
-            for offset in range(0, ours.size, PIECE):
-                if await ours.read_range(offset, PIECE) != await theirs.read_range(offset, PIECE):
+            for offset in range(0, ours.size, READ_LENGTH):
+                if await ours.read_range(offset, READ_LENGTH) != await theirs.read_range(offset, READ_LENGTH):
                     return False
         except Unavailable:
             raise
@@ -81,19 +81,22 @@ class ToCluster(FlatRoute):
             pieces = self._pieces(file, reads, advance)
             with Afterwards(lambda: _drop(reads)):
                 await self.target.upload(
-                    b"".join([piece async for piece in pieces]) if file.size <= PIECE else pieces, name, replace=True,
+                    b"".join([piece async for piece in pieces]) if file.size <= READ_LENGTH else pieces,
+                    name,
+                    replace=True,
                     properties=lambda: properties,  # from a function, so that the ETag is kept
-                    replication=self.options.replication, chunk_size=info.chunk_size if info.count else None,
-                )  # fmt: skip
+                    replication=self.options.replication,
+                    chunk_size=info.chunk_size if info.count else None,
+                )
             return file.size
 
     async def _pieces(
         self, file: RemoteFile, reads: deque[Deferred[bytes]], advance: Callable[[int], None]
     ) -> AsyncIterator[bytes]:
         """:param reads: holds the reads that are under way and not yet waited for."""
-        length = max(PIECE, file.info.chunk_size)
+        length = max(READ_LENGTH, file.info.chunk_size)
         offsets = iter(range(0, file.size, length))
-        ahead = 1 if length > LARGE_CHUNK_SIZE else max(2, AHEAD // length)  # the upload holds one more
+        ahead = 1 if length > LARGE_CHUNK_SIZE else max(2, READ_AHEAD_BYTES // length)  # the upload holds one more
         while True:
             for offset in islice(offsets, ahead - len(reads)):
                 reads.append(Deferred.fromCoroutine(self._read(file, offset, length)))

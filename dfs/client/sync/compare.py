@@ -27,13 +27,13 @@ from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import LINK, Properties
 from dfs.runtime.concurrency import gather
 
-OTHERS = 0o077
+GROUP_AND_OTHER_BITS = 0o077
 """The permissions of a folder that are carried.  Its owner keeps all, or nothing could be written into it."""
 
-BATCH = 256
+BATCH_NAMES = 256
 """Names of flat sides that are compared side by side."""
 
-USUAL = (0o055, 0o075)
+USUAL_FOLDER_MODES = (0o055, 0o075)
 """With these a folder needs no marker in the cluster."""
 
 
@@ -190,15 +190,20 @@ class TreeComparison:
             yield skipped
             return
         await self._respell(folder, source, target)
-        is_unusual = itself.mode & OTHERS not in USUAL  # only a marker can say so
+        is_unusual = itself.mode & GROUP_AND_OTHER_BITS not in USUAL_FOLDER_MODES  # only a marker can say so
         if folder and not is_made and (self.makes_folders or replaces or is_unusual or not source):
             yield Change("copy", folder, Entry(mode=itself.mode))
-        elif folder and made and itself.mode and ((itself.mode ^ made.mode) & OTHERS if made.mode else is_unusual):
+        elif (
+            folder
+            and made
+            and itself.mode
+            and ((itself.mode ^ made.mode) & GROUP_AND_OTHER_BITS if made.mode else is_unusual)
+        ):
             yield Change("copy", folder, Entry(mode=itself.mode), made)
         for name, entry in sorted(source.items()):
             path = folder + name
             former = target.get(name)
-            twin = _twin(name)
+            counterpart = _counterpart(name)
             if self.exclude.match(path):
                 continue
             if skipped := entry.skipped or (former.skipped if former else None):
@@ -207,8 +212,8 @@ class TreeComparison:
             if f"{name}/" in source:
                 yield Skipped(path, "is both a file and a folder", True, "rename the file")
                 continue
-            if twin in target:
-                if not self.delete or await self._is_spared(folder + twin, target[twin]):
+            if counterpart in target:
+                if not self.delete or await self._is_spared(folder + counterpart, target[counterpart]):
                     hint = "remove one" if self.delete else "remove one, or add --delete"
                     yield Skipped(path, "is a folder on one side only", True, hint)
                     continue
@@ -216,12 +221,12 @@ class TreeComparison:
                     yield skipped
                     continue
                 copies = self._copies(path, entry, former, replaces=True)
-                yield Swap(path, self._removals(folder + twin, target[twin]), copies)
+                yield Swap(path, self._removals(folder + counterpart, target[counterpart]), copies)
                 continue
             async for change in self._copies(path, entry, former):
                 yield change
         for name, entry in sorted(target.items()) if self.delete else ():
-            if name not in source and _twin(name) not in source:
+            if name not in source and _counterpart(name) not in source:
                 async for removal in self._removals(folder + name, entry):
                     yield removal
 
@@ -237,16 +242,18 @@ class TreeComparison:
     async def _respell(self, folder: str, source: Level, target: Level) -> None:
         """Where the disk takes a name of the source for one that it spells otherwise, they are the same file.  Without
         this the file would be written under one spelling, and then deleted under the other."""
-        missing = [name for name in source if name not in target and _twin(name) not in target]
+        missing = [name for name in source if name not in target and _counterpart(name) not in target]
         spelled = {_folded(name): name for name in target} if missing and self.exists else {}
         for name in missing:
             other = spelled.get(_folded(name))
             if other and self.exists and await self.exists(folder + name.removesuffix("/")):
-                if other in source or _twin(other) in source or other not in target:
+                if other in source or _counterpart(other) in source or other not in target:
                     why = f"differs from {other!r} only in case, and this disk cannot hold both"
                     source[name] = Entry(skipped=Skipped(folder + name, why, True, "rename one of them"))
                 else:
-                    target[name if name.endswith("/") == other.endswith("/") else _twin(name)] = target.pop(other)
+                    target[name if name.endswith("/") == other.endswith("/") else _counterpart(name)] = target.pop(
+                        other
+                    )
 
     async def _copies(
         self, path: str, entry: Entry, former: Entry | None, replaces: bool = False
@@ -300,7 +307,7 @@ class TreeComparison:
         return not self.checksum
 
 
-def _twin(name: str) -> str:
+def _counterpart(name: str) -> str:
     """The folder of a file's name, and the other way round."""
     return name[:-1] if name.endswith("/") else f"{name}/"
 
@@ -338,7 +345,7 @@ class FlatComparison:
         differing = set[int]() if self._differing is None else self._differing
         async for batch in self._batches():
             if self._differing is None:
-                await self._judge([each for each in batch if each.action == "same"], differing)
+                await self._find_differing([each for each in batch if each.action == "same"], differing)
             for each in batch:
                 yield evolve(each, action="copy") if each.action == "same" and hash(each.path) in differing else each
         self._differing = differing
@@ -347,7 +354,7 @@ class FlatComparison:
         """Whether the source has nothing to copy while the target has something to delete."""
         return not await anext(self._listed(self.source), None) and bool(await anext(self._listed(self.target), None))
 
-    async def _judge(self, changes: list[Change], differing: set[int]) -> None:
+    async def _find_differing(self, changes: list[Change], differing: set[int]) -> None:
         async def work() -> None:
             while changes:
                 change = changes.pop()
@@ -374,7 +381,7 @@ class FlatComparison:
             elif old:
                 batch += [Change("delete", *old)] * (self.delete and self.is_visible(old[0]))
                 old = await anext(target, None)
-            if len(batch) == BATCH:
+            if len(batch) == BATCH_NAMES:
                 yield batch
                 batch = []
         yield batch

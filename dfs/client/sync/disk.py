@@ -16,7 +16,7 @@ from dfs.client.download.download import is_partial, partial_path, restore_prope
 from dfs.client.errors import LocalFileError
 from dfs.client.many import OnFileDone, Pair
 from dfs.client.progress import Observer
-from dfs.client.sync.compare import OTHERS, Change, Level, local_level, stored_level
+from dfs.client.sync.compare import GROUP_AND_OTHER_BITS, Change, Level, local_level, stored_level
 from dfs.client.sync.route import Route
 from dfs.disk.real import RealDisk
 from dfs.protocol.messages import FileInfo
@@ -59,13 +59,18 @@ class DiskRoute(Route):
 class FromDisk(DiskRoute):
     """Carries out changes in the cluster."""
 
-    async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
+    async def transfer(self, changes: AsyncIterator[Change], on_file_done: OnFileDone, progress: Observer) -> None:
         options = self.options
         await self.client.trees.upload(
-            (Pair(os.path.join(self.folder, each.path), self.prefix + each.path) async for each in changes), told,
-            replication=options.replication, chunk_size=options.chunk_size, skip_same=True, replace=True,
-            parallel=options.parallel, progress=progress,
-        )  # fmt: skip
+            (Pair(os.path.join(self.folder, each.path), self.prefix + each.path) async for each in changes),
+            on_file_done,
+            replication=options.replication,
+            chunk_size=options.chunk_size,
+            skip_same=True,
+            replace=True,
+            parallel=options.parallel,
+            progress=progress,
+        )
 
     async def make(self, change: Change) -> None:
         """The target of a link is its content too, for programs that do not know links."""
@@ -73,9 +78,12 @@ class FromDisk(DiskRoute):
         if change.former and change.path.endswith("/"):
             return await self.touch(change)
         await self.client.upload(
-            link.encode(), self.prefix + change.path, replication=self.options.replication, replace=True,
+            link.encode(),
+            self.prefix + change.path,
+            replication=self.options.replication,
+            replace=True,
             properties=Properties().changed({LINK: link}) if link else Properties(mode=change.entry.mode),
-        )  # fmt: skip
+        )
 
     async def touch(self, change: Change) -> None:
         if change.former is not None and (info := change.former.info) is not None:
@@ -90,16 +98,22 @@ class FromDisk(DiskRoute):
 class ToDisk(DiskRoute):
     """Carries out changes on this machine, never by way of a link."""
 
-    async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
+    async def transfer(self, changes: AsyncIterator[Change], on_file_done: OnFileDone, progress: Observer) -> None:
         async def files() -> AsyncIterator[FileInfo]:
             async for change in changes:
                 assert change.entry.info is not None
                 yield change.entry.info
 
         await self.client.trees.download(
-            self.prefix, self.folder, told, files=files(), force=True, skip_same=True, progress=progress,
+            self.prefix,
+            self.folder,
+            on_file_done,
+            files=files(),
+            force=True,
+            skip_same=True,
+            progress=progress,
             parallel=self.options.at_once,
-        )  # fmt: skip
+        )
 
     async def make(self, change: Change) -> None:
         await self.runtime.threads.run(self._make, change)
@@ -134,12 +148,12 @@ class ToDisk(DiskRoute):
     def _make(self, change: Change) -> None:
         path = self._path(change.path)
         if not change.entry.link:
-            mode = (change.entry.mode or 0o777) & OTHERS
+            mode = (change.entry.mode or 0o777) & GROUP_AND_OTHER_BITS
             if not change.former:
                 os.mkdir(path, mode | 0o700)
             if change.entry.mode:  # whatever the umask is
                 with suppress(PermissionError) if not change.former else nullcontext():  # FAT has no permissions
-                    os.chmod(path, S_IMODE(os.stat(path).st_mode) & ~OTHERS | mode)
+                    os.chmod(path, S_IMODE(os.stat(path).st_mode) & ~GROUP_AND_OTHER_BITS | mode)
             return
         partial = partial_path(path, int.from_bytes(self.runtime.entropy(8)))
         os.symlink(change.entry.link, partial)

@@ -264,9 +264,12 @@ def _described(
 
 
 def to_properties(
-    headers: Mapping[str, str], tags: Sequence[tuple[str, str]], listed: Entry, is_verbatim: bool = False,
+    headers: Mapping[str, str],
+    tags: Sequence[tuple[str, str]],
+    listed: Entry,
+    is_verbatim: bool = False,
     follows_edits: bool = False,
-) -> Properties:  # fmt: skip
+) -> Properties:
     """The properties of an object.  Raises BadRequest if the cluster cannot keep them.
 
     :param is_verbatim: EXTRA stays metadata like any other, so that a moved backup is still that backup.

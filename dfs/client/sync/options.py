@@ -26,7 +26,7 @@ class TransferOptions:
 
     :ivar parallel: files in flight.  Between two clusters, ``small_files`` of those up to 256 KiB are.
     :ivar replication: copies of the files that are stored.  None follows their folder.
-    :ivar least_copies: a stored file that has fewer is stored again.
+    :ivar min_copies: a stored file that has fewer is stored again.
     :ivar checksum: compare the bytes even where all else agrees.
     :ivar endpoint_url, profile: the S3 service.  The default is that of the AWS configuration.
     :ivar patience: seconds without an answer after which a request to that service is repeated.
@@ -35,7 +35,7 @@ class TransferOptions:
     parallel: int | None = None
     small_files: int = Factory(lambda self: self.parallel or FAR_AT_ONCE, takes_self=True)
     replication: int | None = None
-    least_copies: int = 0
+    min_copies: int = 0
     chunk_size: int | None = None
     checksum: bool = False
     endpoint_url: str | None = None

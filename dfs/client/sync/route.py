@@ -20,11 +20,11 @@ from dfs.runtime.concurrency import ByteSemaphore, for_each, locked, pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.locks import Semaphore
 
-PIECE = 4 << 20
+READ_LENGTH = 4 << 20
 """Bytes that are read at a time.  A file up to this size is held in memory whole."""
 
-SMALLEST_PIECE = 64 << 10
-SMALL = 256 << 10
+MIN_READ_LENGTH = 64 << 10
+MAX_SMALL_FILE = 256 << 10
 
 
 class RequestFailed(DFSError):
@@ -41,8 +41,8 @@ class Route(ABC):
     prefix: str
 
     @abstractmethod
-    async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
-        """Copy files.  ``told`` hears of each under its name in the cluster.  Raises Unavailable."""
+    async def transfer(self, changes: AsyncIterator[Change], on_file_done: OnFileDone, progress: Observer) -> None:
+        """Copy files.  ``on_file_done`` hears of each under its name in the cluster.  Raises Unavailable."""
 
     @abstractmethod
     async def remove(self, change: Change) -> bool:
@@ -66,7 +66,7 @@ class RateLimit:
     @property
     def piece(self) -> int:
         """About a quarter of a second's worth, in whole checksummed pieces."""
-        return max(1, min(self.rate // 4, PIECE) // SMALLEST_PIECE) * SMALLEST_PIECE
+        return max(1, min(self.rate // 4, READ_LENGTH) // MIN_READ_LENGTH) * MIN_READ_LENGTH
 
     async def take(self, count: int) -> None:
         """Wait until the rate limit allows ``count`` more bytes."""
@@ -79,7 +79,7 @@ class RateLimit:
 class Budget:
     """What bounds the memory of transfers.  Routes that run side by side share one.
 
-    :ivar large_files: a turn for each file above SMALL bytes that is in flight.
+    :ivar large_files: a turn for each file above MAX_SMALL_FILE bytes that is in flight.
     """
 
     def __init__(self, options: TransferOptions) -> None:
@@ -109,7 +109,7 @@ class FlatRoute(Route):
     async def _copy(self, change: Change, advance: Callable[[int], None]) -> int:
         """Copy one file, and return its size."""
 
-    async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
+    async def transfer(self, changes: AsyncIterator[Change], on_file_done: OnFileDone, progress: Observer) -> None:
         reactor = self.runtime.reactor
         meter = Meter(reactor.seconds, None, progress)
 
@@ -118,17 +118,17 @@ class FlatRoute(Route):
             error = None
             copy = partial(self._copy, change, meter.advance)
             try:
-                size = await (copy() if change.entry.size <= SMALL else locked(self.budget.large_files, copy))
+                size = await (copy() if change.entry.size <= MAX_SMALL_FILE else locked(self.budget.large_files, copy))
             except (Unavailable, ClusterFull):
                 raise
             except DFSError as failure:
                 error = failure
-            told(Ended(self.prefix + change.path, "", size, False, error))
+            on_file_done(Ended(self.prefix + change.path, "", size, False, error))
 
         await for_each(reactor, changes, work, self._small_at_once())
 
     def _small_at_once(self) -> int:
-        """How many files of up to SMALL bytes are in flight."""
+        """How many files of up to MAX_SMALL_FILE bytes are in flight."""
         return self.options.at_once
 
     async def _read(self, file: RemoteFile, offset: int, length: int) -> bytes:

@@ -118,10 +118,17 @@ class _Sides:
         route = (ToDisk if fetches else FromDisk)(self.client, transfer, self.runtime, options.prefix, folder, below)
         source, target = (route.stored, route.local) if fetches else (route.local, route.stored)
         comparison = TreeComparison(
-            source, target, fetches, options.delete, transfer.checksum, self.excludes, transfer.least_copies,
-            await self._visibility(), route.exists if fetches else None,
+            source,
+            target,
+            fetches,
+            options.delete,
+            transfer.checksum,
+            self.excludes,
+            transfer.min_copies,
+            await self._visibility(),
+            route.exists if fetches else None,
             route.has_same_bytes if options.dry_run else None,
-        )  # fmt: skip
+        )
         await self._check_source(comparison)
         if not kind and not options.dry_run:
             try:
@@ -171,9 +178,16 @@ class _Sides:
         stored = partial(stored_listing, self.client, route.prefix)
         source, target = (stored, bucket.entries) if options.fetches else (bucket.entries, stored)
         comparison = FlatComparison(
-            source, target, route.is_same, options.delete, self.excludes, top, self.runtime.reactor,
-            options.transfer.at_once, await self._visibility(),
-        )  # fmt: skip
+            source,
+            target,
+            route.is_same,
+            options.delete,
+            self.excludes,
+            top,
+            self.runtime.reactor,
+            options.transfer.at_once,
+            await self._visibility(),
+        )
         if not (options.delete and await self._was_emptied(route, top)):
             await self._check_source(comparison, top)
         await (run := Sync(route, comparison, self.observer, options.dry_run, top)).run()
@@ -200,14 +214,14 @@ class _Sides:
                     return False
         return True
 
-    async def _make_bucket(self, route: BucketRoute, tells: bool) -> None:
+    async def _make_bucket(self, route: BucketRoute, names_settings: bool) -> None:
         """A copy gets a marker, so that it stays while it is empty.  The settings that it does not get are named."""
         is_whole = not route.bucket.prefix
         if route.prefix and (is_whole or route.prefix == top_folder(route.prefix)) and not self.options.dry_run:
             with suppress(FileExists):
                 await self.client.folders.make(route.prefix)
-                tells = True
-        if is_whole and tells and (settings := [title async for title in route.bucket.settings()]):
+                names_settings = True
+        if is_whole and names_settings and (settings := [title async for title in route.bucket.settings()]):
             self.observer.warn(f"{S3}{route.bucket.name} has settings that are not copied: {', '.join(settings)}")
 
     async def _move_bucket(self, route: BucketRoute, top: str) -> None:

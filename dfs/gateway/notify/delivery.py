@@ -271,9 +271,13 @@ def _run(command: str, body: dict[str, str]) -> str:
         tempfile.TemporaryFile() as output,
         subprocess.Popen(
             ["/bin/sh", "-c", command],
-            stdin=subprocess.PIPE, stdout=output, stderr=output, env=environment, start_new_session=True,
+            stdin=subprocess.PIPE,
+            stdout=output,
+            stderr=output,
+            env=environment,
+            start_new_session=True,
         ) as process,
-    ):  # fmt: skip
+    ):
         try:
             process.communicate(f"{body['message']}\n".encode(), TIMEOUT)
         except subprocess.TimeoutExpired:

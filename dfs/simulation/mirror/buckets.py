@@ -15,7 +15,7 @@ from dfs.client.api import Client
 from dfs.client.errors import BadRequest, PermissionDenied
 from dfs.client.sync.bucket_settings import Stored
 from dfs.client.sync.mirror.catalog import path_of
-from dfs.client.sync.mirror.options import INTERVAL, Setup
+from dfs.client.sync.mirror.options import DEFAULT_INTERVAL, Setup
 from dfs.client.sync.mirror.restore_all import restore_all
 from dfs.client.sync.options import SCHEME
 from dfs.protocol.messages import Right
@@ -30,7 +30,7 @@ from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import World
 
 STEPS = 10
-PAUSES = (0.1, 2.0, INTERVAL, 1.5 * INTERVAL)
+PAUSES = (0.1, 2.0, DEFAULT_INTERVAL, 1.5 * DEFAULT_INTERVAL)
 BUCKETS = ("a/", "b/", "c/", "d/")
 """They are few, so that a name is often used again."""
 
@@ -99,7 +99,7 @@ class BucketHunt:
             del self._contents[name]
         await self._files.folders.remove_emptied(bucket)
         if is_copied:
-            await self.sites.sleep(2.5 * INTERVAL)
+            await self.sites.sleep(2.5 * DEFAULT_INTERVAL)
             self.sites.operations["bucket held"] += 1
             kept = await paths_of(self.sites.copies, COPY + path_of(bucket))
             self.sites.check(kept, f"the copy of {bucket} was emptied")

@@ -11,7 +11,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from dfs.client.errors import DFSError
-from dfs.client.sync.mirror.options import INTERVAL
+from dfs.client.sync.mirror.options import DEFAULT_INTERVAL
 from dfs.client.sync.mirror.rounds import MASS_DELETE
 from dfs.runtime.concurrency import gather
 from dfs.runtime.errors import CommandFailed
@@ -28,7 +28,7 @@ from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import World
 
 STEPS = 10
-PAUSES = (0.1, 2.0, INTERVAL, 1.5 * INTERVAL)
+PAUSES = (0.1, 2.0, DEFAULT_INTERVAL, 1.5 * DEFAULT_INTERVAL)
 
 
 class Hunt:

@@ -123,7 +123,7 @@ class ImportTests(GuideCase):
         script = f"""if True:
             from dfs.client import blocking
             from dfs.client.sync.importing import source
-            source.PAGE = 3
+            source.PAGE_VERSIONS = 3
             with blocking.connect("{self.address(2)}:7001") as fs:
                 print(fs.import_from("{self.url}").updated)
         """

@@ -105,7 +105,7 @@ class BucketTests(ServeCase):
         self.dfs("sync", "home", "dfs:home")
         self.dfs("set", "home/small", "Odd Key=Grüße", "note= two  spaces", "plain=yes")
         self.s3.create_bucket(Bucket="far")
-        self.patch(s3, "PART", 5 * MIB)  # commands are forks of this process
+        self.patch(s3, "PART_SIZE", 5 * MIB)  # commands are forks of this process
         self.proxy.faults = {("PUT", "partNumber=2"): ["flip", "flip"], ("PUT", "/small"): ["busy"]}
         self.assertEqual(self.sync("dfs:home", "s3://far/p", code=1)[0], (3, 0, 0))
         self.assertEqual(self.s3.list_multipart_uploads(Bucket="far").get("Uploads", []), [])

@@ -18,7 +18,7 @@ from dfs.client.sync.importing import settings
 from dfs.client.sync.importing.eraser import Eraser
 from dfs.client.sync.importing.free_space import Reclaimable
 from dfs.client.sync.importing.move import BucketMove
-from dfs.client.sync.importing.options import FORCE, ImportObserver, ImportOptions
+from dfs.client.sync.importing.options import FORCE_HINT, ImportObserver, ImportOptions
 from dfs.client.sync.importing.plan import Planner
 from dfs.client.sync.importing.proxies import NAME_THE_PROXY, asks_for_address
 from dfs.client.sync.importing.record import ImportRecord
@@ -89,7 +89,7 @@ class BucketImport:
         joins_moved_files = is_other_source and record.moved is not None
         if is_other_source and not self._options.force:
             message = "it was imported from another bucket of this name, or the source has made it anew"
-            raise FileExists(message, f"check the address; {FORCE}")
+            raise FileExists(message, f"check the address; {FORCE_HINT}")
         if not is_bucket_name(self.name):
             self._observer.warn(f"S3 clients will not see {self.name} among the buckets", "`dfs mv` can rename it")
         self._record = evolve(record, made_ms=made_ms or record.made_ms, is_mixed=record.is_mixed or joins_moved_files)
@@ -110,9 +110,9 @@ class BucketImport:
         if self._record.is_mixed and found.overwritten:  # an object does not tell which source it came from
             message = f"it would replace {count(found.overwritten, 'object')} in a folder with files of an earlier move"
             raise FileExists(f"{message}, so nothing is copied", "rename the folder with `dfs mv`, and import again")
-        self._tell_steps()
+        self._report_steps()
 
-    def _tell_steps(self) -> None:
+    def _report_steps(self) -> None:
         found = self.totals
         steps = [f"{count(found.missing, 'version')} with {format_size(found.missing_bytes)} to copy"]
         others = {"to update": found.outdated, "to delete": found.gone, "here already": found.same}
@@ -123,7 +123,7 @@ class BucketImport:
                 key, _ = min(found.dropped)
                 steps.append(f"of which dfs does not keep {len(found.dropped):,} (the first is of {key!r})")
             steps += [f"{found.locked:,} stay there because of locks"] if found.locked else []
-        self._observer.tell(f"{self.name}: {', '.join(steps)}")
+        self._observer.report(f"{self.name}: {', '.join(steps)}")
 
     def _keep_versioning_unless_needed(self) -> None:
         """A move leaves versioning on at the source.  The folder gets that only if versions would be lost otherwise."""
@@ -168,7 +168,7 @@ class BucketImport:
 
     async def compare(self) -> None:
         """Versioning or locks may have been enabled during a long copy, so the source is asked again."""
-        await self._read_modes(lambda sentence: None)
+        await self._read_modes(lambda message: None)
         self.totals = found = await (await self._pass()).compare()
         if self._options.move and not self._options.dry_run and not (found.differing or found.conflicts):
             found.differing = found.movable  # they are here, but were not erased
@@ -211,7 +211,7 @@ class BucketImport:
     def _is_read_twice(self) -> bool:
         return self._options.transfer.checksum or self._options.move
 
-    def tell_unlisted(self) -> None:
+    def report_unlisted(self) -> None:
         if self.totals.unlisted:
             self._left_out(
                 f"changes to {count(self.totals.unlisted, 'object')} that the source has but no longer lists, such as "
@@ -231,9 +231,16 @@ class BucketImport:
         past = (await folders.info(self._folder)).past
         rules = await folders.expiry(self._folder)
         planner = Planner(
-            self._folder, self._record.import_id, self._mode is not None, source.has_locks, rules, self._options.force,
-            self.is_moved, self._options.move, (self._at_source(table.LIFECYCLE) or ()) if self._options.move else (),
-        )  # fmt: skip
+            self._folder,
+            self._record.import_id,
+            self._mode is not None,
+            source.has_locks,
+            rules,
+            self._options.force,
+            self.is_moved,
+            self._options.move,
+            (self._at_source(table.LIFECYCLE) or ()) if self._options.move else (),
+        )
         return VersionImport(source, self._route, planner, self._observer, bool(past.trashed or past.held), self.scheme)
 
     # ---- settings
@@ -262,7 +269,7 @@ class BucketImport:
             setting = kind(self._route.bucket, self._client, self._left_out)
             if self._options.move and isinstance(setting, settings.NotificationSetting):
                 # An error fails the whole bucket: a rule that cannot be read may pass the erasing on too.
-                self.echoes += ["notifications of deletes"] * await setting.tells_of_deletes()
+                self.echoes += ["notifications of deletes"] * await setting.notifies_of_deletes()
             try:
                 self._wanted.append((setting, await setting.there()))
             except PermissionDenied:
@@ -317,12 +324,14 @@ class BucketImport:
             if present is not None and setting.is_implied(wanted):
                 return
             if _digest(present) != last and not options.force:
-                raise FileExists("it was set otherwise in dfs, so it is left as it is", FORCE)
+                raise FileExists("it was set otherwise in dfs, so it is left as it is", FORCE_HINT)
             if setting.is_harmful and present is None and self.totals.own and not options.force:
-                raise FileExists(f"it would also apply to {count(self.totals.own, 'name')} that only dfs has", FORCE)
+                raise FileExists(
+                    f"it would also apply to {count(self.totals.own, 'name')} that only dfs has", FORCE_HINT
+                )
             if not options.dry_run:
                 await setting.set(wanted)
-            self._observer.tell(
+            self._observer.report(
                 f"{self.name}, {setting.name}: {'none' if wanted is None else setting.describe(wanted)}"
             )
             if setting.row is table.POLICY and asks_for_address(table.policy_of(wanted).statements):

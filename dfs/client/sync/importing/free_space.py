@@ -122,7 +122,7 @@ class Space:
 
         return evolve(self, disks=[measured(disk) for disk in self.disks])
 
-    def room(self, drives: Drives | None = None, freed: int = 0) -> int:
+    def available(self, drives: Drives | None = None, freed: int = 0) -> int:
         """What an import may take, once MinIO has ``freed`` so much on its ``drives``."""
 
         def free(disk: Disk) -> int:
@@ -139,37 +139,37 @@ class Space:
 
     def keeps_trash(self, cost: int) -> bool:
         """Whether the trash would still have room after so much was stored."""
-        marks = [watermarks_of(disk.size) for disk in self.disks]
-        free = [disk.free - (mark.quarantine - mark.uploads) for disk, mark in zip(self.disks, marks, strict=True)]
+        watermarks = [watermarks_of(disk.size) for disk in self.disks]
+        free = [disk.free - (mark.quarantine - mark.uploads) for disk, mark in zip(self.disks, watermarks, strict=True)]
         return cost < self._fitting(free)
 
     def check_copy(self, cost: int) -> None:
         """Raises ClusterFull unless so much fits beside the source."""
-        if cost > (room := self.room()):
+        if cost > (available := self.available()):
             hint = f"if MinIO is on these disks, add --move; or {TOO_FULL}"
-            raise ClusterFull(f"the copy does not fit: {self.lack(cost, room)}", hint)
+            raise ClusterFull(f"the copy does not fit: {self.lack(cost, available)}", hint)
 
     def check_move(self, drives: Drives, cost: int, at_once: int, reclaimable: Reclaimable) -> None:
         """Raises ClusterFull unless a move has room from its beginning to its end.
 
         :param at_once: what has to fit before more is erased than the names that need no copy.
         """
-        if cost <= self.room():
+        if cost <= self.available():
             return
-        if at_once > (room := self.room(drives, reclaimable.at_once)):
-            message = f"the largest object and all that is locked must fit twice: {self.lack(at_once, room)}"
+        if at_once > (available := self.available(drives, reclaimable.at_once)):
+            message = f"the largest object and all that is locked must fit twice: {self.lack(at_once, available)}"
             hint = "add a disk; or finish the move of another bucket, and wait five minutes for MinIO to free its space"
             raise ClusterFull(message, hint)
-        if cost > (room := self.room(drives, reclaimable.total)):
+        if cost > (available := self.available(drives, reclaimable.total)):
             hint = "add a disk"
             if drives.parity and self.scheme.overhead > (lean := drives.scheme).overhead:
                 hint += f", or take MinIO's scheme with `dfs redundancy {lean.word}`"
             hint += ". If these buckets take more on MinIO's drives, as `du` shows, say how much with --reclaimable"
             freed = f"the {format_size(reclaimable.total)} that MinIO is sure to free"
-            raise ClusterFull(f"it does not fit even with {freed}: {self.lack(cost, room)}", hint)
+            raise ClusterFull(f"it does not fit even with {freed}: {self.lack(cost, available)}", hint)
 
-    def lack(self, cost: int, room: int) -> str:
-        return f"with its redundancy it takes {format_size(cost)}, and there is room for {format_size(room)}"
+    def lack(self, cost: int, available: int) -> str:
+        return f"with its redundancy it takes {format_size(cost)}, and there is room for {format_size(available)}"
 
     def _fitting(self, free: Sequence[int]) -> int:
         disks = [evolve(disk, free=max(0, each)) for disk, each in zip(self.disks, free, strict=True)]

@@ -66,12 +66,12 @@ def read_export(archive: bytes) -> IamExport:
     for name in files["policies"].names():
         policy, lost = nearest_policy(name, files["policies"].policy(name) or b"")
         policies.append(policy)
-        gaps += [(name, f"policy {name!r}, {sentence}") for sentence in lost]
+        gaps += [(name, f"policy {name!r}, {message}") for message in lost]
     accounts = []
     for name in files["svcaccts"].names():
         account, lost = _service_account(name, files["svcaccts"].inner(name))
         accounts.append(account)
-        gaps += [("", f"the policy of the key {name!r}, {sentence}") for sentence in lost]
+        gaps += [("", f"the policy of the key {name!r}, {message}") for message in lost]
     groups = _groups(files)
     return IamExport(tuple(policies), _users(files, groups), groups, tuple(accounts), tuple(gaps))
 

@@ -44,14 +44,14 @@ from dfs.runtime.concurrency import for_each, pause
 
 T = TypeVar("T")
 
-BATCH, BATCH_COST = 1000, 4 << 30  # names, and bytes on the disks
-POLL, QUIET, WAIT_TIMEOUT = 1.0, 10.0, 900.0
+MAX_BATCH_NAMES, MAX_BATCH_COST = 1000, 4 << 30  # names, and bytes on the disks
+POLL_INTERVAL, REPORT_WAIT_AFTER, WAIT_TIMEOUT = 1.0, 10.0, 900.0
 """Seconds between two looks, until a wait is explained, and until it is given up."""
 
 MOVER_NOTE = "mover "
 """With a top folder behind it, the subject of the note that has the token of the latest move."""
 
-FOR_ROOM = "room on the disks; MinIO frees that of erased objects only every five minutes"
+FOR_FREE_SPACE = "room on the disks; MinIO frees that of erased objects only every five minutes"
 
 
 class StillWritten(DFSError):
@@ -88,9 +88,16 @@ class BucketMove:
     """
 
     def __init__(
-        self, source: SourceBucket, route: FromBucket, versions: VersionImport, observer: ImportObserver,
-        may_expire: bool, may_delete: bool, may_drop: Container[tuple[str, int]], advance: Callable[[int], None],
-    ) -> None:  # fmt: skip
+        self,
+        source: SourceBucket,
+        route: FromBucket,
+        versions: VersionImport,
+        observer: ImportObserver,
+        may_expire: bool,
+        may_delete: bool,
+        may_drop: Container[tuple[str, int]],
+        advance: Callable[[int], None],
+    ) -> None:
         self._source = source
         self._route = route
         self._versions = versions
@@ -107,7 +114,7 @@ class BucketMove:
         self._have_early_uploads_ended = False
         self._token = route.runtime.entropy(8).hex()
         self._failed: set[str] = set()
-        self._room = self._progress = self.erased = 0
+        self._available = self._progress = self.erased = 0
         self._full_since: float | None = None
 
     async def run(self, has_copies: bool) -> None:
@@ -137,13 +144,15 @@ class BucketMove:
             cost = self._versions.cost(name)
             if name.key in self._failed or (cost and not copies):
                 continue
-            if cost > self._room and not (await self._versions.plan(name)).missing:  # a conflict, or expired
+            if cost > self._available and not (await self._versions.plan(name)).missing:  # a conflict, or expired
                 cost = 0
-            if batch.names and (len(batch.names) >= BATCH or batch.cost + cost > min(self._room, BATCH_COST)):
+            if batch.names and (
+                len(batch.names) >= MAX_BATCH_NAMES or batch.cost + cost > min(self._available, MAX_BATCH_COST)
+            ):
                 has_failed_to_fit |= not await self._move(batch)
                 batch = _Batch(batch.names[-1].key)
-            if cost > self._room:
-                await self._wait_for_room(cost)
+            if cost > self._available:
+                await self._wait_for_free_space(cost)
             batch.names.append(name)
             batch.cost += cost
         if not (await self._move(batch) and not has_failed_to_fit):
@@ -181,10 +190,12 @@ class BucketMove:
             while weak and await self._versions.are_whole(weak[-1].copies):
                 proof = weak.pop()
                 proven[proof.key] = proof.versions
-            return f"all copies or shards of {self._route.prefix}{weak[-1].key}" if weak else await self._look()
+            return (
+                f"all copies or shards of {self._route.prefix}{weak[-1].key}" if weak else await self._unmet_condition()
+            )
 
         await for_each(self._reactor, _each_of(batch.names), copy, self._route.options.small_files)
-        self._room = 0 if full else max(0, self._room - batch.cost)
+        self._available = 0 if full else max(0, self._available - batch.cost)
         if proven or weak:
             if any(each.is_null for name in batch.names for each in name.theirs):
                 await self._check_early_uploads()
@@ -280,38 +291,38 @@ class BucketMove:
 
     # ---- waiting
 
-    async def _look(self, cost: int = 0) -> str:
+    async def _unmet_condition(self, cost: int = 0) -> str:
         """What the cluster lacks for going on, or "".  Only who needs room learns of more."""
         health = await self._route.client.monitor.health(False, self._route.options.replication)
         if (space := Space.of(health)) is None:
             return "the reports of all disks"
-        self._room = space.room() if cost else min(self._room, space.room())
+        self._available = space.available() if cost else min(self._available, space.available())
         if problem := obstacle(health):
             return f"the end of a problem: {problem.summary}"
-        return FOR_ROOM if cost > self._room else ""
+        return FOR_FREE_SPACE if cost > self._available else ""
 
-    async def _wait_for_room(self, cost: int) -> None:
+    async def _wait_for_free_space(self, cost: int) -> None:
         if self.erased:
-            await pause(self._reactor, POLL)  # the disks report a moment later what was just stored
-        await self._wait(lambda: self._look(cost))
+            await pause(self._reactor, POLL_INTERVAL)  # the disks report a moment later what was just stored
+        await self._wait(lambda: self._unmet_condition(cost))
 
     async def _after_full_disks(self) -> None:
         if self._progress or self._full_since is None:
             self._full_since = self._reactor.seconds()
         elif self._reactor.seconds() - self._full_since > WAIT_TIMEOUT:
             raise ClusterFull("the disks stay full", TOO_FULL)
-        await pause(self._reactor, POLL)
+        await pause(self._reactor, POLL_INTERVAL)
 
     async def _wait(self, lacking: Callable[[], Awaitable[str]]) -> None:
         began = self._reactor.seconds()
-        told = ""
+        reported = ""
         while what := await lacking():
             if (waited := self._reactor.seconds() - began) > WAIT_TIMEOUT:
-                kind = ClusterFull if what == FOR_ROOM else Unavailable
+                kind = ClusterFull if what == FOR_FREE_SPACE else Unavailable
                 raise kind(f"the move has waited in vain for {what}", "see `dfs status`, and run this again")
-            if waited > QUIET and what != told:
-                self._observer.tell(f"waiting for {(told := what)}")
-            await pause(self._reactor, POLL)
+            if waited > REPORT_WAIT_AFTER and what != reported:
+                self._observer.report(f"waiting for {(reported := what)}")
+            await pause(self._reactor, POLL_INTERVAL)
 
 
 async def _each_of(items: Iterable[T]) -> AsyncIterator[T]:

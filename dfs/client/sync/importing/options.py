@@ -11,7 +11,7 @@ from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import TransferOptions
 from dfs.runtime.errors import UsageError
 
-FORCE = "if the source is right, add --force"
+FORCE_HINT = "if the source is right, add --force"
 
 
 @frozen
@@ -58,10 +58,10 @@ class ImportOptions:
 class ImportObserver(SyncObserver):
     """Receives the events of an import.  ``ended`` and ``deleted`` are called for each version."""
 
-    def tell(self, sentence: str) -> None:
+    def report(self, message: str) -> None:
         """What is to be copied, or a change of a setting or of a user."""
 
-    def left_out(self, sentence: str) -> None:
+    def left_out(self, message: str) -> None:
         """The source has something that dfs cannot express."""
 
     def updated(self, name: str) -> None:

@@ -161,9 +161,14 @@ class Planner:
         return matched, theirs[len(matched) :], rest
 
     def _conflict(
-        self, plan: Plan, theirs: Sequence[SourceVersion], ours: Sequence[Version], written: Sequence[Version],
-        former: Collection[FileInfo], now_ms: int,
-    ) -> str:  # fmt: skip
+        self,
+        plan: Plan,
+        theirs: Sequence[SourceVersion],
+        ours: Sequence[Version],
+        written: Sequence[Version],
+        former: Collection[FileInfo],
+        now_ms: int,
+    ) -> str:
         for version in written:
             if version.info is None:
                 return "it was deleted in dfs"

@@ -36,9 +36,12 @@ SPACE_TRIES = 60  # a second apart; a new leader hears from the disks, or calls 
 
 
 async def run_import(
-    client: BaseClient, options: ImportOptions, runtime: Runtime, observer: ImportObserver,
+    client: BaseClient,
+    options: ImportOptions,
+    runtime: Runtime,
+    observer: ImportObserver,
     confirm: Confirm | None = None,
-) -> ImportResult:  # fmt: skip
+) -> ImportResult:
     """
     Run an import, and return its final comparison.  What is copied, and what fails for one name or bucket, is only told
     to the observer.
@@ -51,14 +54,14 @@ async def run_import(
         hint = "`dfs sync s3:// dfs:` copies the current objects with the rights that you have"
         raise PermissionDenied("permission denied: only an admin can import", hint)
     async with open_service(evolve(options.transfer, endpoint_url=options.url), runtime) as service:
-        from dfs.client.sync.bucket import ADDRESS  # it needs boto3
+        from dfs.client.sync.bucket import ADDRESS_HINT  # it needs boto3
 
         try:
             return await _Import(client, service, options, runtime, observer).run(confirm)
         except DFSError as error:
-            if ADDRESS not in error.hint:  # that names a flag of `dfs sync`
+            if ADDRESS_HINT not in error.hint:  # that names a flag of `dfs sync`
                 raise
-            raise type(error)(error.message, error.hint.replace(ADDRESS, "check the address")) from error
+            raise type(error)(error.message, error.hint.replace(ADDRESS_HINT, "check the address")) from error
 
 
 def _deployment_in(info: bytes) -> str:
@@ -71,16 +74,16 @@ def _question(buckets: Sequence[BucketImport], length: str) -> str:
     """What the owner agrees to before a move that takes so long."""
     versions = count(sum(each.totals.movable for each in buckets), "version")
     size = format_size(sum(each.totals.movable_bytes for each in buckets))
-    sentences = [f"the move erases {versions} with {size} in MinIO, and the only way back is a copy"]
+    messages = [f"the move erases {versions} with {size} in MinIO, and the only way back is a copy"]
     if dropped := sum(len(each.totals.dropped) for each in buckets):
         why = "expired by a lifecycle rule, or replaced or deleted since this move began"
-        sentences.append(f"Of those, dfs will not keep {dropped:,}: {why}")
-    sentences.append(
+        messages.append(f"Of those, dfs will not keep {dropped:,}: {why}")
+    messages.append(
         "First stop every job that mirrors MinIO, such as `mc mirror --remove` or `rclone sync`: it would erase its "
         "backup too"
     )
-    sentences.append(f"The applications of {listed([each.name for each in buckets])} must pause for about {length}")
-    return ". ".join(sentences)
+    messages.append(f"The applications of {listed([each.name for each in buckets])} must pause for about {length}")
+    return ". ".join(messages)
 
 
 class _Import:
@@ -120,17 +123,19 @@ class _Import:
         for name in (new := [] if options.buckets else sorted(set(await self._service.buckets()) - names)):
             self._observer.differs(Mismatch("missing", f"{name}/", 0))
         for bucket in self._buckets:
-            bucket.tell_unlisted()
+            bucket.report_unlisted()
         totals = [bucket.totals for bucket in self._buckets]
         return ImportResult(
-            buckets=len(totals), same=sum(each.same for each in totals), expired=sum(each.expired for each in totals),
+            buckets=len(totals),
+            same=sum(each.same for each in totals),
+            expired=sum(each.expired for each in totals),
             differing=len(new) + sum(each.differing + each.conflicts for each in totals),
-            own=sum(each.own for each in totals), erased=sum(bucket.erased for bucket in self._buckets),
+            own=sum(each.own for each in totals),
+            erased=sum(bucket.erased for bucket in self._buckets),
             locked=sum(each.locked for each in totals) if options.move else 0,
-            may_hide=self._service.is_minio and any(
-                not options.move or each.locked or each.differing or each.conflicts for each in totals
-            ),
-        )  # fmt: skip
+            may_hide=self._service.is_minio
+            and any(not options.move or each.locked or each.differing or each.conflicts for each in totals),
+        )
 
     async def _open(self) -> set[str]:
         """Find the buckets, and return their names."""
@@ -224,12 +229,12 @@ class _Import:
         totals = [bucket.totals for bucket in buckets]
         size = sum(each.movable_bytes for each in totals)
         versions = sum(each.movable for each in totals)
-        await self._check_room(space.beside(drives), drives)
-        waits = FREES_EVERY * (cost // max(space.room(), *(each.largest for each in totals), 1))
+        await self._check_free_space(space.beside(drives), drives)
+        waits = FREES_EVERY * (cost // max(space.available(), *(each.largest for each in totals), 1))
         length = rounded(max(60, size / BYTE_RATE + versions / VERSION_RATE, waits))
         consequence = _question(buckets, length)
         if self._options.dry_run:
-            self._observer.tell(sentence_of(consequence))
+            self._observer.report(sentence_of(consequence))
         elif confirm:
             await confirm(consequence)
 
@@ -244,7 +249,7 @@ class _Import:
             message = f"a move needs MinIO's metrics, to see that no upload is under way: {error.message}"
             raise type(error)(message, "give the root keys, and the address of MinIO itself, not of a proxy") from error
 
-    async def _check_room(self, space: Space, drives: Drives) -> None:
+    async def _check_free_space(self, space: Space, drives: Drives) -> None:
         """Raises ClusterFull unless the buckets whose move is to begin fit.
 
         Those that are half moved only get a warning.  Their room may be on its way back, which cannot be seen, and a
@@ -260,7 +265,7 @@ class _Import:
         """Raises ClusterFull unless these buckets fit, with the room that erasing them frees."""
         totals = [each.totals for each in buckets]
         cost = sum(each.cost for each in totals)
-        if cost <= space.room():
+        if cost <= space.available():
             return
 
         reclaimable = Reclaimable()
@@ -300,11 +305,11 @@ class _Import:
         accounts = await self._client.users.list()
         if not any(key.access_key == root for account in accounts for key in account.keys):
             observer.left_out(f"the root key {root}; start `dfs serve` with MINIO_ROOT_USER and MINIO_ROOT_PASSWORD")
-        for sentence in report.changed:
-            observer.tell(sentence)
-        for sentence in report.left_out:
-            observer.left_out(sentence)
-        for sentence in report.failed:
-            observer.failed("users", DFSError(sentence))
-        for sentence in report.conflicts:
-            observer.failed("users", FileExists(sentence, "`dfs user` changes it"))
+        for message in report.changed:
+            observer.report(message)
+        for message in report.left_out:
+            observer.left_out(message)
+        for message in report.failed:
+            observer.failed("users", DFSError(message))
+        for message in report.conflicts:
+            observer.failed("users", FileExists(message, "`dfs user` changes it"))

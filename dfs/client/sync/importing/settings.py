@@ -184,8 +184,8 @@ class PolicySetting(Setting[Granted]):
             self.left_out("its policy, because the requester pays, which keeps strangers out; `dfs public` opens it")
             return None
         policy, omissions = nearest_public(text, self.bucket.name)
-        for sentence in omissions:
-            self.left_out(f"of its policy, {sentence}")
+        for message in omissions:
+            self.left_out(f"of its policy, {message}")
         return table.granted_by(policy)
 
     async def set(self, value: Granted | None) -> None:
@@ -321,7 +321,7 @@ class NotificationSetting(Setting[tuple[EventRule, ...]]):
             self.left_out(f"all notification rules but the first {MAX_EVENT_RULES}")
         return tuple(rules[:MAX_EVENT_RULES]) or None
 
-    async def tells_of_deletes(self) -> bool:
+    async def notifies_of_deletes(self) -> bool:
         """Whether any rule at the source does, also one that is left out."""
         return any("ObjectRemoved" in (each.text or "") for each in (await self._xml("notification")).iter("Event"))
 

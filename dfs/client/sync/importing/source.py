@@ -14,7 +14,7 @@ from dfs.client.sync.bucket import UNSUPPORTED, Bucket, Refused, Unsupported
 from dfs.client.sync.compare import Entry
 from dfs.client.sync.importing.listing import NULL, BadAnswer, SourceVersion, TagsAndLock, parse_page
 
-PAGE = 1000
+PAGE_VERSIONS = 1000
 MAX_PAGE_LENGTH = 32 << 20
 MAX_VERSIONS = 100_000  # of one key, which are held in memory together
 COMPRESSED = "x-minio-compressed"
@@ -37,7 +37,7 @@ class SourceBucket:
 
         MinIO can skip or repeat versions where a page ends, so a key that lies there is listed again by itself."""
         done = None
-        async for versions, is_last in self._pages("", PAGE, after):
+        async for versions, is_last in self._pages("", PAGE_VERSIONS, after):
             for key, group in groupby(versions, attrgetter("key")):
                 if key != done:
                     is_cut = self.has_versions and not is_last and key == versions[-1].key
@@ -48,7 +48,7 @@ class SourceBucket:
     async def versions(self, key: str) -> list[SourceVersion]:
         """The versions of one key, oldest first."""
         found: dict[str, SourceVersion] = {}
-        async for versions, _ in self._pages(key, PAGE if self.has_versions else 1):
+        async for versions, _ in self._pages(key, PAGE_VERSIONS if self.has_versions else 1):
             found |= {each.version_id: each for each in versions if each.key == key}
             if len(found) > MAX_VERSIONS:
                 raise Refused(f"{key!r} has more than {MAX_VERSIONS:,} versions", "erase some of them at the source")
@@ -78,10 +78,10 @@ class SourceBucket:
         query |= {"metadata": "true"} if service.is_minio else {}
         after: tuple[str, str] | None = (start, "")
         while after is not None:
-            place = {
+            markers = {
                 name: value for name, value in zip(("key-marker", "version-id-marker"), after, strict=True) if value
             }
-            body = await service.document(self.bucket.name, query | place, MAX_PAGE_LENGTH)
+            body = await service.document(self.bucket.name, query | markers, MAX_PAGE_LENGTH)
             page = await service.run(parse_page, body)
             if page.after == after:
                 raise BadAnswer(f"{service.url} sends the same page of its listing again and again")

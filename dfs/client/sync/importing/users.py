@@ -71,9 +71,15 @@ def _proxy_advice(policy: NamedPolicy | None) -> str:
 
 class _Run:
     def __init__(
-        self, fs: BaseClient, accounts: list[Account], groups: list[Group], policies: list[NamedPolicy],
-        notes: dict[str, str], origin: str, dry_run: bool,
-    ) -> None:  # fmt: skip
+        self,
+        fs: BaseClient,
+        accounts: list[Account],
+        groups: list[Group],
+        policies: list[NamedPolicy],
+        notes: dict[str, str],
+        origin: str,
+        dry_run: bool,
+    ) -> None:
         self._users = fs.users
         self._origin = origin
         self._dry_run = dry_run
@@ -98,7 +104,7 @@ class _Run:
     async def bring(self, export: IamExport, root: str, now_ms: int) -> UsersReport:
         unused = BUILT_IN.keys() - {name for user in export.users for name in user.policies}
         unused -= {name for group in export.groups for name in group.policies}
-        self._left_out += [sentence for name, sentence in export.gaps if name not in unused]
+        self._left_out += [message for name, message in export.gaps if name not in unused]
         self._brought = dict.fromkeys(policy.name for policy in export.policies)
         for policy in export.policies:
             if policy.name not in unused:
@@ -112,8 +118,8 @@ class _Run:
         for account in valid:
             await self._service_account(account, owners.get(account.parent))
         await self._end_missing(names, {account.access_key for account in valid})
-        told = tuple(self._changed), tuple(self._left_out), tuple(self._failed)
-        return UsersReport(*told, self._unchanged, tuple(self._conflicts))
+        messages = tuple(self._changed), tuple(self._left_out), tuple(self._failed)
+        return UsersReport(*messages, self._unchanged, tuple(self._conflicts))
 
     async def _note(self, what: str, state: str) -> None:
         """Call it after the change, so that an interrupted run is not taken for a removal here."""
@@ -126,8 +132,8 @@ class _Run:
         not work anyway."""
         if state != ENDED:
             is_conflict = state != self._notes[what]
-            sentence = f"the {what}, which was changed or removed in dfs{' and changed at the source' * is_conflict}"
-            (self._conflicts if is_conflict else self._left_out).append(f"{sentence}; it stays as it is in dfs")
+            message = f"the {what}, which was changed or removed in dfs{' and changed at the source' * is_conflict}"
+            (self._conflicts if is_conflict else self._left_out).append(f"{message}; it stays as it is in dfs")
         elif self._notes[what] != ENDED and disable:
             if not await self._do(f"disable the {what}, which the source has ended", disable):
                 return
@@ -142,14 +148,14 @@ class _Run:
         disable = partial(self._disable, owner, key) if key and not key.terms.disabled else None
         await self._keep(f"key {name}", state, disable)
 
-    async def _do(self, sentence: str, change: Callable[[], Awaitable[object]], advice: str = "") -> bool:
+    async def _do(self, message: str, change: Callable[[], Awaitable[object]], advice: str = "") -> bool:
         try:
             if not self._dry_run:
                 await change()
         except (BadRequest, FileExists, FileNotFound, PreconditionFailed) as error:
-            self._failed.append(f"cannot {sentence or 'change a user'}: {error.message}")
+            self._failed.append(f"cannot {message or 'change a user'}: {error.message}")
             return False
-        self._changed += [sentence + advice] * bool(sentence)
+        self._changed += [message + advice] * bool(message)
         return True
 
     async def _policy(self, policy: NamedPolicy) -> None:
@@ -160,8 +166,8 @@ class _Run:
             self._unchanged += 1
         else:
             renamed = "" if name == policy.name else f", since the name {policy.name!r} cannot be used here"
-            sentence = f"{'change' if present else 'add'} the policy {name}{renamed}"
-            if not await self._do(sentence, partial(self._users.set_policy, name, wanted), _proxy_advice(policy)):
+            message = f"{'change' if present else 'add'} the policy {name}{renamed}"
+            if not await self._do(message, partial(self._users.set_policy, name, wanted), _proxy_advice(policy)):
                 return
         self._brought[policy.name] = wanted
 
@@ -249,8 +255,8 @@ class _Run:
             add = [user.name] * is_joining
             drop = [user.name] * (not is_joining)
             change = partial(self._users.change_group, group.name, add=add, drop=drop, origin=group.origin)
-            sentence = f"put {user.name} into" if is_joining else f"take {user.name} out of"
-            if not await self._do(f"{sentence} the group {group.name}", change):
+            message = f"put {user.name} into" if is_joining else f"take {user.name} out of"
+            if not await self._do(f"{message} the group {group.name}", change):
                 return False
         return True
 
@@ -300,8 +306,8 @@ class _Run:
         terms = terms if has_groups else evolve(terms, disabled=True)
         is_same = former == terms
         change = partial(users.set_terms, name, terms, former)
-        sentence = f"change {what}" if account and has_groups else ""
-        if not (is_same or await self._do(sentence, change)) or not has_groups:
+        message = f"change {what}" if account and has_groups else ""
+        if not (is_same or await self._do(message, change)) or not has_groups:
             return False
         if account is None or (is_changed and not await self._join(user, False)):
             return account is None

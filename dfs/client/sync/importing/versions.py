@@ -32,10 +32,10 @@ from dfs.client.sync import objects
 from dfs.client.sync.bucket import Download, Replaced
 from dfs.client.sync.importing.free_space import Reclaimable, cost_of
 from dfs.client.sync.importing.listing import SourceVersion, TagsAndLock
-from dfs.client.sync.importing.options import FORCE, ImportObserver
+from dfs.client.sync.importing.options import FORCE_HINT, ImportObserver
 from dfs.client.sync.importing.plan import Plan, Planner, in_force
 from dfs.client.sync.importing.source import SourceBucket
-from dfs.client.sync.route import PIECE, SMALL
+from dfs.client.sync.route import MAX_SMALL_FILE, READ_LENGTH
 from dfs.client.sync.s3 import Arrival, FromBucket
 from dfs.protocol.messages import ChunkInfo, Retention, Version
 from dfs.protocol.redundancy import Scheme
@@ -161,9 +161,14 @@ class VersionImport:
     """
 
     def __init__(
-        self, source: SourceBucket, route: FromBucket, planner: Planner, observer: ImportObserver, has_past: bool,
+        self,
+        source: SourceBucket,
+        route: FromBucket,
+        planner: Planner,
+        observer: ImportObserver,
+        has_past: bool,
         scheme: Scheme,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._source = source
         self._route = route
         self._planner = planner
@@ -179,17 +184,17 @@ class VersionImport:
     async def survey(self) -> Totals:
         """Tell the conflicts, and change nothing."""
 
-        async def tell(name: Name, plan: Plan) -> None:
+        async def report(name: Name, plan: Plan) -> None:
             self._observer.compared(self._totals.same + self._totals.missing)
             if plan.conflict:
-                raise FileExists(f"{plan.conflict}, so it is left as it is", FORCE)
+                raise FileExists(f"{plan.conflict}, so it is left as it is", FORCE_HINT)
 
-        return await self._walk(tell)
+        return await self._walk(report)
 
     async def compare(self) -> Totals:
         """Tell the differences, and change nothing."""
 
-        async def tell(name: Name, plan: Plan) -> None:
+        async def report(name: Name, plan: Plan) -> None:
             self._observer.compared(self._totals.same + self._totals.missing)
             if plan.has_steps:
                 found = Mismatch("different" if name.ours else "missing", self._folder + name.key, 0)
@@ -198,7 +203,7 @@ class VersionImport:
                 if copy.info:
                     await self.read_back([Copy(original, copy.info.file_id, copy.version_id)])
 
-        return await self._walk(tell)
+        return await self._walk(report)
 
     async def reclaimable(self) -> Reclaimable:
         """Ask the source what it frees when a move erases.  That takes a request for each version."""
@@ -240,13 +245,13 @@ class VersionImport:
                 present = stored.file_id if stored else NOTHING
                 copies += [evolve(stored, is_on_top=version is plan.missing[-1])] if stored else []
         except (FileExists, PreconditionFailed) as error:
-            raise FileExists("it was written in dfs during the import, so it is left as it is", FORCE) from error
+            raise FileExists("it was written in dfs during the import, so it is left as it is", FORCE_HINT) from error
         for each in sorted((*plan.replaced, *plan.gone), key=lambda each: each.stamp):
             await self._erase(each, present)
         return copies
 
     async def _in_turn(self, version: SourceVersion, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
-        return await (work() if (version.size or 0) <= SMALL else locked(self._large, work))
+        return await (work() if (version.size or 0) <= MAX_SMALL_FILE else locked(self._large, work))
 
     # ---- proving
 
@@ -272,7 +277,7 @@ class VersionImport:
             client = client.at_version(await client.versions.id_of(copy.file_id) if version_id is None else version_id)
         file = await client.open(self._folder + copy.original.key)
         if file.info.file_id != copy.file_id:
-            raise FileExists("it was written in dfs during the import, so it is left as it is", FORCE)
+            raise FileExists("it was written in dfs during the import, so it is left as it is", FORCE_HINT)
         return file
 
     async def _read_back(self, copy: Copy) -> bool:
@@ -280,8 +285,8 @@ class VersionImport:
         async with await self._open(copy) as file:
             if copy.fast_hash:
                 found = xxh3_128()
-                for _ in range(0, file.size, PIECE):
-                    found.update(await file.read(PIECE))
+                for _ in range(0, file.size, READ_LENGTH):
+                    found.update(await file.read(READ_LENGTH))
                 is_same = found.digest() == copy.fast_hash
             else:
                 async with self._route.download(original.key, self._source.entry(original)) as download:
@@ -417,10 +422,13 @@ class VersionImport:
             is_same = (wanted.mode, wanted.until_ms) == (lock.mode, lock.until_ms)
             try:
                 await versions.set_lock(
-                    copy.name, copy.version_id, retention=None if is_same else Retention(wanted.mode, wanted.until_ms),
-                    legal_hold=wanted.legal_hold, by_import=True,
+                    copy.name,
+                    copy.version_id,
+                    retention=None if is_same else Retention(wanted.mode, wanted.until_ms),
+                    legal_hold=wanted.legal_hold,
+                    by_import=True,
                     bypass=self._planner.force or (wanted.mode >= lock.mode and wanted.until_ms >= lock.until_ms),
-                )  # fmt: skip
+                )
             except Locked as error:
                 raise _still_locked("has shortened its lock", error) from error
         if list(original.mutable.tags) != tags_of(former):

@@ -15,10 +15,10 @@ from dfs.client.results import RoundResult
 from dfs.client.sync.bucket_settings import Stored
 from dfs.client.sync.mirror import exact_settings
 from dfs.client.sync.mirror.catalog import owner_of
+from dfs.client.sync.mirror.locations import FolderLocation, Location
 from dfs.client.sync.mirror.options import MirrorOptions, Setup
-from dfs.client.sync.mirror.places import FolderPlace, Place
 from dfs.client.sync.mirror.rounds import Round
-from dfs.client.sync.mirror.run import LONGEST_BACKOFF, LONGEST_REST, Runner, check_owner, cut_text
+from dfs.client.sync.mirror.run import MAX_BACKOFF, MAX_REST, Runner, check_owner, cut_text
 from dfs.client.sync.mirror.state import OWN_FILES, State, StateDamaged
 from dfs.client.sync.mirror.views import SourceView
 from dfs.protocol.messages import ALL_BUCKETS, Mirror, MirrorBucket, MirrorStep
@@ -55,7 +55,9 @@ class BucketRunner(Runner):
             return mirror.confirmed > 0
         return mirror.round > 0 or now >= self._retry_at
 
-    async def catch_up(self, client: BaseClient, place: Place, former_owners: Collection[str]) -> list[RoundResult]:
+    async def catch_up(
+        self, client: BaseClient, location: Location, former_owners: Collection[str]
+    ) -> list[RoundResult]:
         """Run a round, and one more if that had an old snapshot.  An error is reported to the cluster, and raised."""
         source = SourceView.of_bucket(client, self._folder)
         began = self._reactor.seconds()
@@ -63,33 +65,33 @@ class BucketRunner(Runner):
         self.is_gone = False
         results = []
         try:
-            await self._check_not_a_backup(source, place)
+            await self._check_not_a_backup(source, location)
             mirror, _ = await self._find(source)
             is_resumed = mirror.round > 0 and not self._renews
-            results.append((await self._round(source, mirror, place, {}))[1])
+            results.append((await self._round(source, mirror, location, {}))[1])
             if is_resumed and (found := await self._find(source))[1]:
-                results.append((await self._round(source, found[0], place, {}))[1])
+                results.append((await self._round(source, found[0], location, {}))[1])
         except (DFSError, CommandFailed, UsageError) as error:
-            self._backoff = min(max(2 * self._backoff, 1.0), LONGEST_BACKOFF)
+            self._backoff = min(max(2 * self._backoff, 1.0), MAX_BACKOFF)
             self._rest_until = self._reactor.seconds() + self._backoff
             with suppress(DFSError, CommandFailed):  # the source may be what is away
                 mirror, _ = await self._find(source)
                 await self._report(source, mirror, MirrorStep.REPORT, problem=cut_text(str(error)))
             raise
         if self._renews:  # the next round does the same work again
-            self._rest_until = self._reactor.seconds() + min(2 * (self._reactor.seconds() - began), LONGEST_REST)
+            self._rest_until = self._reactor.seconds() + min(2 * (self._reactor.seconds() - began), MAX_REST)
         return results
 
-    async def _check_not_a_backup(self, source: BaseClient, place: Place) -> None:
+    async def _check_not_a_backup(self, source: BaseClient, location: Location) -> None:
         """Two clusters that back each other up would copy their copies without end.  Raises CommandFailed."""
         if not self._folder:
             return
         try:
-            state = await FolderPlace(self._setup, source, self._folder, self._folder).load()
+            state = await FolderLocation(self._setup, source, self._folder, self._folder).load()
         except (ChunkUnreadable, StateDamaged):  # it is only a file of that name
             return
         if state is not None and state.folder == ALL_BUCKETS:
-            self.is_gone = not await _has_files(place)
+            self.is_gone = not await _has_files(location)
             command = f"dfs mirror exempt {shell_word(self._folder)}"
             raise CommandFailed(f"it holds the backup of another cluster, which is not copied; run `{command}`")
 
@@ -98,20 +100,20 @@ class BucketRunner(Runner):
         found = await client.mirrors.find(self._options.name)
         return found.mirror, found.lag_ms is not None
 
-    async def _load(self, mirror: Mirror, place: Place) -> State | None:
+    async def _load(self, mirror: Mirror, location: Location) -> State | None:
         """A state that is taken over counts as that of a mirror which was added earlier.  It keeps its settings."""
-        if (state := await place.load()) is None:
+        if (state := await location.load()) is None:
             return None
         is_own = (state.cluster, state.folder, state.name) == (self._cluster, mirror.folder, mirror.name)
         if is_own and not state.is_promoted:
             return state
         is_inherited = owner_of(state) in self._former_owners and not state.is_promoted
         if not is_inherited and not self._options.take_over:
-            check_owner(state, self._cluster, mirror, place)
+            check_owner(state, self._cluster, mirror, location)
         return State(self._cluster, mirror.folder, mirror.name, 0, 0, settings=state.settings, version=state.version)
 
     async def _begin_at_target(
-        self, client: BaseClient, mirror: Mirror, place: Place, state: State | None, settings: dict[str, Any]
+        self, client: BaseClient, mirror: Mirror, location: Location, state: State | None, settings: dict[str, Any]
     ) -> State:
         """The settings are read after the snapshot, so a later change of them is work for the next round."""
         present = await Stored.read(client, mirror.folder)
@@ -124,17 +126,17 @@ class BucketRunner(Runner):
             is_removed = not mirror.round_files
             meanwhile = state.settings if is_removed else exact_settings.for_mixed_copy(former, present, mirror.folder)
         state = state and evolve(state, settings=meanwhile)
-        return await super()._begin_at_target(client, mirror, place, state, meanwhile)
+        return await super()._begin_at_target(client, mirror, location, state, meanwhile)
 
-    async def _ending_state(self, work: Round, mirror: Mirror, place: Place, settings: dict[str, Any]) -> State:
+    async def _ending_state(self, work: Round, mirror: Mirror, location: Location, settings: dict[str, Any]) -> State:
         """While the copy has files that the source has lost, it keeps the settings that protected them."""
         state = work.next_state()
         if work.is_finished and mirror.round_files:
             return evolve(state, settings=self._settings)
-        self.is_gone = work.is_finished and not await _has_files(place)
+        self.is_gone = work.is_finished and not await _has_files(location)
         return evolve(state, settings={}) if self.is_gone else state
 
-    async def _keep(self, work: Round, place: Place) -> bool | None:
+    async def _keep(self, work: Round, location: Location) -> bool | None:
         """The whole mirror does that, once for all buckets."""
         return None
 
@@ -142,8 +144,8 @@ class BucketRunner(Runner):
         return f"{super()._confirmation(mirror)} --bucket {shell_word(mirror.folder or '/')}"
 
 
-async def _has_files(place: Place) -> bool:
-    async for path, entry in place.listing():
+async def _has_files(location: Location) -> bool:
+    async for path, entry in location.listing():
         if path not in OWN_FILES and (path or entry.size):
             return True
     return False

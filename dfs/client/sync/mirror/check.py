@@ -12,11 +12,11 @@ from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileNotFound, HistoryGone
 from dfs.client.many import Ended
 from dfs.client.results import CheckResult, Mismatch
-from dfs.client.sync.compare import BATCH, Change, Step, stored_listing
+from dfs.client.sync.compare import BATCH_NAMES, Change, Step, stored_listing
 from dfs.client.sync.mirror.catalog import path_of, title_of
 from dfs.client.sync.mirror.descent import check_descent
+from dfs.client.sync.mirror.locations import Location, comparison, open_location
 from dfs.client.sync.mirror.options import Setup
-from dfs.client.sync.mirror.places import Place, comparison, open_place
 from dfs.client.sync.mirror.run import check_apart, check_owner
 from dfs.client.sync.mirror.state import State
 from dfs.client.sync.mirror.views import SourceView
@@ -47,10 +47,10 @@ class Check:
             elif step is not None:
                 self.counts["same"] += 1
             self._observer.compared(self.counts.total())
-            if batch and (step is None or len(batch) == BATCH):
+            if batch and (step is None or len(batch) == BATCH_NAMES):
                 await self._read_feed()
                 for change in batch:
-                    if self._judge(change) in ("missing", "different"):
+                    if self._classify(change) in ("missing", "different"):
                         yield change
                 batch = []
             if step is None:
@@ -71,7 +71,7 @@ class Check:
             if not page.more:
                 return
 
-    def _judge(self, change: Change) -> str:
+    def _classify(self, change: Change) -> str:
         name = self._folder + change.path
         kind = "pending" if hash(name) in self._changed else change.kind
         self.counts[kind] += 1
@@ -95,27 +95,27 @@ async def check(setup: Setup, name: str, target: str, repair: bool = False) -> C
             raise CommandFailed(f"the mirror {mirror.name} has not finished a round yet", "run `dfs mirror run` first")
         if repair and mirror.doubted == RESTORED:
             raise CommandFailed((refusal := waiting(name)).message, refusal.hint)
-        async with open_place(setup, target) as place:
-            cluster, _ = await check_apart(client, mirror, place, setup.observer)
-            if (state := await place.load()) is None:
-                raise FileNotFound(f"no mirror has written to {place.title}", "check the target")
-            check_owner(state, cluster, mirror, place)
+        async with open_location(setup, target) as location:
+            cluster, _ = await check_apart(client, mirror, location, setup.observer)
+            if (state := await location.load()) is None:
+                raise FileNotFound(f"no mirror has written to {location.title}", "check the target")
+            check_owner(state, cluster, mirror, location)
             if repair:
                 await check_descent(client, name, state)
             if mirror.is_whole:
-                counts = await _check_buckets(setup, client, cluster, name, place, repair)
+                counts = await _check_buckets(setup, client, cluster, name, location, repair)
             else:
-                counts = await _check_folder(setup, client, mirror, place, state, repair)
+                counts = await _check_folder(setup, client, mirror, location, state, repair)
     return CheckResult(**{each.name: counts[each.name] for each in fields(CheckResult)})
 
 
 async def _check_folder(
-    setup: Setup, client: BaseClient, mirror: Mirror, place: Place, state: State, repair: bool
+    setup: Setup, client: BaseClient, mirror: Mirror, location: Location, state: State, repair: bool
 ) -> Counter[str]:
-    route = (await place.fenced(state) if repair else place).route_from(client, mirror.folder, repair)
+    route = (await location.fenced(state) if repair else location).route_from(client, mirror.folder, repair)
     found = Check(client, mirror, setup.observer)
     source = partial(stored_listing, client, mirror.folder)
-    wrong = found.wrong(comparison(route, source, place.listing, True).changes())
+    wrong = found.wrong(comparison(route, source, location.listing, True).changes())
     if not repair:
         async for _ in wrong:
             pass
@@ -129,26 +129,26 @@ async def _check_folder(
 
 
 async def _check_buckets(
-    setup: Setup, client: BaseClient, cluster: str, name: str, top: Place, repair: bool
+    setup: Setup, client: BaseClient, cluster: str, name: str, top: Location, repair: bool
 ) -> Counter[str]:
     """Check each bucket of a whole mirror.  One that cannot be checked counts as missing, and the others go on."""
     counts: Counter[str] = Counter()
     async for usage in client.folders.usage():
         source = SourceView.of_bucket(client, usage.folder)
-        place = top.below(path_of(usage.folder))
+        location = top.below(path_of(usage.folder))
         mirror = (await source.mirrors.find(name)).mirror
         if not mirror.position:
             counts["pending"] += usage.files
             continue
         try:
-            if (state := await place.load()) is None:
+            if (state := await location.load()) is None:
                 if repair:
                     await source.mirrors.move(mirror, 0, MirrorStep.DOUBT)
-                raise CommandFailed(f"{place.title} has no copy", "after --repair, the next round makes it again")
-            check_owner(state, cluster, mirror, place)
+                raise CommandFailed(f"{location.title} has no copy", "after --repair, the next round makes it again")
+            check_owner(state, cluster, mirror, location)
             if repair:
                 await check_descent(source, name, state)
-            counts += await _check_folder(setup, source, mirror, place, state, repair)
+            counts += await _check_folder(setup, source, mirror, location, state, repair)
         except CommandFailed as error:
             setup.observer.failed(title_of(usage.folder), DFSError(error.message, error.hint))
             counts["missing"] += max(1, usage.files)

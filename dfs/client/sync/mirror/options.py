@@ -16,8 +16,8 @@ from dfs.client.sync.route import Budget, RateLimit
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
 
-INTERVAL = 10.0
-SLOWEST = 10_000  # bytes a second
+DEFAULT_INTERVAL = 10.0
+MIN_RATE_LIMIT = 10_000  # bytes a second
 
 Connect = Callable[[], AbstractAsyncContextManager[BaseClient]]
 """Gives a client to enter, such as a new one or ``nullcontext(client)``.  It is called again after an outage."""
@@ -62,14 +62,14 @@ class MirrorOptions:
     name: str
     target: str
     limit: int | None = None
-    interval: float = INTERVAL
+    interval: float = DEFAULT_INTERVAL
     once: bool = False
     take_over: bool = False
 
     def __attrs_post_init__(self) -> None:
         if self.take_over and not self.once:
             raise UsageError("--take-over works only with --once", "a service must never take over by itself")
-        if not self.interval >= 0 or (self.limit is not None and self.limit < SLOWEST):
+        if not self.interval >= 0 or (self.limit is not None and self.limit < MIN_RATE_LIMIT):
             raise UsageError("the interval cannot be negative, and the limit is at least 10 kB a second", "")
 
 
@@ -82,7 +82,7 @@ def prefix_of(folder: str) -> str:
     return prefix
 
 
-def check_place(text: str) -> None:
+def check_location(text: str) -> None:
     """Check that ``text`` names a bucket or a folder of a cluster.  Raises UsageError, BadName."""
     if text.startswith(SCHEME):
         prefix_of(text)
@@ -90,9 +90,9 @@ def check_place(text: str) -> None:
         raise UsageError(f"{text!r} is neither {S3}BUCKET/PREFIX nor {SCHEME}FOLDER", "")
 
 
-def check_logins(place: str, transfer: TransferOptions, for_copy: bool, for_folder: bool, flags: str) -> None:
+def check_logins(location: str, transfer: TransferOptions, for_copy: bool, for_folder: bool, flags: str) -> None:
     """Raises UsageError unless the logins that were given fit the place.  ``flags`` give one."""
-    if place.startswith(S3):
+    if location.startswith(S3):
         if for_copy:
             raise UsageError("a bucket takes no dfs login", "choose its service with --profile or --endpoint-url")
         return

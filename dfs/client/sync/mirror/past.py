@@ -15,7 +15,7 @@ from attrs import evolve, frozen
 
 from dfs.client.errors import BadTime, HistoryGone
 from dfs.client.health.words import count
-from dfs.client.sync.mirror.places import BucketPlace, FolderPlace, Place
+from dfs.client.sync.mirror.locations import BucketLocation, FolderLocation, Location
 from dfs.client.sync.mirror.state import OWN_FILES, STATE, State, StateDamaged
 from dfs.client.sync.objects import is_repaired
 from dfs.client.times import parse_time, show_time
@@ -43,88 +43,90 @@ class Past:
     period: float | None = None
 
 
-async def _history(place: FolderPlace) -> HistorySettings:
-    return (await place.client.folders.info(top_folder(place.prefix))).settings.history
+async def _history(location: FolderLocation) -> HistorySettings:
+    return (await location.client.folders.info(top_folder(location.prefix))).settings.history
 
 
-async def begin(place: Place) -> None:
+async def begin(location: Location) -> None:
     """Give a new copy SCHEDULES, if it is a top folder without any, and the mirror runs as an admin there."""
-    if not isinstance(place, FolderPlace) or place.prefix != top_folder(place.prefix):
+    if not isinstance(location, FolderLocation) or location.prefix != top_folder(location.prefix):
         return
-    if not (await _history(place)).schedules and (await place.client.users.whoami()).user.admin:
-        await place.client.history.configure(place.prefix, schedules=SCHEDULES)
+    if not (await _history(location)).schedules and (await location.client.users.whoami()).user.admin:
+        await location.client.history.configure(location.prefix, schedules=SCHEDULES)
 
 
-async def keep(place: Place, is_finished: bool) -> Past:
+async def keep(location: Location, is_finished: bool) -> Past:
     """
     Have the target keep its past, after a round has saved its state.  Only a finished round gets snapshots, so none are
     thinned out while deletes are held.
     """
-    if isinstance(place, BucketPlace):
-        return Past(await place.bucket.has_versions())
-    history = await _history(place)
+    if isinstance(location, BucketLocation):
+        return Past(await location.bucket.has_versions())
+    history = await _history(location)
     periods = [each.every_ms / 1000 for each in history.schedules if each.after_rounds]
     if periods and is_finished:
-        await place.client.mirrors.finish_round(place.prefix)
+        await location.client.mirrors.finish_round(location.prefix)
     return Past(bool(history.schedules or history.window_ms), min(periods, default=None))
 
 
-async def end(place: FolderPlace) -> None:
+async def end(location: FolderLocation) -> None:
     """
     Detach the target's snapshot schedules from the mirror's rounds.  No round follows a promotion, so the schedules go
     by the clock from now on.
     """
-    schedules = (await _history(place)).schedules
-    if place.prefix == top_folder(place.prefix) and schedules != _by_clock(schedules):
-        await place.client.history.configure(place.prefix, schedules=_by_clock(schedules))
+    schedules = (await _history(location)).schedules
+    if location.prefix == top_folder(location.prefix) and schedules != _by_clock(schedules):
+        await location.client.history.configure(location.prefix, schedules=_by_clock(schedules))
 
 
 def _by_clock(schedules: tuple[Schedule, ...]) -> tuple[Schedule, ...]:
     return tuple(evolve(each, after_rounds=False) for each in schedules)
 
 
-async def as_of(place: Place, when: str) -> tuple[Place, State]:
+async def as_of(location: Location, when: str) -> tuple[Location, State]:
     """The newest copy that the target had by a time and still keeps.  Raises BadTime, HistoryGone, CommandFailed.
 
     :param when: a time as people type it, or in a cluster the label of a snapshot.
     """
-    return await (_bucket_as_of(place, when) if isinstance(place, BucketPlace) else _folder_as_of(place, when))
+    return await (
+        _bucket_as_of(location, when) if isinstance(location, BucketLocation) else _folder_as_of(location, when)
+    )
 
 
-async def _bucket_as_of(place: BucketPlace, when: str) -> tuple[Place, State]:
+async def _bucket_as_of(location: BucketLocation, when: str) -> tuple[Location, State]:
     """A round saves its state last, so the time of that version is the end of the round.  Those that were saved at
     the beginning of one are passed over."""
-    now = datetime.fromtimestamp(place.setup.runtime.wall_time(), UTC)
-    bucket = place.bucket
+    now = datetime.fromtimestamp(location.setup.runtime.wall_time(), UTC)
+    bucket = location.bucket
     if (time := parse_time(when, now)) > now:
         raise BadTime(f"{time.isoformat()} lies in the future", "check the date and the time zone")
     until_ms = round(time.timestamp() * 1000)
     async for saved in bucket.versions(STATE):
         saved_ms = saved.modified_ns // 10**6
-        if saved_ms <= until_ms and (state := await _of_a_round(place.load(saved.version))) and not state.ended_ms:
-            return evolve(place, bucket=evolve(bucket, until_ms=saved_ms)), state
+        if saved_ms <= until_ms and (state := await _of_a_round(location.load(saved.version))) and not state.ended_ms:
+            return evolve(location, bucket=evolve(bucket, until_ms=saved_ms)), state
     is_unversioned = await bucket.has_versions() is False
     hint = "the bucket has no versioning, so it keeps no past" if is_unversioned else "choose another time"
-    raise HistoryGone(f"{place.title} keeps no copy from {show_time(until_ms)}", hint)
+    raise HistoryGone(f"{location.title} keeps no copy from {show_time(until_ms)}", hint)
 
 
-async def _folder_as_of(place: FolderPlace, when: str) -> tuple[Place, State]:
-    folder = top_folder(place.prefix)
-    history = place.client.history
+async def _folder_as_of(location: FolderLocation, when: str) -> tuple[Location, State]:
+    folder = top_folder(location.prefix)
+    history = location.client.history
     wanted = await history.moment(folder, when, partial=True)
     snapshots = [each for each in reversed(await history.snapshots(folder)) if each.stamp <= wanted.stamp]
     earlier = [Moment(folder, each.stamp, each.wall_ms, True, 0) for each in snapshots]
     for moment in [wanted] * wanted.is_exact + earlier:
-        then = evolve(place, client=place.client.at(moment))
+        then = evolve(location, client=location.client.at(moment))
         if (state := await _of_a_round(then.load())) is None:
             continue
-        if ended := await _end_of_round(place, state, moment):
-            return evolve(place, client=place.client.at(ended)), state
+        if ended := await _end_of_round(location, state, moment):
+            return evolve(location, client=location.client.at(ended)), state
         newer = await count_newer(then, state.round_end_ms)
         if not (newer and earlier and moment.stamp > earlier[0].stamp):  # else the last snapshot is the better copy
-            warn_of_newer(place, newer, "the history is too short")
+            warn_of_newer(location, newer, "the history is too short")
             return then, state
-    message = f"{place.title} keeps no copy from {show_time(wanted.wall_ms)} or before"
+    message = f"{location.title} keeps no copy from {show_time(wanted.wall_ms)} or before"
     raise HistoryGone(message, f"`dfs snapshot list {folder}` there shows what it keeps")
 
 
@@ -137,14 +139,14 @@ async def _of_a_round(loading: Awaitable[State | None]) -> State | None:
     return state if state and state.position else None
 
 
-async def _end_of_round(place: FolderPlace, state: State, moment: Moment) -> Moment | None:
+async def _end_of_round(location: FolderLocation, state: State, moment: Moment) -> Moment | None:
     """The moment itself, or if it lies within a round, the end of the one before.  None if the history cannot tell."""
-    own = [place.prefix + name for name in OWN_FILES]
+    own = [location.prefix + name for name in OWN_FILES]
     ended = evolve(moment, stamp=state.own_stamp)
-    if not state.own_stamp or not state.is_of(await place.epoch()):
+    if not state.own_stamp or not state.is_of(await location.epoch()):
         return moment if state.is_promoted else None
     try:
-        async for each in place.client.history.diff(place.prefix, ended, moment):
+        async for each in location.client.history.diff(location.prefix, ended, moment):
             if each.name not in own and not is_repaired(each.after):
                 return ended
     except HistoryGone:
@@ -152,16 +154,16 @@ async def _end_of_round(place: FolderPlace, state: State, moment: Moment) -> Mom
     return moment
 
 
-async def count_newer(place: FolderPlace, saved_ms: int) -> int:
+async def count_newer(location: FolderLocation, saved_ms: int) -> int:
     """How many files were written after the state, which the last round saved at ``saved_ms``."""
-    own = [place.prefix + name for name in OWN_FILES]
+    own = [location.prefix + name for name in OWN_FILES]
     newer = 0
-    async for info in place.client.list(place.prefix):
+    async for info in location.client.list(location.prefix):
         newer += info.last_change_ms > saved_ms and info.name not in own and not is_repaired(info)
     return newer
 
 
-def warn_of_newer(place: FolderPlace, newer: int, reason: str) -> None:
+def warn_of_newer(location: FolderLocation, newer: int, reason: str) -> None:
     if newer:
         message = f"the copy keeps {count(newer, 'file')} of a round that did not finish, because {reason}"
-        place.setup.observer.warn(message, "each file is whole")
+        location.setup.observer.warn(message, "each file is whole")

@@ -16,9 +16,9 @@ from dfs.client.many import Ended
 from dfs.client.progress import Observer
 from dfs.client.sync.compare import Change, Listing, Step, stored_listing
 from dfs.client.sync.mirror import census, past
+from dfs.client.sync.mirror.locations import FolderLocation, Location, comparison, open_location
 from dfs.client.sync.mirror.options import Setup, prefix_of
-from dfs.client.sync.mirror.places import FolderPlace, Place, comparison, open_place
-from dfs.client.sync.mirror.run import WATCH_EVERY
+from dfs.client.sync.mirror.run import WATCH_INTERVAL
 from dfs.client.sync.mirror.settings import apply_settings, check_default_lock, check_exposure, had_locks
 from dfs.client.sync.mirror.state import FENCE, OWN_FILES, State
 from dfs.client.sync.objects import is_repaired
@@ -27,7 +27,7 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed, UsageError
 
-NOTICED = 2 * WATCH_EVERY
+PROMOTION_NOTICED_WITHIN = 2 * WATCH_INTERVAL
 """Seconds within which a mirror that writes through S3 sees the promotion, unless it or its link hangs."""
 
 
@@ -89,22 +89,22 @@ class Inventory:
         return max(short, sum(size >= 0 for size in state.owed.values()))
 
 
-def _recovered(place: Place, state: State, missing: int, undone: int = 0) -> Recovered:
+def _recovered(location: Location, state: State, missing: int, undone: int = 0) -> Recovered:
     if missing:
-        message = f"{place.title} lacks at least {count(missing, 'file')} that the mirror recorded"
+        message = f"{location.title} lacks at least {count(missing, 'file')} that the mirror recorded"
         hint = "they were refused, removed there, or deleted by an unfinished round; try `dfs mirror restore --at TIME`"
-        place.setup.observer.warn(message, hint)
+        location.setup.observer.warn(message, hint)
     return Recovered(state.folder, state.position_ms if state.position else None, missing, undone)
 
 
-async def _state_of(place: Place, state: State | None = None) -> State:
+async def _state_of(location: Location, state: State | None = None) -> State:
     """Load the mirror's state, and warn of what the copy lacks.  Raises FileNotFound."""
-    warn = place.setup.observer.warn
-    if (state := state or await place.load()) is None:
-        raise FileNotFound(f"no mirror has written to {place.title}", "check the name; `dfs sync` copies any folder")
+    warn = location.setup.observer.warn
+    if (state := state or await location.load()) is None:
+        raise FileNotFound(f"no mirror has written to {location.title}", "check the name; `dfs sync` copies any folder")
     if state.folder == ALL_BUCKETS:
         hint = "restore it with `dfs mirror restore --all`, or add the name of one bucket to the address"
-        raise UsageError(f"{place.title} is a copy of all buckets", hint)
+        raise UsageError(f"{location.title} is a copy of all buckets", hint)
     if not state.position:
         warn("the mirror never finished its first round, so files are missing")
     for path in (path for path, size in state.owed.items() if size >= 0):
@@ -125,21 +125,21 @@ async def _put_to_use(client: BaseClient, prefix: str, state: State, warn: Calla
         warn(f"{prefix} keeps its own {', '.join(rest.own)}, and does not get those of {state.folder}")
 
 
-def _last_round(place: FolderPlace, state: State) -> Moment:
-    return Moment(top_folder(place.prefix), state.own_stamp, state.position_ms, True, 0)
+def _last_round(location: FolderLocation, state: State) -> Moment:
+    return Moment(top_folder(location.prefix), state.own_stamp, state.position_ms, True, 0)
 
 
-async def _torn_round(place: FolderPlace, state: State) -> list[Difference] | None:
+async def _torn_round(location: FolderLocation, state: State) -> list[Difference] | None:
     """What has changed since the last finished round.  None if the history does not reach back to it.
 
     A repair belongs to that round: it is kept, and where a later round has replaced it, it is what comes back."""
-    if not state.is_of(await place.epoch()):
+    if not state.is_of(await location.epoch()):
         return None
-    own = [place.prefix + name for name in OWN_FILES]
-    history = place.client.history
+    own = [location.prefix + name for name in OWN_FILES]
+    history = location.client.history
     torn = []
     try:
-        async for each in history.diff(place.prefix, _last_round(place, state)):
+        async for each in history.diff(location.prefix, _last_round(location, state)):
             if each.name not in own and not is_repaired(each.after):
                 later = [former.info async for former in history.former(each.name) if former.until > state.own_stamp]
                 torn.append(evolve(each, before=next(filter(is_repaired, reversed(later)), each.before)))
@@ -148,40 +148,40 @@ async def _torn_round(place: FolderPlace, state: State) -> list[Difference] | No
     return torn
 
 
-async def _shut_out_mirror(place: FolderPlace, state: State) -> State:
+async def _shut_out_mirror(location: FolderLocation, state: State) -> State:
     """Mark the copy as promoted, and delete its fence.  Returns the state, which may be of a later round by now."""
     was_promoted = state.is_promoted
-    warn = place.setup.observer.warn
+    warn = location.setup.observer.warn
     while not state.is_promoted:
         try:
-            state = await place.save(evolve(state, is_promoted=True))
+            state = await location.save(evolve(state, is_promoted=True))
         except PreconditionFailed:  # the mirror has finished another round
-            state = await place.load() or evolve(state, version="")
+            state = await location.load() or evolve(state, version="")
     try:
-        await place.client.delete(place.prefix + FENCE)
+        await location.client.delete(location.prefix + FENCE)
     except FileNotFound:
         if not was_promoted and not state.own_stamp:
-            message = f"the mirror wrote through S3, so it cannot be shut out; waiting {NOTICED:.0f} s for it to stop"
+            message = f"the mirror wrote through S3, so it cannot be shut out; waiting {PROMOTION_NOTICED_WITHIN:.0f} s for it to stop"
             warn(message, "to be sure that it writes no more, run `dfs user revoke` for its user")
-            await pause(place.setup.runtime.reactor, NOTICED)
+            await pause(location.setup.runtime.reactor, PROMOTION_NOTICED_WITHIN)
     return state
 
 
-async def _undo_torn_round(place: FolderPlace, state: State, saved_ms: int, ask: Ask | None) -> int:
+async def _undo_torn_round(location: FolderLocation, state: State, saved_ms: int, ask: Ask | None) -> int:
     """
     Undo the changes of an unfinished round.  Returns the number of names restored.
 
     :param saved_ms: when the last finished round saved its state.
     """
-    client = place.client
-    prefix = place.prefix
-    if (torn := await _torn_round(place, state)) is None:
-        past.warn_of_newer(place, await past.count_newer(place, saved_ms), "the history is too short")
+    client = location.client
+    prefix = location.prefix
+    if (torn := await _torn_round(location, state)) is None:
+        past.warn_of_newer(location, await past.count_newer(location, saved_ms), "the history is too short")
         return 0
     if torn:
         if ask:
             await ask(len(torn))
-        result = await client.history.undo(prefix, _last_round(place, state), delete=True, differences=torn)
+        result = await client.history.undo(prefix, _last_round(location, state), delete=True, differences=torn)
         if failed := result.failed:
             raise CommandFailed(f"{failed[0][0].name}: {failed[0][1].message}", "run the same command again")
     return len(torn)
@@ -197,28 +197,28 @@ async def promote(setup: Setup, copy: str, keep_newer: bool = False, ask: Ask | 
     """
     prefix = prefix_of(copy)
     async with setup.copy_cluster() as client:
-        place = FolderPlace(setup, client, prefix, copy)
-        state = await _state_of(place)
+        location = FolderLocation(setup, client, prefix, copy)
+        state = await _state_of(location)
         undone = 0
         saved_ms = state.round_end_ms
-        if ask and state.own_stamp and not keep_newer and (torn := await _torn_round(place, state)):
+        if ask and state.own_stamp and not keep_newer and (torn := await _torn_round(location, state)):
             await ask(len(torn))
             ask = None
-        was_promoted, state = state.is_promoted, await _shut_out_mirror(place, state)
+        was_promoted, state = state.is_promoted, await _shut_out_mirror(location, state)
         if state.own_stamp and not keep_newer:
-            undone = await _undo_torn_round(place, state, saved_ms, ask)
+            undone = await _undo_torn_round(location, state, saved_ms, ask)
         elif state.position and not (keep_newer or was_promoted):
-            past.warn_of_newer(place, await past.count_newer(place, saved_ms), "it was written through S3")
+            past.warn_of_newer(location, await past.count_newer(location, saved_ms), "it was written through S3")
         if (missing := state.missing) < 0:
             inventory = Inventory(state)
-            async for _ in inventory.count(place.listing()):
+            async for _ in inventory.count(location.listing()):
                 pass
             missing = inventory.missing()
         if (promoted := evolve(state, own_stamp=0, missing=missing)) != state:  # the folder may be at its quota by now
-            await place.save(promoted)  # from now on, changes are those of users
-        await past.end(place)
+            await location.save(promoted)  # from now on, changes are those of users
+        await past.end(location)
         await _put_to_use(client, prefix, state, setup.observer.warn)
-    return _recovered(place, state, missing, undone)
+    return _recovered(location, state, missing, undone)
 
 
 async def restore(
@@ -233,9 +233,9 @@ async def restore(
     """
     prefix = prefix_of(folder)
     observer = setup.observer
-    async with setup.folder_cluster() as client, open_place(setup, copy) as present:
-        place, then = (present, None) if at is None else await past.as_of(present, at)
-        state, site = await _state_of(place, then), await present.site()
+    async with setup.folder_cluster() as client, open_location(setup, copy) as present:
+        location, then = (present, None) if at is None else await past.as_of(present, at)
+        state, site = await _state_of(location, then), await present.site()
         if (site.cluster, site.top_folder) == ((await client.status()).cluster_id.hex()[:16], top_folder(prefix)):
             raise UsageError(f"{site.title} lies in the same top folder", "`dfs mirror promote` uses a copy in place")
         await check_exposure(client, prefix, state.settings)
@@ -245,17 +245,17 @@ async def restore(
                 f"the files get the default lock of {top_folder(prefix)}, and not their former locks or holds"
             )
 
-        fetched = await fetch(client, place, prefix, state, force, observer.progress)
+        fetched = await fetch(client, location, prefix, state, force, observer.progress)
         if not fetched.failures:  # a quota or a rule of expiry could hinder the next try
             await _put_to_use(client, prefix, state, observer.warn)
-    return _recovered(place, state, fetched.missing)
+    return _recovered(location, state, fetched.missing)
 
 
 async def fetch(
-    client: BaseClient, place: Place, prefix: str, state: State, force: bool, progress: Observer
+    client: BaseClient, location: Location, prefix: str, state: State, force: bool, progress: Observer
 ) -> Fetched:
     """Copy the files that the folder lacks.  It deletes nothing."""
-    observer = place.setup.observer
+    observer = location.setup.observer
     failures = others = 0
 
     def ended(end: Ended) -> None:
@@ -278,9 +278,9 @@ async def fetch(
             else:
                 yield step
 
-    route = place.route_to(client, prefix)
+    route = location.route_to(client, prefix)
     inventory = Inventory(state)
     stored = partial(stored_listing, client, prefix)
-    steps = comparison(route, lambda: inventory.count(place.listing()), stored, delete=True).changes()
+    steps = comparison(route, lambda: inventory.count(location.listing()), stored, delete=True).changes()
     await route.transfer(wanted(steps), ended, progress)
     return Fetched(failures, inventory.missing(), others)

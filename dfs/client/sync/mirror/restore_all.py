@@ -32,8 +32,8 @@ from dfs.client.results import RestoreResult
 from dfs.client.sync.bucket_settings import Stored
 from dfs.client.sync.mirror import exact_settings, past
 from dfs.client.sync.mirror.catalog import Catalog, path_of, title_of
+from dfs.client.sync.mirror.locations import Location, open_location
 from dfs.client.sync.mirror.options import Setup
-from dfs.client.sync.mirror.places import Place, open_place
 from dfs.client.sync.mirror.recover import fetch
 from dfs.client.sync.mirror.restore_users import UserRestore, without_ended_keys
 from dfs.client.sync.mirror.settings import NotApplied, check_exposure
@@ -61,7 +61,7 @@ async def restore_all(
     :param at: take the copy as it was at this time, or in this snapshot.
     """
     setup = setup.with_shared_budget()
-    async with setup.folder_cluster() as client, open_place(setup, copy) as top:
+    async with setup.folder_cluster() as client, open_location(setup, copy) as top:
         state = await top.load() if at is None else (await past.as_of(top, at))[1]
         if state is None:
             raise FileNotFound(f"no mirror has written to {top.title}", "give the target of `dfs mirror run`")
@@ -72,7 +72,9 @@ async def restore_all(
 
 
 class _Restore:
-    def __init__(self, setup: Setup, client: BaseClient, top: Place, state: State, force: bool, at: str | None) -> None:
+    def __init__(
+        self, setup: Setup, client: BaseClient, top: Location, state: State, force: bool, at: str | None
+    ) -> None:
         self._setup = setup
         self._observer = setup.observer
         self._client = client
@@ -191,23 +193,23 @@ class _Restore:
             await self._client.users.set_import_note(subject, "")
             self._unfinished.remove(subject)
 
-    async def _copy_of(self, folder: str) -> tuple[Place, State]:
+    async def _copy_of(self, folder: str) -> tuple[Location, State]:
         """Raises CommandFailed if the target has no usable copy of the bucket."""
-        place = self._top.below(path_of(folder))
+        location = self._top.below(path_of(folder))
         if self._at is not None:
             try:
-                return await past.as_of(place, self._at)
+                return await past.as_of(location, self._at)
             except HistoryGone as error:
                 raise CommandFailed(error.message, error.hint) from None
-        state = await place.load()
+        state = await location.load()
         if state is None or state.folder != folder:
-            hint = f"if {place.title} has files, `dfs sync` fetches them"
+            hint = f"if {location.title} has files, `dfs sync` fetches them"
             raise CommandFailed("the mirror has not copied it, or its record at the target is gone", hint)
-        return place, state
+        return location, state
 
     async def _bring_bucket(self, folder: str) -> None:
         client = self._client
-        place, state = await self._copy_of(folder)
+        location, state = await self._copy_of(folder)
         if not state.settings:  # it was deleted, and the mirror was stopped before the catalog said so
             return
         if folder == self._copy_lies_in:
@@ -232,7 +234,7 @@ class _Restore:
             self._meter.advance(now.done - done)
             done = now.done
 
-        fetched = await fetch(client, place, folder, state, self._force, progress)
+        fetched = await fetch(client, location, folder, state, self._force, progress)
         self._failures += fetched.failures
         self._buckets += bool(folder)
         self._versioned += saved.settings.versioning is not m.Versioning.OFF

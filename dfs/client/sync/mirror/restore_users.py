@@ -51,9 +51,12 @@ class UserRestore:
         names = {each.target.name for each in (await self._client.notify.list()).deliveries} - {""}
         for target in (each for each in self._saved.targets if each.name not in names):
             adding = self._client.notify.add(
-                target.text, command=target.is_command, heartbeat=target.is_heartbeat, name=target.name,
+                target.text,
+                command=target.is_command,
+                heartbeat=target.is_heartbeat,
+                name=target.name,
                 token=target.token.decode(errors="replace"),
-            )  # fmt: skip
+            )
             await self._try(f"the {target.kind} target {target.name}".rstrip(), adding)
 
     async def bring_users(self) -> None:

@@ -35,10 +35,10 @@ from dfs.client.errors import (
 from dfs.client.folders import is_marker
 from dfs.client.many import Ended
 from dfs.client.results import RoundResult
-from dfs.client.sync.compare import BATCH, Change, Entry, Listing, Step, stored_listing
+from dfs.client.sync.compare import BATCH_NAMES, Change, Entry, Listing, Step, stored_listing
 from dfs.client.sync.mirror import census
+from dfs.client.sync.mirror.locations import Location, comparison, stored_entry
 from dfs.client.sync.mirror.options import Setup
-from dfs.client.sync.mirror.places import Place, comparison, stored_entry
 from dfs.client.sync.mirror.state import DELETE, OWN_FILES, State
 from dfs.client.sync.route import RequestFailed
 from dfs.protocol.messages import ChangeKind, Mirror, Moment
@@ -68,17 +68,17 @@ class Round:
     """
 
     def __init__(
-        self, setup: Setup, client: BaseClient, mirror: Mirror, place: Place, state: State, retries: bool
+        self, setup: Setup, client: BaseClient, mirror: Mirror, location: Location, state: State, retries: bool
     ) -> None:
         self._setup = setup
         self._client = client
         self._mirror = mirror
-        self._place = place
+        self._location = location
         self._state = state
         self._folder = mirror.folder
         self._retries = retries
         self._source = client.at(self._moment(mirror.round))
-        self._route = place.route_from(self._source, mirror.folder)
+        self._route = location.route_from(self._source, mirror.folder)
         self._sizes: dict[str, int] = {}  # of the files under way
         self._census = census.Census()
         self._later: dict[str, ChangeKind] | None = None  # the changes after a confirmation that counts
@@ -96,9 +96,17 @@ class Round:
     def result(self, seconds: float) -> RoundResult:
         counts = self.counts
         return RoundResult(
-            self._folder, self._mirror.round_ms, counts["files"], counts["bytes"], counts["deleted"], len(self.owed),
-            self.held, self.is_full, self.is_finished, seconds,
-        )  # fmt: skip
+            self._folder,
+            self._mirror.round_ms,
+            counts["files"],
+            counts["bytes"],
+            counts["deleted"],
+            len(self.owed),
+            self.held,
+            self.is_full,
+            self.is_finished,
+            seconds,
+        )
 
     def _moment(self, stamp: int) -> Moment:
         return Moment(self._folder, stamp, 0, True, 0)
@@ -115,7 +123,7 @@ class Round:
             self.owed.pop(path, None)
         if changes is None or self.is_full:
             listing = partial(stored_listing, self._source, self._folder)
-            copies = comparison(self._route, listing, self._place.listing, False).changes()
+            copies = comparison(self._route, listing, self._location.listing, False).changes()
         else:
             changed = _paths(changes, ChangeKind.PUT)
             copies = self._compared(partial(_sorted, changed | retried.keys()), delete=False)
@@ -191,12 +199,12 @@ class Round:
     def _compared(self, paths: Paths, delete: bool) -> AsyncIterator[Step]:
         """How the sides differ at these paths."""
         source = partial(self._looked_up, paths, partial(stored_entry, self._source, self._folder))
-        target = partial(self._looked_up, paths, self._place.lookup)
+        target = partial(self._looked_up, paths, self._location.lookup)
         return comparison(self._route, source, target, delete).changes()
 
     async def _looked_up(self, paths: Paths, lookup: Lookup) -> Listing:
         turns = Semaphore(2 * self._setup.transfer.at_once)
-        async for batch in _batches(paths(), BATCH):
+        async for batch in _batches(paths(), BATCH_NAMES):
             found = await gather(self._setup.runtime.reactor, (locked(turns, partial(lookup, path)) for path in batch))
             for path, entry in zip(batch, found, strict=True):
                 if entry is not None:
@@ -269,7 +277,7 @@ class Round:
                 self.held = count
             return None if self.held else vanished
         deleted, put = (_paths(self._later, kind) for kind in (ChangeKind.DELETED, ChangeKind.PUT))
-        self._lost = await _count_files(self._looked_up(partial(_sorted, deleted), self._place.lookup))
+        self._lost = await _count_files(self._looked_up(partial(_sorted, deleted), self._location.lookup))
         left = self._census.total() - sum(map(census.is_file, put))  # new files do not make up for lost ones
         if self._lost < (max(MASS_DELETE, left + 1) if left else 1):
             return vanished

@@ -14,8 +14,8 @@ from dfs.client.errors import DFSError, FileNotFound, PermissionDenied, Precondi
 from dfs.client.results import RoundResult
 from dfs.client.sync.mirror import past
 from dfs.client.sync.mirror.descent import check_descent
+from dfs.client.sync.mirror.locations import FolderLocation, Location, open_location
 from dfs.client.sync.mirror.options import MirrorOptions, Setup
-from dfs.client.sync.mirror.places import FolderPlace, Place, open_place
 from dfs.client.sync.mirror.rounds import Round
 from dfs.client.sync.mirror.settings import settings_of
 from dfs.client.sync.mirror.state import State, source_of
@@ -25,20 +25,22 @@ from dfs.protocol.messages import MAX_MIRROR_TEXT, Mirror, MirrorReport, MirrorS
 from dfs.runtime.concurrency import after, at_most, gather, pause
 from dfs.runtime.errors import CommandFailed, UsageError
 
-LONGEST_REST = 3600.0
+MAX_REST = 3600.0
 """Seconds between two rounds, and between two tries of the owed names, at most."""
 
-LONGEST_BACKOFF = 60.0
-WATCH_EVERY = 5.0
+MAX_BACKOFF = 60.0
+WATCH_INTERVAL = 5.0
 """Seconds after which a long round looks whether it may still write.  In a bucket nothing else stops it."""
 
 TAKE_OVER = "choose another target; to overwrite this one, run the command once with --once --take-over"
 
 
-async def check_apart(client: BaseClient, mirror: Mirror, place: Place, observer: SyncObserver) -> tuple[str, str]:
+async def check_apart(
+    client: BaseClient, mirror: Mirror, location: Location, observer: SyncObserver
+) -> tuple[str, str]:
     """The id of the source cluster, and the words that name the target.  Raises UsageError if the sides overlap."""
     cluster = (await client.status()).cluster_id.hex()
-    site = await place.site()
+    site = await location.site()
     if site.cluster == cluster[:16]:
         if mirror.is_whole or site.top_folder == mirror.folder:
             raise UsageError(f"{site.title} lies in the mirrored folder itself", "name the other cluster or service")
@@ -46,13 +48,13 @@ async def check_apart(client: BaseClient, mirror: Mirror, place: Place, observer
     return cluster, site.title
 
 
-def check_owner(state: State, cluster: str, mirror: Mirror, place: Place) -> None:
+def check_owner(state: State, cluster: str, mirror: Mirror, location: Location) -> None:
     """Raises CommandFailed unless this mirror may write to the place.  One that was removed and added again may."""
     if state.is_promoted:
-        raise CommandFailed(f"{place.title} was promoted and is in use, so the mirror leaves it alone", TAKE_OVER)
+        raise CommandFailed(f"{location.title} was promoted and is in use, so the mirror leaves it alone", TAKE_OVER)
     if (state.cluster, state.folder, state.name) != (cluster, mirror.folder, mirror.name):
         whose = "this cluster" if state.cluster == cluster else f"another cluster ({state.cluster})"
-        raise CommandFailed(f"{place.title} holds the mirror {state.name} of {state.folder} in {whose}", TAKE_OVER)
+        raise CommandFailed(f"{location.title} holds the mirror {state.name} of {state.folder} in {whose}", TAKE_OVER)
 
 
 class Runner:
@@ -85,7 +87,7 @@ class Runner:
                 if self._options.once or (isinstance(error, PermissionDenied) and not self._target):
                     raise
                 self._observer.problem(error, "; ".join(filter(None, (error.hint, "the mirror keeps trying"))))
-            self._backoff = min(max(2 * self._backoff, 1.0), LONGEST_BACKOFF)
+            self._backoff = min(max(2 * self._backoff, 1.0), MAX_BACKOFF)
             await pause(self._reactor, self._backoff)
 
     async def _with_source(self, client: BaseClient) -> RoundResult:
@@ -93,23 +95,23 @@ class Runner:
         await client.mirrors.move(mirror, self._number, MirrorStep.REPORT)  # may this user run it?
         self._target = self._target or self._options.target
         try:
-            async with open_place(self._setup, self._options.target) as place:
-                self._cluster, self._target = await check_apart(client, mirror, place, self._observer)
-                return await self._rounds(client, place)
+            async with open_location(self._setup, self._options.target) as location:
+                self._cluster, self._target = await check_apart(client, mirror, location, self._observer)
+                return await self._rounds(client, location)
         except (DFSError, CommandFailed) as error:
             with suppress(DFSError, CommandFailed):  # the source may be what is away
                 if (mirror := (await self._find(client))[0]).runner == self._number or not self._options.once:
                     await self._report(client, mirror, MirrorStep.REPORT, problem=cut_text(error.message))
             raise
 
-    async def _rounds(self, client: BaseClient, place: Place) -> RoundResult:
+    async def _rounds(self, client: BaseClient, location: Location) -> RoundResult:
         while True:
             mirror, is_behind = await self._find(client)
             began = self._reactor.seconds()
             settings = await settings_of(client, mirror.folder)
             if is_behind or settings != self._saved_settings or self._options.once or self._is_due(mirror):
                 is_resumed = bool(mirror.round) and not self._renews
-                done, result = await self._round(client, mirror, place, settings)
+                done, result = await self._round(client, mirror, location, settings)
                 if is_resumed and (await self._find(client))[1]:
                     continue  # its snapshot was old
                 if self._options.once:
@@ -117,7 +119,7 @@ class Runner:
                         raise done.obstacle
                     return result
                 if self._renews:  # the next round does the same work again
-                    await pause(self._reactor, min(2 * (self._reactor.seconds() - began), LONGEST_REST))
+                    await pause(self._reactor, min(2 * (self._reactor.seconds() - began), MAX_REST))
             await pause(self._reactor, self._options.interval)
 
     def _is_due(self, mirror: Mirror) -> bool:
@@ -125,7 +127,7 @@ class Runner:
         now = self._reactor.seconds()
         report = mirror.report
         is_open = mirror.round or mirror.doubted > mirror.position or report.problem or now >= self._unkept_at
-        return bool(is_open or (report.refused and now >= self._retry_at) or now > self._round_at + LONGEST_REST)
+        return bool(is_open or (report.refused and now >= self._retry_at) or now > self._round_at + MAX_REST)
 
     async def _find(self, client: BaseClient) -> tuple[Mirror, bool]:
         """The mirror, and whether the folder has changed.  Raises CommandFailed if this process may not go on."""
@@ -137,22 +139,22 @@ class Runner:
             raise CommandFailed(f"another process has taken over the mirror {found.mirror.name}", "run only one")
         return found.mirror, found.lag_ms is not None
 
-    async def _load(self, mirror: Mirror, place: Place) -> State | None:
+    async def _load(self, mirror: Mirror, location: Location) -> State | None:
         """
         Load the mirror's state from the target.  None if the target has no state, or is taken over.  Raises
         CommandFailed if it is not this mirror's.
         """
         if self._options.take_over and not self._has_begun:
             return None
-        if (state := await place.load()) is not None:
-            check_owner(state, self._cluster, mirror, place)
+        if (state := await location.load()) is not None:
+            check_owner(state, self._cluster, mirror, location)
         return state
 
     async def _round(
-        self, client: BaseClient, mirror: Mirror, place: Place, settings: dict[str, Any]
+        self, client: BaseClient, mirror: Mirror, location: Location, settings: dict[str, Any]
     ) -> tuple[Round, RoundResult]:
-        run_id = await place.run_id()
-        state = await self._load(mirror, place)
+        run_id = await location.run_id()
+        state = await self._load(mirror, location)
         began = self._reactor.seconds()
         if state is not None and not state.source:  # its stamps are all that can tell, and a new snapshot hides that
             await check_descent(client, mirror.name, state)
@@ -160,38 +162,43 @@ class Runner:
         mirror = await self._report(client, mirror, step, problem=mirror.report.problem if self._renews else "")
         self._has_begun, self._renews, retries = True, False, began >= self._retry_at
         try:
-            state = await self._begin_at_target(client, mirror, place, state, settings)
-            epoch = await place.epoch()
+            state = await self._begin_at_target(client, mirror, location, state, settings)
+            epoch = await location.epoch()
             state = evolve(state, position=state.position if state.is_of(epoch) else 0, own_epoch=epoch)
-            work = Round(self._setup, client, mirror, await place.fenced(state), state, retries)
-            await self._watched(work, client, mirror, place)
-            if await place.run_id() != run_id:  # the target may have been put back, and have lost what was copied
-                return await self._round(client, mirror, place, settings)
+            work = Round(self._setup, client, mirror, await location.fenced(state), state, retries)
+            await self._watched(work, client, mirror, location)
+            if await location.run_id() != run_id:  # the target may have been put back, and have lost what was copied
+                return await self._round(client, mirror, location, settings)
             keeps_past = mirror.report.keeps_past
             if work.obstacle is None:
-                version = latest.version if (latest := await self._load(mirror, place)) else ""
-                ended = await self._ending_state(work, mirror, place, settings)
-                await place.save(evolve(ended, own_stamp=await place.own_stamp(), version=version))
-                keeps_past = await self._keep(work, place)
+                version = latest.version if (latest := await self._load(mirror, location)) else ""
+                ended = await self._ending_state(work, mirror, location, settings)
+                await location.save(evolve(ended, own_stamp=await location.own_stamp(), version=version))
+                keeps_past = await self._keep(work, location)
             renews = not work.is_finished
             problem = work.obstacle.message if work.obstacle else ""
             await self._report(
-                client, mirror, MirrorStep.REPORT if renews else MirrorStep.FINISH,
-                problem=cut_text(problem), refused=len(work.owed), held_deletes=work.held, keeps_past=keeps_past,
-            )  # fmt: skip
+                client,
+                mirror,
+                MirrorStep.REPORT if renews else MirrorStep.FINISH,
+                problem=cut_text(problem),
+                refused=len(work.owed),
+                held_deletes=work.held,
+                keeps_past=keeps_past,
+            )
         except (CommandFailed, DFSError) as error:
             with suppress(DFSError):
                 if (await client.mirrors.find(mirror.name)).mirror.runner != self._number:
                     await client.mirrors.move(mirror, self._number, MirrorStep.DOUBT)
             if isinstance(error, PreconditionFailed):
-                await self._load(mirror, place)  # it raises the better sentence if the target was promoted
+                await self._load(mirror, location)  # it raises the better sentence if the target was promoted
             raise
         self._renews = renews
         self._saved_settings = settings
         self._round_at = began
         self._backoff = 0.0
         if retries:
-            self._retry_after = min(max(2 * self._retry_after, self._options.interval), LONGEST_REST) * bool(work.owed)
+            self._retry_after = min(max(2 * self._retry_after, self._options.interval), MAX_REST) * bool(work.owed)
             self._retry_at = self._reactor.seconds() + self._retry_after
         if work.held:
             held = DFSError(f"most of {mirror.folder or '/'} is gone, so the deletes are held back")
@@ -203,12 +210,12 @@ class Runner:
     def _confirmation(self, mirror: Mirror) -> str:
         return f"dfs mirror confirm {mirror.name}"
 
-    async def _ending_state(self, work: Round, mirror: Mirror, place: Place, settings: dict[str, Any]) -> State:
+    async def _ending_state(self, work: Round, mirror: Mirror, location: Location, settings: dict[str, Any]) -> State:
         """The state that a round saves when it has run to its end."""
         return evolve(work.next_state(), settings=settings)
 
     async def _begin_at_target(
-        self, client: BaseClient, mirror: Mirror, place: Place, state: State | None, settings: dict[str, Any]
+        self, client: BaseClient, mirror: Mirror, location: Location, state: State | None, settings: dict[str, Any]
     ) -> State:
         """Before the round writes, the target's state gets a position of the source that covers the round's snapshot.
         Raises CommandFailed if the target may be newer than the source."""
@@ -216,33 +223,35 @@ class Runner:
         if state is None or state.added != mirror.added:
             new = State(self._cluster, mirror.folder, mirror.name, mirror.added, mirror.round, settings=settings)
             new = evolve(new, files=mirror.round_files, source=source, version=state.version if state else "")
-            await past.begin(place)
-            return await place.save(new)
+            await past.begin(location)
+            return await location.save(new)
         if source != state.source:
             state = evolve(state, source=source, ended_ms=state.round_end_ms)
             try:
-                return await place.save(state)
+                return await location.save(state)
             except (PreconditionFailed, Unavailable):
                 raise
             except DFSError:
                 pass  # the target may be full, and only the round's deletes can make room
         return state
 
-    async def _keep(self, work: Round, place: Place) -> bool | None:
+    async def _keep(self, work: Round, location: Location) -> bool | None:
         """Returns whether the target keeps a past.  A round may end just after a snapshot, so one more follows it."""
-        found = await past.keep(place, work.is_finished)
+        found = await past.keep(location, work.is_finished)
         has_changed = work.counts["files"] or work.counts["deleted"]
-        return self._note_past(found, place, bool(has_changed), work.is_full)
+        return self._note_past(found, location, bool(has_changed), work.is_full)
 
-    def _note_past(self, found: past.Past, place: Place, has_changed: bool, is_full: bool) -> bool | None:
+    def _note_past(self, found: past.Past, location: Location, has_changed: bool, is_full: bool) -> bool | None:
         self._unkept_at = self._reactor.seconds() + found.period if found.period and has_changed else inf
         if found.is_kept is False and is_full:
             schedule = "an admin there sets one with `dfs snapshot schedule --after-rounds`"
-            hint = schedule if isinstance(place, FolderPlace) else "turn on the bucket's versioning"
-            self._observer.warn(f"{place.title} keeps no past, so a file that is overwritten is lost there too", hint)
+            hint = schedule if isinstance(location, FolderLocation) else "turn on the bucket's versioning"
+            self._observer.warn(
+                f"{location.title} keeps no past, so a file that is overwritten is lost there too", hint
+            )
         return found.is_kept
 
-    async def _watched(self, work: Round, client: BaseClient, mirror: Mirror, place: Place) -> None:
+    async def _watched(self, work: Round, client: BaseClient, mirror: Mirror, location: Location) -> None:
         """Run the round, unless the mirror is removed or taken over, the target promoted or the source put back."""
         ended: Deferred[None] = Deferred()
 
@@ -252,12 +261,12 @@ class Runner:
 
         async def watch() -> None:
             while True:
-                await at_most(self._reactor, WATCH_EVERY, after(ended))
+                await at_most(self._reactor, WATCH_INTERVAL, after(ended))
                 if ended.called:
                     return
                 with suppress(DFSError):  # the round finds an outage by itself
                     await self._find(client)
-                    await check_descent(client, mirror.name, await self._load(mirror, place))
+                    await check_descent(client, mirror.name, await self._load(mirror, location))
 
         await gather(self._reactor, (copy(), watch()))
 

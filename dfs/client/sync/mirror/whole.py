@@ -28,9 +28,9 @@ from dfs.client.sync.mirror import past
 from dfs.client.sync.mirror.bucket_run import BucketRunner
 from dfs.client.sync.mirror.catalog import Catalog, as_text, owner_of, path_of, title_of
 from dfs.client.sync.mirror.descent import check_descent, lineage_of
+from dfs.client.sync.mirror.locations import Location
 from dfs.client.sync.mirror.options import MirrorOptions, Setup
-from dfs.client.sync.mirror.places import Place
-from dfs.client.sync.mirror.run import LONGEST_REST, Runner, check_owner, cut_text
+from dfs.client.sync.mirror.run import MAX_REST, Runner, check_owner, cut_text
 from dfs.client.sync.mirror.state import State, StateDamaged, source_of
 from dfs.client.sync.options import S3, SCHEME
 from dfs.protocol.lineage import contains
@@ -60,14 +60,14 @@ class MirrorRunner(Runner):
         self._crash: Exception | None = None
         self._may_be_away = False
 
-    async def _rounds(self, client: BaseClient, place: Place) -> RoundResult:
+    async def _rounds(self, client: BaseClient, location: Location) -> RoundResult:
         whole, _ = await self._find(client)
         if not whole.is_whole:
-            return await super()._rounds(client, place)
-        await self._check_target(place)
-        place = evolve(place, setup=place.setup.with_shared_budget())
+            return await super()._rounds(client, location)
+        await self._check_target(location)
+        location = evolve(location, setup=location.setup.with_shared_budget())
         try:
-            result = await self._whole_round(client, whole, place)
+            result = await self._whole_round(client, whole, location)
             if self._options.once:
                 self._observer.round_ended(result)
                 return result
@@ -75,21 +75,21 @@ class MirrorRunner(Runner):
                 await pause(self._reactor, self._options.interval)
                 whole, _ = await self._find(client)
                 page = await client.mirrors.buckets(whole.name)
-                is_time = self._reactor.seconds() >= min(self._round_at + LONGEST_REST, self._unkept_at)
+                is_time = self._reactor.seconds() >= min(self._round_at + MAX_REST, self._unkept_at)
                 if is_time or await self._has_work(client, whole, page):
-                    await self._whole_round(client, whole, place)
+                    await self._whole_round(client, whole, location)
         except Exception:
             await cancel_all(self._reactor, self._running.values())
             raise
 
-    async def _check_target(self, place: Place) -> None:
+    async def _check_target(self, location: Location) -> None:
         """In a dfs cluster the copy needs a bucket of its own.  Only there does that cluster's own mirror know it for
         a copy, and two clusters that back each other up must not copy their copies without end."""
-        site = await place.site()
+        site = await location.site()
         path = under(self._options.target.removeprefix(SCHEME).removeprefix(S3))
         if re.fullmatch("[0-9a-f]{16}", site.cluster) and path != site.top_folder:
             hint = f"name a whole bucket there, such as {SCHEME}backup"
-            raise UsageError(f"{place.title} lies within a bucket, and a copy of all buckets needs its own", hint)
+            raise UsageError(f"{location.title} lies within a bucket, and a copy of all buckets needs its own", hint)
 
     async def _has_work(self, client: BaseClient, whole: Mirror, page: MirrorBucketPage) -> bool:
         is_open = whole.round > 0 or whole.doubted == RESTORED or not page.is_listed
@@ -111,13 +111,13 @@ class MirrorRunner(Runner):
 
     # ---- one round
 
-    async def _whole_round(self, client: BaseClient, whole: Mirror, place: Place) -> RoundResult:
+    async def _whole_round(self, client: BaseClient, whole: Mirror, location: Location) -> RoundResult:
         began = self._reactor.seconds()
         owes_snapshot = began >= self._unkept_at
         self._round_at = began
-        target_run = await place.run_id()
-        found = await self._load_top(whole, place)
-        state, catalog = await self._own_state(client, whole, place, found)
+        target_run = await location.run_id()
+        found = await self._load_top(whole, location)
+        state, catalog = await self._own_state(client, whole, location, found)
         page = await client.mirrors.buckets(whole.name)
 
         is_in_step = state is found and state.position >= page.saved and catalog.target_run == target_run
@@ -132,10 +132,10 @@ class MirrorRunner(Runner):
             while not (page := await client.mirrors.buckets(whole.name)).is_listed:
                 whole = await self._report(client, whole, MirrorStep.BEGIN)
             if state is not found:
-                await past.begin(place)
+                await past.begin(location)
             catalog = await self._with_users(client, evolve(catalog, target_run=target_run))
-            state = await self._copy_buckets(client, place, page, state, catalog, is_saved=state is found)
-            counts = await self._finish(client, whole, place, state, is_in_step)
+            state = await self._copy_buckets(client, location, page, state, catalog, is_saved=state is found)
+            counts = await self._finish(client, whole, location, state, is_in_step)
         except (CommandFailed, DFSError):
             with suppress(DFSError):  # a process that has lost the mirror may have saved older users
                 if (await client.mirrors.find(whole.name)).mirror.runner != self._number:
@@ -150,21 +150,21 @@ class MirrorRunner(Runner):
         return whole.report.target != cut_text(self._target) or (is_fresh and bool(whole.report.problem))
 
     async def _finish(
-        self, client: BaseClient, whole: Mirror, place: Place, state: State, is_in_step: bool
+        self, client: BaseClient, whole: Mirror, location: Location, state: State, is_in_step: bool
     ) -> Counter[str]:
         """Save the catalog and end the round.  Returns the counts of the buckets that have ended."""
         counts = self._counts
         self._counts = Counter()
-        catalog = Catalog.of(state, place.title)
+        catalog = Catalog.of(state, location.title)
         catalog = evolve(catalog, buckets=[each for each in catalog.buckets if each not in self._gone])
         self._gone.clear()
 
-        state = evolve(state, position=whole.round, position_ms=whole.round_ms, own_stamp=await place.own_stamp())
-        await self._save(client, place, evolve(state, own_epoch=await place.epoch()), catalog)
-        if await place.run_id() != catalog.target_run:  # it may have been put back, and have lost what was copied
-            raise Unavailable(f"{place.title} was started again during the round", "run the mirror again")
+        state = evolve(state, position=whole.round, position_ms=whole.round_ms, own_stamp=await location.own_stamp())
+        await self._save(client, location, evolve(state, own_epoch=await location.epoch()), catalog)
+        if await location.run_id() != catalog.target_run:  # it may have been put back, and have lost what was copied
+            raise Unavailable(f"{location.title} was started again during the round", "run the mirror again")
 
-        keeps_past = self._note_past(await past.keep(place, True), place, counts["ended"] > 0, not is_in_step)
+        keeps_past = self._note_past(await past.keep(location, True), location, counts["ended"] > 0, not is_in_step)
         problem = USERS_KEPT if catalog.are_users_inherited else ""
         await self._report(client, whole, MirrorStep.FINISH, problem=problem, keeps_past=keeps_past)
         return counts
@@ -175,23 +175,30 @@ class MirrorRunner(Runner):
         counts = counts or Counter()
         report = whole.report
         return RoundResult(
-            ALL_BUCKETS, time_ms, counts["files"], counts["bytes"], counts["deleted"], report.refused,
-            report.held_deletes, is_full, not (counts["unfinished"] or report.held_deletes),
+            ALL_BUCKETS,
+            time_ms,
+            counts["files"],
+            counts["bytes"],
+            counts["deleted"],
+            report.refused,
+            report.held_deletes,
+            is_full,
+            not (counts["unfinished"] or report.held_deletes),
             self._reactor.seconds() - began,
-        )  # fmt: skip
+        )
 
     # ---- the catalog
 
-    async def _load_top(self, whole: Mirror, place: Place) -> State | None:
+    async def _load_top(self, whole: Mirror, location: Location) -> State | None:
         """The state at the top of the target.  Raises CommandFailed unless it is this mirror's, or is taken over."""
         if self._options.take_over and not self._has_begun:
             with suppress(StateDamaged):
-                return await place.load()
+                return await location.load()
             return None
-        return await self._load(whole, place)
+        return await self._load(whole, location)
 
     async def _own_state(
-        self, client: BaseClient, whole: Mirror, place: Place, found: State | None
+        self, client: BaseClient, whole: Mirror, location: Location, found: State | None
     ) -> tuple[State, Catalog]:
         """The state to go on with, which is ``found`` itself unless the mirror begins anew at this target.  A new one
         inherits the catalog, so the buckets and the users that the source lacks can still be restored."""
@@ -199,12 +206,12 @@ class MirrorRunner(Runner):
         if found is None or found.folder != ALL_BUCKETS:
             return new, Catalog()
 
-        catalog = Catalog.of(found, place.title)
+        catalog = Catalog.of(found, location.title)
         if owner_of(found) != owner_of(new):
             owners = [*catalog.former_owners, owner_of(found)][-MAX_FORMER_OWNERS:]
             return new, evolve(catalog, former_owners=owners, are_users_inherited=True)
 
-        check_owner(found, self._cluster, whole, place)
+        check_owner(found, self._cluster, whole, location)
         served = await check_descent(client, whole.name, found)
         if found.added == whole.added:
             return found, catalog
@@ -222,21 +229,32 @@ class MirrorRunner(Runner):
 
         access = await client.users.whoami()
         return evolve(
-            catalog, users=as_text(data) or catalog.users, digest=sealed.digest.hex(), has_users=sealed.has_users,
-            has_keys=sealed.has_keys, are_users_inherited=False, is_protected=access.protected,
+            catalog,
+            users=as_text(data) or catalog.users,
+            digest=sealed.digest.hex(),
+            has_users=sealed.has_users,
+            has_keys=sealed.has_keys,
+            are_users_inherited=False,
+            is_protected=access.protected,
             is_encrypted=access.at_rest,
-        )  # fmt: skip
+        )
 
-    async def _save(self, client: BaseClient, place: Place, state: State, catalog: Catalog) -> State:
+    async def _save(self, client: BaseClient, location: Location, state: State, catalog: Catalog) -> State:
         """The position of the source is taken last, so it covers all that the catalog says."""
         catalog = evolve(catalog, size=(await client.status()).bytes)
         served = await check_descent(client, state.name, state) if state.source else await lineage_of(client)
-        return await place.save(evolve(state, settings=catalog.document(), source=source_of(served)))
+        return await location.save(evolve(state, settings=catalog.document(), source=source_of(served)))
 
     # ---- the buckets
 
     async def _copy_buckets(
-        self, client: BaseClient, place: Place, page: MirrorBucketPage, state: State, catalog: Catalog, is_saved: bool
+        self,
+        client: BaseClient,
+        location: Location,
+        page: MirrorBucketPage,
+        state: State,
+        catalog: Catalog,
+        is_saved: bool,
     ) -> State:
         """Start the buckets that have work, and wait for them as long as the round may.  The catalog names a bucket
         before anything of it is written.  Returns the state as it is saved."""
@@ -245,19 +263,19 @@ class MirrorRunner(Runner):
             self._gone.difference_update(wanted)
             catalog = evolve(catalog, buckets=sorted({*catalog.buckets, *wanted}))
             if not is_saved or catalog.document() | {"size": 0} != state.settings | {"size": 0}:
-                state = await self._save(client, place, state, catalog)
+                state = await self._save(client, location, state, catalog)
                 is_saved = True
 
             for folder in wanted:
-                if not await self._wait_for_fewer(place, BUCKETS_AT_ONCE, SLOT_TIMEOUT):
+                if not await self._wait_for_fewer(location, BUCKETS_AT_ONCE, SLOT_TIMEOUT):
                     return state
-                self._start(client, place.below(path_of(folder)), folder, catalog)
+                self._start(client, location.below(path_of(folder)), folder, catalog)
             if page.next is None:
-                await self._wait_for_fewer(place, 1, self._options.interval)
+                await self._wait_for_fewer(location, 1, self._options.interval)
                 return state
             page = await client.mirrors.buckets(state.name, page.next)
 
-    async def _wait_for_fewer(self, place: Place, limit: int, timeout: float) -> bool:
+    async def _wait_for_fewer(self, location: Location, limit: int, timeout: float) -> bool:
         """Wait until fewer buckets run.  Returns False after the timeout, which a run with ``once`` does not have."""
         end = self._reactor.seconds() + timeout
         while True:
@@ -265,30 +283,30 @@ class MirrorRunner(Runner):
                 raise self._crash
             if self._may_be_away:
                 self._may_be_away = False
-                await place.load()  # in an outage this raises, so that the other buckets are not tried in vain
+                await location.load()  # in an outage this raises, so that the other buckets are not tried in vain
             if len(self._running) < limit:
                 return True
-            left = LONGEST_REST if self._options.once else end - self._reactor.seconds()
+            left = MAX_REST if self._options.once else end - self._reactor.seconds()
             if left <= 0:
                 return False
             self._one_ended = Deferred()
             await at_most(self._reactor, left, after(self._one_ended))
 
-    def _start(self, client: BaseClient, place: Place, folder: str, catalog: Catalog) -> None:
+    def _start(self, client: BaseClient, location: Location, folder: str, catalog: Catalog) -> None:
         def ended(_: None) -> None:
             del self._running[folder]
             if not self._one_ended.called:
                 self._one_ended.callback(None)
 
-        self._running[folder] = work = Deferred.fromCoroutine(self._run_bucket(client, place, folder, catalog))
+        self._running[folder] = work = Deferred.fromCoroutine(self._run_bucket(client, location, folder, catalog))
         work.addCallback(ended)  # type: ignore[unused-awaitable]
 
-    async def _run_bucket(self, client: BaseClient, place: Place, folder: str, catalog: Catalog) -> None:
+    async def _run_bucket(self, client: BaseClient, location: Location, folder: str, catalog: Catalog) -> None:
         runner = self._runner_of(folder)
         is_finished = False
         is_complete = False
         try:
-            for result in await runner.catch_up(client, place, catalog.former_owners):
+            for result in await runner.catch_up(client, location, catalog.former_owners):
                 self._counts.update(files=result.files, bytes=result.bytes, deleted=result.deleted)
                 is_finished = result.finished
                 is_complete = result.is_complete

@@ -55,7 +55,7 @@ class PureTests(SynchronousTestCase):
 
     def test_part_sizes(self):
         """Parts stay within the limits of S3: at most 10,000, of 5 MiB to 5 GiB."""
-        for size in (s3.PART + 1, s3.PART * 10_000, s3.PART * 10_000 + 1, 5 << 40, (5 << 30) * 10_000):
+        for size in (s3.PART_SIZE + 1, s3.PART_SIZE * 10_000, s3.PART_SIZE * 10_000 + 1, 5 << 40, (5 << 30) * 10_000):
             self.assertTrue(5 * MIB <= s3.part_size(size) <= 5 << 30 and s3.part_size(size) * 10_000 >= size, size)
         self.assertRaises(Refused, s3.part_size, (5 << 30) * 10_000 + 1)
 

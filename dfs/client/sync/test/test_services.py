@@ -87,7 +87,7 @@ class ServiceCase(MirrorCase):
         inline = SimpleNamespace(run=execute, stop=lambda: None)
         self.patch(sides, "PoolThreads", lambda reactor, size: inline)
         self.patch(bucket, "Session", self.session)
-        self.patch(s3, "PART", PART)
+        self.patch(s3, "PART_SIZE", PART)
 
     def session(self, profile):
         session = Session(profile=profile)

@@ -75,7 +75,7 @@ class FakeMinio(Service):
     async def buckets(self):
         return {self.bucket: self.made_ms}
 
-    async def document(self, bucket, query, most, path=""):
+    async def document(self, bucket, query, limit, path=""):
         if path.endswith("info"):
             drives = [{}] * 2 * max(1, self.parity)
             info = {"servers": [{"drives": drives}], "backend": {"standardSCParity": self.parity}}

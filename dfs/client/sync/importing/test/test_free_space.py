@@ -38,7 +38,7 @@ class RoomTests(SynchronousTestCase):
     def test_filled_since_it_was_measured(self):
         """On MinIO's own drives, the smaller of the two figures counts."""
         drives = Drives(((1000 * GIB, 100 * GIB),) * 4, 2, 4)
-        self.assertLess(space(500).beside(drives).room(), 400 * GIB)
+        self.assertLess(space(500).beside(drives).available(), 400 * GIB)
         for unchanged in space(500, "/elsewhere"), space(50):
             self.assertEqual(unchanged.beside(drives), unchanged)
 

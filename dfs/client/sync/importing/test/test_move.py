@@ -21,7 +21,7 @@ from dfs.protocol.values import Properties
 from dfs.runtime.errors import UsageError
 
 
-class Told(ImportRecorder):
+class Observed(ImportRecorder):
     def __init__(self):
         super().__init__()
         self.errors = []
@@ -41,9 +41,9 @@ class MoveCase(GatewayCase):
         self.patch(move, "WAIT_TIMEOUT", 5.0)
 
     def bring(self, move=True, confirm=None, **flags):
-        self.told, self.minio.is_dead = Told(), False
+        self.observed, self.minio.is_dead = Observed(), False
         options = ImportOptions(self.minio.url, (self.minio.bucket,), move=move, **flags)
-        return self.do(run._Import(self.fs, self.minio, options, self.fs._context.runtime, self.told).run(confirm))
+        return self.do(run._Import(self.fs, self.minio, options, self.fs._context.runtime, self.observed).run(confirm))
 
     def stored(self):
         """By key the bodies of the versions in dfs, oldest first."""
@@ -130,7 +130,7 @@ class MoveTests(MoveCase):
         self.fill({"a": [b"1"]})
         self.once("get_bucket_versioning", lambda: self.fill({"a": [b"2"], "later": [b"3"]}))
         self.assertNotIn("not keep", self.question())
-        self.assertIn("dfs lacks 1 version", *self.told.errors)
+        self.assertIn("dfs lacks 1 version", *self.observed.errors)
         self.assertEqual(self.there(), {"a": [b"1", b"2"]})
         self.assertIn("dfs will not keep 1:", self.question())
         self.assertEqual((self.stored(), self.there()), ({"a": [b"2"], "later": [b"3"]}, {}))
@@ -153,12 +153,12 @@ class MoveTests(MoveCase):
         self.fill({"a": [b"1"]})
         self.minio.hook = refuse
         self.bring()
-        self.assertEqual((self.told.errors, self.there()), (["no right to the notifications"], {"a": [b"1"]}))
+        self.assertEqual((self.observed.errors, self.there()), (["no right to the notifications"], {"a": [b"1"]}))
 
     def test_room_that_is_not_sure(self):
         """What is compressed, in a tier or of unknown parity frees nothing, unless the owner has measured it."""
         self.fill({key: [bytes(1000)] for key in "abcde"})
-        self.patch(Space, "room", lambda space, drives=None, freed=0: 6000 + freed)  # for two, with three copies
+        self.patch(Space, "available", lambda space, drives=None, freed=0: 6000 + freed)  # for two, with three copies
         self.bring(dry_run=True)
         for name, value in (
             ("is_compressed", True),
@@ -180,12 +180,12 @@ class MoveTests(MoveCase):
         self.fill({key: [bytes(1000)] for key in "abcde"})
         self.once("get_bucket_versioning", lambda: self.once("get_object", self.kill))
         self.assertRaises(Unavailable, self.bring)
-        self.patch(Space, "room", lambda space, drives=None, freed=0: 6000 + freed)
+        self.patch(Space, "available", lambda space, drives=None, freed=0: 6000 + freed)
         self.bring(dry_run=True)
-        self.assertEqual(self.told.warnings, [])
+        self.assertEqual(self.observed.warnings, [])
         self.minio.is_compressed = True
         self.bring(dry_run=True)
-        self.assertIn("may stop again", *self.told.warnings)
+        self.assertIn("may stop again", *self.observed.warnings)
         self.assertEqual(self.bring().erased, 5)
 
     def test_half_moved_is_private(self):
@@ -252,7 +252,7 @@ class MoveTests(MoveCase):
         self.fill({"changed": [b"1"], "deleted": [b"2"]})
         self.once("list_multipart_uploads", lambda: self.fill({"changed": [b"new"], "deleted": [None]}))
         self.bring()
-        self.assertIn("'changed' was changed", *self.told.errors)
+        self.assertIn("'changed' was changed", *self.observed.errors)
         self.assertEqual(self.there(), {"changed": [b"1", b"new"], "deleted": [b"2", None]})
         self.bring()
         self.assertEqual((self.stored(), self.there()), ({"changed": [b"new"]}, {}))
@@ -265,7 +265,7 @@ class MoveTests(MoveCase):
         self.once("delete_objects", lambda: vars(self.minio.objects["a"][0]).update(body=b"late"))
         self.bring()
         self.assertEqual(self.there(), {"a": [b"1"]})
-        self.assertEqual(self.told.errors, ["the source is still receiving 1 upload"])
+        self.assertEqual(self.observed.errors, ["the source is still receiving 1 upload"])
 
     def test_cached_metrics(self):
         """MinIO's metrics can be ten seconds old, and only newer ones show what was under way when the move began."""
@@ -315,7 +315,7 @@ class MoveTests(MoveCase):
         self.patch(RemoteFile, "read", read)
         for _ in range(2):
             self.bring()
-            self.assertIn("differs from the source", *self.told.errors)
+            self.assertIn("differs from the source", *self.observed.errors)
             self.assertEqual(self.there(), {"a": [b"1"]})
 
     def test_missing_copy(self):
@@ -367,14 +367,14 @@ class MoveTests(MoveCase):
         self.bring(move=False)
         self.s3.put_object(Bucket="old", Key="a", Body=b"2")
         asked = self.question()
-        self.assertEqual((self.told.errors, self.stored(), self.there()), ([], {"a": [b"1", b"2"]}, {}))
+        self.assertEqual((self.observed.errors, self.stored(), self.there()), ([], {"a": [b"1", b"2"]}, {}))
         self.assertIn("erases 1 version", asked)
 
     def test_large_conflict(self):
         """The move does not wait for the room of a name that it will not copy."""
         self.fill({"large": [bytes(5000)], "small": [b"1"]})
         self.do(self.fs.upload(b"ours", "old/large"))
-        self.patch(Space, "room", lambda *_: 1000)
+        self.patch(Space, "available", lambda *_: 1000)
         self.assertEqual((self.bring().erased, list(self.there())), (1, ["large"]))
 
     def test_source_without_versioning(self):
@@ -382,7 +382,7 @@ class MoveTests(MoveCase):
         self.fill({"a": [b"1"]})
         self.minio.put_bucket_versioning = lambda **_: None
         self.bring()
-        self.assertIn("does not turn its versioning on", *self.told.errors)
+        self.assertIn("does not turn its versioning on", *self.observed.errors)
         self.assertEqual((self.there(), self.problems()), ({"a": [b"1"]}, []))
         del self.minio.put_bucket_versioning
         self.minio.versioning = "Enabled"  # by its owner
@@ -414,14 +414,14 @@ class MoveTests(MoveCase):
             options = ImportOptions(self.minio.url, ("old",), move=True)
             self.once("list_multipart_uploads", self.kill)
             with contextlib.suppress(Unavailable):
-                await run._Import(self.fs, self.minio, options, self.fs._context.runtime, Told()).run()
+                await run._Import(self.fs, self.minio, options, self.fs._context.runtime, Observed()).run()
             self.minio.is_dead = False
             return await step(first, batch)
 
         patch = self.patch(move.BucketMove, "_move", overtaken)
         self.bring()
         self.assertEqual((self.stored(), self.there()), ({"a": [b"1", None]},) * 2)
-        self.assertIn("taken over", *self.told.errors)
+        self.assertIn("taken over", *self.observed.errors)
 
     def test_refusals(self):
         """Nothing changes after a no, in a dry run, with less redundancy, or where replicas would follow."""
@@ -446,7 +446,7 @@ class MoveTests(MoveCase):
         self.minio.notifications = [("arn:minio:sqs::app:webhook", created), ("arn:minio:sqs::1:kafka", removed)]
         self.assertIn("notifications of deletes", str(self.assertRaises(UsageError, self.bring)))
         self.bring(move=False)
-        self.assertEqual(sum("notification" in each for each in self.told.omissions), 2)
+        self.assertEqual(sum("notification" in each for each in self.observed.omissions), 2)
         self.assertEqual(self.do(self.fs.notify.rules("old")), ())
         self.do(self.fs.notify.add("http://hook.invalid/", name="app"))
         del self.minio.notifications[1]

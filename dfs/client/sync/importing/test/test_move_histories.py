@@ -89,7 +89,7 @@ class HistoryTests(MoveCase):
         self.minio.on_erase = erased.append
         with contextlib.suppress(Unavailable):
             result = self.bring(confirm=agree, **flags)
-            if flags["move"] and not (self.told.errors or result.differing):
+            if flags["move"] and not (self.observed.errors or result.differing):
                 self.assertEqual(self.there(), {}, self.minio.bucket)
 
         here = self.do(self.identities())
@@ -98,7 +98,7 @@ class HistoryTests(MoveCase):
         self.seen["proven"] += len(erased) - len(lost)
         self.seen["dropped"] += len(lost)
         self.seen["killed"] += self.minio.is_dead
-        self.seen["held back"] += any("dfs lacks" in each for each in self.told.errors)
+        self.seen["held back"] += any("dfs lacks" in each for each in self.observed.errors)
 
     async def identities(self):
         """The original time and the bytes of each version in dfs.  The source gives no two the same time."""

@@ -62,10 +62,10 @@ class PlanTests(SynchronousTestCase):
         for seed in range(500):
             draw = Random(seed)
             theirs, ours = ("".join(draw.sample("abc12" + draw.choice("nm"), draw.randrange(6))) for _ in range(2))
-            for most in (*draw.choices(range(5), k=3), 99):
+            for limit in (*draw.choices(range(5), k=3), 99):
                 found, kept = plan(theirs, ours), set(ours) & set(theirs)
                 here = dict(enumerate(ours, 1))
-                for number, step in enumerate([*found.missing, *found.replaced, *found.gone][:most], 100):
+                for number, step in enumerate([*found.missing, *found.replaced, *found.gone][:limit], 100):
                     if isinstance(step, Version):
                         del here[step.stamp]
                     else:

@@ -33,21 +33,21 @@ class PolicyTests(MoveCase):
             self.assertEqual(self.public_keys(), ["a.txt", "b.jpg"])
             self.minio.documents[resource] = document
             self.bring(move=False)
-            self.assertIn("its policy", *self.told.omissions)
-            self.assertEqual((self.public_keys(), self.told.errors), ([], []))
+            self.assertIn("its policy", *self.observed.omissions)
+            self.assertEqual((self.public_keys(), self.observed.errors), ([], []))
             del self.minio.documents[resource]
 
     def test_policy_by_address(self):
         """The import that brings it names the flag that it needs behind a proxy."""
         self.bring(move=False)
-        self.assertEqual(self.told.warnings, [])
+        self.assertEqual(self.observed.warnings, [])
         local = {"IpAddress": {"aws:sourceip": "192.168.0.0/16"}}
         self.minio.documents["policy"] = policy(statement("GetObject", "old/*", Principal="*", Condition=local))
         self.bring(move=False)
-        (warning,) = self.told.warnings
+        (warning,) = self.observed.warnings
         self.assertIn("--trusted-proxy", warning)
         self.bring(move=False)
-        self.assertEqual(self.told.warnings, [])
+        self.assertEqual(self.observed.warnings, [])
 
     def test_narrowed_behind_a_block(self):
         """Where the imported block refuses a narrower policy, the wider one does not stay."""
@@ -56,7 +56,7 @@ class PolicyTests(MoveCase):
         self.assertEqual(self.public_keys(), ["a.txt", "b.jpg"])
         self.minio.documents["policy"] = readable("a*")
         self.bring(move=False)
-        self.assertIn("public access block", *self.told.errors)
+        self.assertIn("public access block", *self.observed.errors)
         self.assertEqual(self.public_keys(), [])
 
     def test_folder_that_is_public_already(self):
@@ -65,7 +65,7 @@ class PolicyTests(MoveCase):
         self.do(self.fs.users.set_public("old/", Right.READ))
         self.minio.documents["policy"] = readable("*.jpg")
         self.bring(move=False)
-        self.assertIn("more public", *self.told.errors)
+        self.assertIn("more public", *self.observed.errors)
         self.assertEqual(self.stored(), {})
 
 
@@ -86,7 +86,7 @@ class SecondSourceTests(MoveCase):
             self.bring(force=True)
             self.assertEqual(self.ask("GET", "/old/first").status, 403)
             self.assertEqual(self.do(self.fs.folders.expiry("old/")), ())
-            self.assertEqual(sum("moved from another bucket" in each for each in self.told.omissions), 2)
+            self.assertEqual(sum("moved from another bucket" in each for each in self.observed.omissions), 2)
         self.assertEqual((self.stored(), self.there()), ({"first": [b"1"], "second": [b"2"]}, {}))
 
     def test_folder_that_was_made_public(self):
@@ -94,14 +94,14 @@ class SecondSourceTests(MoveCase):
         self.do(self.fs.users.set_public("old/", Right.READ))
         self.bring(force=True)
         self.assertEqual((self.stored(), self.there()), ({"first": [b"1"]}, {"second": [b"2"]}))
-        self.assertIn("more public", *self.told.errors)
+        self.assertIn("more public", *self.observed.errors)
 
     def test_same_name(self):
         """It does not replace a moved object.  Both are kept once the folder is renamed, as the error advises."""
         self.fill({"first": [b"other"]})
         self.bring(force=True)
         self.assertEqual((self.stored(), len(self.there())), ({"first": [b"1"]}, 2))
-        self.assertIn("would replace 1 object", *self.told.errors)
+        self.assertIn("would replace 1 object", *self.observed.errors)
         self.do(self.fs.folders.rename("old", "former"))
         self.bring()
         self.assertEqual((self.stored()["first"], self.do(self.fs.read("former/first"))), ([b"other"], b"1"))
@@ -112,4 +112,4 @@ class SecondSourceTests(MoveCase):
         self.fill({"first": [b"other"]})
         self.bring(force=True, move=False)
         self.assertEqual(self.stored()["first"], [b"1"])
-        self.assertIn("would replace 1 object", *self.told.errors)
+        self.assertIn("would replace 1 object", *self.observed.errors)

@@ -25,8 +25,8 @@ from dfs.client.errors import BadRequest, Fenced, HistoryGone, PermissionDenied,
 from dfs.client.results import Mismatch
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.mirror import past, rounds
-from dfs.client.sync.mirror.places import FolderPlace
-from dfs.client.sync.mirror.run import WATCH_EVERY
+from dfs.client.sync.mirror.locations import FolderLocation
+from dfs.client.sync.mirror.run import WATCH_INTERVAL
 from dfs.client.sync.mirror.state import FENCE, STATE
 from dfs.metaserver.apply.files import feed
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, MirrorStep, Schedule
@@ -433,7 +433,7 @@ class RoundTests(MirrorCase):
         """The last save of a round does not take back a promotion that came just before it."""
         self.round()
         self.put("new")
-        waiting, restore = self.hold(FolderPlace, "save")
+        waiting, restore = self.hold(FolderLocation, "save")
         running = self.begin(RUN)
         self.world.run_until(lambda: waiting)
         restore()
@@ -466,7 +466,7 @@ class RoundTests(MirrorCase):
         self.put(STATE, content=json.dumps(state | {"own_stamp": 0}).encode(), folder="b/")
         self.do(self.fs.delete("b/" + FENCE))
         promoting = self.begin("promote dfs:b")
-        self.world.run(WATCH_EVERY)
+        self.world.run(WATCH_INTERVAL)
         self.assertTrue(json.loads(self.do(self.fs.read("b/" + STATE)))["is_promoted"])
         self.put("late", folder="b/")
         self.assertEqual(self.world.run_until(promoting), 0)

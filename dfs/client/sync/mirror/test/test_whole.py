@@ -24,7 +24,7 @@ from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.mirror.bucket_run import BucketRunner
 from dfs.client.sync.mirror.state import OWN_FILES, STATE
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
-from dfs.client.sync.route import SMALL
+from dfs.client.sync.route import MAX_SMALL_FILE
 from dfs.client.sync.test.test_bucket_settings import SAMPLES
 from dfs.metaserver.tables import unprotected
 from dfs.protocol import messages as m
@@ -204,7 +204,7 @@ class BucketTests(WholeCase):
 
         self.patch(ToCluster, "_copy", counted)
         for folder in ("a/", "b/", "c/"):
-            self.put("large", folder=folder, content=bytes(SMALL + 1))
+            self.put("large", folder=folder, content=bytes(MAX_SMALL_FILE + 1))
         self.patch(transfers, "AT_ONCE", 2)
         self.round()
         self.assertEqual(max(counts), 2)
@@ -614,7 +614,7 @@ class ScaleTests(WholeCase):
         found = self.do(self.fs.mirrors.unprotected())
         self.assertEqual((len(found.buckets), found.is_cut), (m.MAX_UNPROTECTED, True))
 
-        async def record_round(runner, client, place, former_owners):
+        async def record_round(runner, client, location, former_owners):
             mirror = m.Mirror("all", runner._folder, "", 0, 0)
             for step in (m.MirrorStep.BEGIN, m.MirrorStep.FINISH):
                 await client.mirrors.move(mirror, runner._number, step)

@@ -16,7 +16,7 @@ from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.compare import Entry, FlatComparison, Listing, stored_listing
 from dfs.client.sync.exclude import Excludes
 from dfs.client.sync.mirror.descent import lineage_of
-from dfs.client.sync.mirror.options import Setup, check_place, prefix_of
+from dfs.client.sync.mirror.options import Setup, check_location, prefix_of
 from dfs.client.sync.mirror.state import FENCE, OWN_FILES, STATE, State, decode
 from dfs.client.sync.options import S3, SCHEME
 from dfs.client.sync.route import FlatRoute
@@ -61,7 +61,7 @@ async def stored_entry(client: BaseClient, prefix: str, path: str) -> Entry | No
 
 
 @frozen
-class FolderPlace:
+class FolderLocation:
     """A folder of a cluster."""
 
     setup: Setup
@@ -69,7 +69,7 @@ class FolderPlace:
     prefix: str
     title: str
 
-    def below(self, path: str) -> FolderPlace:
+    def below(self, path: str) -> FolderLocation:
         """The place of a folder within this one."""
         return evolve(self, prefix=self.prefix + path, title=self.title + path)
 
@@ -93,12 +93,16 @@ class FolderPlace:
         meanwhile.
         """
         result = await self.client.upload(
-            state.encode(), self.prefix + STATE, replace=not state.version, if_version=int(state.version or 0) or None,
-            replication=self.setup.transfer.replication, properties=Properties(content_type=JSON),
-        )  # fmt: skip
+            state.encode(),
+            self.prefix + STATE,
+            replace=not state.version,
+            if_version=int(state.version or 0) or None,
+            replication=self.setup.transfer.replication,
+            properties=Properties(content_type=JSON),
+        )
         return evolve(state, version=str(result.file_id))
 
-    async def fenced(self, state: State) -> FolderPlace:
+    async def fenced(self, state: State) -> FolderLocation:
         """The same place, but its changes are refused once the fence is deleted.  A missing fence is made only while
         ``state`` is the present one, so never after a promotion.  Raises Fenced."""
         with suppress(FileNotFound):
@@ -127,23 +131,30 @@ class FolderPlace:
     def route_from(self, client: BaseClient, prefix: str, repairs: bool = False) -> FlatRoute:
         use = self.setup
         return ToCluster(
-            client, use.transfer, use.runtime, prefix, self.client, self.prefix, repairs,
-            limit=use.limit, budget=use.route_budget(),
-        )  # fmt: skip
+            client,
+            use.transfer,
+            use.runtime,
+            prefix,
+            self.client,
+            self.prefix,
+            repairs,
+            limit=use.limit,
+            budget=use.route_budget(),
+        )
 
     def route_to(self, client: BaseClient, prefix: str) -> FlatRoute:
-        return FolderPlace(self.setup, client, prefix, "").route_from(self.client, self.prefix)
+        return FolderLocation(self.setup, client, prefix, "").route_from(self.client, self.prefix)
 
 
 @frozen
-class BucketPlace:
-    """The objects of a bucket below a prefix.  It has the calls of FolderPlace."""
+class BucketLocation:
+    """The objects of a bucket below a prefix.  It has the calls of FolderLocation."""
 
     setup: Setup
     bucket: Bucket
     title: str
 
-    def below(self, path: str) -> BucketPlace:
+    def below(self, path: str) -> BucketLocation:
         return evolve(self, bucket=evolve(self.bucket, prefix=self.bucket.prefix + path), title=self.title + path)
 
     def listing(self) -> Listing:
@@ -183,7 +194,7 @@ class BucketPlace:
         etag = await self.bucket.send("put_object", STATE, state.encode(), Headers=headers)
         return evolve(state, version=state.version and etag)
 
-    async def fenced(self, state: State) -> BucketPlace:
+    async def fenced(self, state: State) -> BucketLocation:
         """S3 cannot make the change of one object depend on another, so a bucket has no fence."""
         return self
 
@@ -217,19 +228,19 @@ class BucketPlace:
         return FromMirror(client, use.transfer, use.runtime, prefix, self.bucket, budget=budget, warn=use.observer.warn)
 
 
-Place = FolderPlace | BucketPlace
+Location = FolderLocation | BucketLocation
 
 
 @asynccontextmanager
-async def open_place(setup: Setup, text: str) -> AsyncIterator[Place]:
+async def open_location(setup: Setup, text: str) -> AsyncIterator[Location]:
     """The place that ``text`` names.  Raises CommandFailed, UsageError, Unavailable."""
-    check_place(text)
+    check_location(text)
     if text.startswith(S3):
         async with open_service(setup.transfer, setup.runtime) as service:
             from dfs.client.sync.bucket import Bucket
 
             name, _, key = text.removeprefix(S3).partition("/")
-            yield BucketPlace(setup, Bucket(service, name, under(key)), under(text))
+            yield BucketLocation(setup, Bucket(service, name, under(key)), under(text))
     else:
         async with setup.copy_cluster() as client:
-            yield FolderPlace(setup, client, prefix_of(text), SCHEME + prefix_of(text))
+            yield FolderLocation(setup, client, prefix_of(text), SCHEME + prefix_of(text))
