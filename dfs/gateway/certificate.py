@@ -38,7 +38,7 @@ VALIDITY = datetime.timedelta(days=36500)  # of a self-signed one: clients trust
 TRUSTED, OWN_KEY = "certificate.pem", "certificate.key"
 """In --data: what clients have to trust, and the key of a self-signed certificate."""
 
-KEPT = 8  # certificates of the cluster's authority, for each gateway
+MAX_KEPT_CERTIFICATES = 8  # certificates of the cluster's authority, for each gateway
 CHECK_INTERVAL = 5.0
 SIOCGIFADDR = 0x8915
 
@@ -51,17 +51,17 @@ _log = Logger()
 class Certificate:
     """:ivar context: for the listening port. Each new connection gets the newest certificate.
     :ivar pem: that certificate and its key.
-    :param complaint: what to say if the source gives no usable certificate.
+    :param error_message: what to say if the source gives no usable certificate.
     """
 
-    def __init__(self, source: Source, complaint: str = "") -> None:
+    def __init__(self, source: Source, error_message: str = "") -> None:
         """Load the certificate from ``source``.  Blocks; raises SettingError."""
         self._source = source
-        self._complaint = complaint
+        self._error_message = error_message
         self.pem = source()
         self.context = self._newest = self._load(self.pem)
         self.context.sni_callback = self._choose
-        self._trouble = ""
+        self._last_error = ""
 
     def _choose(self, connection: ssl.SSLObject | ssl.SSLSocket, name: str | None, context: object) -> None:
         connection.context = self._newest
@@ -74,7 +74,7 @@ class Certificate:
             try:
                 context.load_cert_chain(f"/proc/self/fd/{both.fileno()}", password=b"")
             except ssl.SSLError:
-                raise SettingError(self._complaint) from None
+                raise SettingError(self._error_message) from None
         return context
 
     def refresh(self) -> None:
@@ -84,11 +84,11 @@ class Certificate:
                 self._newest = self._load(pem)
                 self.pem = pem
                 _log.info("a new certificate is in use")
-            self._trouble = ""
+            self._last_error = ""
         except SettingError as error:
-            if str(error) != self._trouble:
+            if str(error) != self._last_error:
                 _log.warn("the former certificate stays in use: {error}", error=error)
-            self._trouble = str(error)
+            self._last_error = str(error)
 
     def keep_fresh(self, runtime: Runtime) -> None:
         """Start reloading the certificate periodically."""
@@ -155,7 +155,10 @@ class Issuer:
     def _stored_or_new(self, ring: Ring, now: datetime.datetime) -> tuple[datetime.datetime, bytes]:
         name = hashlib.sha256(ring.cluster + self._gateway.encode()).hexdigest()[:32]
         folder = os.path.join(self._state_folder, "certificates")
-        paths = [os.path.join(folder, f"{name}{f'.{age}' if age else ''}.pem") for age in reversed(range(KEPT))]
+        paths = [
+            os.path.join(folder, f"{name}{f'.{age}' if age else ''}.pem")
+            for age in reversed(range(MAX_KEPT_CERTIFICATES))
+        ]
         for path in paths:
             with suppress(SettingError):
                 pem = _read(path)

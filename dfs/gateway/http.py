@@ -30,7 +30,7 @@ from twisted.logger import Logger
 
 from dfs.codec.record import record
 from dfs.gateway.bodies import BodyReader
-from dfs.gateway.memory import ALLOWANCE, MAX_WINDOW, Memory, Share, busy
+from dfs.gateway.memory import ALLOWANCE, MAX_WINDOW, MemoryBudget, Share, busy
 from dfs.gateway.origin import Origin, Route, origin_of
 from dfs.gateway.wire import CONTINUE, Head, RequestParser, ResponseFramer
 from dfs.gateway.wire import HttpError as HttpError
@@ -42,14 +42,14 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Column
 
-PIECE = 512 << 10  # bytes of one read from a socket, and of one write to TLS
+IO_LENGTH = 512 << 10  # bytes of one read from a socket, and of one write to TLS
 TLS_RECORD = 16 << 10
 HIGH_WATER = MAX_WINDOW  # bytes received and not yet taken at which the sender of a large body is paused
 LOW_WATER = ALLOWANCE // 2  # the same, and the bytes of one read, while the request's share has no window
-IDLE = 60.0  # seconds that a client may take for its headers, or send and take nothing
-STALLED = 10.0  # the same for a client whose request holds memory or a connection that another one needs
-LOOK = 1.0  # seconds between two looks at a client that the gateway waits for
-LINGER = 10.0  # seconds that a refused client may go on sending: closing at once would hide the answer from it
+IDLE_TIMEOUT = 60.0  # seconds that a client may take for its headers, or send and take nothing
+STALL_TIMEOUT = 10.0  # the same for a client whose request holds memory or a connection that another one needs
+POLL_INTERVAL = 1.0  # seconds between two looks at a client that the gateway waits for
+LINGER_TIMEOUT = 10.0  # seconds that a refused client may go on sending: closing at once would hide the answer from it
 
 Write = Callable[..., Awaitable[None]]  # of some pieces of bytes
 T = TypeVar("T")
@@ -150,8 +150,8 @@ def _parameter(text: str) -> tuple[str, str]:
     return unquote_plus(name, errors="strict"), unquote_plus(value, errors="strict")
 
 
-def _refusal(status: int, sentence: object) -> Response:
-    return Response(status, {"Content-Type": "text/plain; charset=utf-8"}, f"{sentence}\n".encode())
+def _refusal(status: int, message: object) -> Response:
+    return Response(status, {"Content-Type": "text/plain; charset=utf-8"}, f"{message}\n".encode())
 
 
 def _unacknowledged(socket: Any) -> int:
@@ -177,11 +177,11 @@ class HttpServer:
         runtime: Runtime,
         respond: Callable[[Request], Awaitable[Response]],
         finished: Callable[[Exchange], None],
-        memory: Memory | None = None,
+        memory: MemoryBudget | None = None,
         proxies: Networks = (),
     ) -> None:
         self.proxies = proxies
-        self.memory = memory or Memory(runtime.reactor)
+        self.memory = memory or MemoryBudget(runtime.reactor)
         self.runtime = runtime
         self.respond = respond
         self.finished = finished
@@ -220,9 +220,9 @@ class HttpServer:
 
     @property
     def is_full(self) -> bool:
-        return self._all_connections.total >= self.most_connections
+        return self._all_connections.total >= self.max_connections
 
-    def make_room(self) -> bool:
+    def admit_connection(self) -> bool:
         """Whether one more connection fits.  At the limit the oldest that is idle, stalled or a guest's is closed."""
         if not self.is_full:
             return True
@@ -232,12 +232,12 @@ class HttpServer:
         return bool(spare)
 
     @property
-    def most_connections(self) -> int:
+    def max_connections(self) -> int:
         return min(self.memory.connections, self.runtime.descriptors // 2)
 
     def admit_guest(self, request: Request) -> bool:
         """Whether this unsigned request may go on.  Guests get half of the connections."""
-        if self._all_guests.total < self.most_connections // 2:
+        if self._all_guests.total < self.max_connections // 2:
             self._guests.add(request.share)
             self._all_guests.set(len(self._guests))
         return request.share in self._guests
@@ -278,8 +278,8 @@ class HttpConnection(protocol.Protocol):
 
     @property
     def is_stalled(self) -> bool:
-        """Whether the gateway has been waiting for this client for STALLED seconds."""
-        return self._waiter is not None and self._deadline - self._reactor.seconds() <= IDLE - STALLED
+        """Whether the gateway has been waiting for this client for STALL_TIMEOUT seconds."""
+        return self._waiter is not None and self._deadline - self._reactor.seconds() <= IDLE_TIMEOUT - STALL_TIMEOUT
 
     def connectionMade(self) -> None:
         hand_over = None if self._stays else self._server.hand_over
@@ -287,7 +287,7 @@ class HttpConnection(protocol.Protocol):
             self.transport.stopReading()
             self.transport.getHandle().close()  # the transport would shut it down, for the other process too
             return
-        if not self._server.make_room():
+        if not self._server.admit_connection():
             self.cut()
             return
         self._server.add(self)
@@ -310,7 +310,7 @@ class HttpConnection(protocol.Protocol):
             (self.transport.pauseProducing if self._paused else self.transport.resumeProducing)()
 
     def _allow(self, high_water: int) -> None:
-        self._high_water, self.transport.bufferSize = high_water, min(high_water, PIECE)
+        self._high_water, self.transport.bufferSize = high_water, min(high_water, IO_LENGTH)
         self._regulate()
 
     def connectionLost(self, reason: object = None) -> None:
@@ -339,7 +339,7 @@ class HttpConnection(protocol.Protocol):
                 self._parser = RequestParser(self._parser.rest)
                 if self._parser.rest:  # pipelined requests must not keep the reactor from others
                     await pause(self._reactor, 0.0)
-            end = self._reactor.seconds() + LINGER
+            end = self._reactor.seconds() + LINGER_TIMEOUT
             while self._parser.in_body:
                 await self._receive(end)
             self.transport.unregisterProducer()
@@ -435,7 +435,7 @@ class HttpConnection(protocol.Protocol):
 
     async def _parsed(self, step: Callable[[], T | None]) -> T:
         """Receive until this step of the parser gives something."""
-        end = self._reactor.seconds() + IDLE
+        end = self._reactor.seconds() + IDLE_TIMEOUT
         while (found := step()) is None:
             self._parser.receive(await self._read(end))
         return found
@@ -505,7 +505,7 @@ class HttpConnection(protocol.Protocol):
     async def _write(self, *pieces: bytes) -> None:
         if self._tls is None:
             return await self._transmit(*pieces)
-        step = PIECE if self.share.held else TLS_RECORD  # TLS keeps a buffer of this size for the connection
+        step = IO_LENGTH if self.share.held else TLS_RECORD  # TLS keeps a buffer of this size for the connection
         for piece in [b"".join(pieces)] if sum(map(len, pieces)) <= step else pieces:
             for start in range(0, len(piece), step):
                 self._tls.write(memoryview(piece)[start : start + step])
@@ -530,18 +530,18 @@ class HttpConnection(protocol.Protocol):
                 self.transport.write(bytes(rest[0][:sent]))
             rest = rest_of(rest, sent)
             if not self._writable:
-                await self._wait_for_room()
+                await self._wait_until_writable()
 
-    async def _wait_for_room(self) -> None:
+    async def _wait_until_writable(self) -> None:
         """Linux reports room only when a third of the socket's buffer is free, which takes a slow reader minutes.  So
         every byte that the client acknowledges counts as progress."""
         socket = self.transport.getHandle()
-        end = self._reactor.seconds() + IDLE
+        end = self._reactor.seconds() + IDLE_TIMEOUT
         queued = _unacknowledged(socket)
         while not self._writable:
             await self._wait(end)
             if not self._writable and (left := _unacknowledged(socket)) < queued:
-                end = self._reactor.seconds() + IDLE
+                end = self._reactor.seconds() + IDLE_TIMEOUT
                 queued = left
 
     # ---- waiting for the client
@@ -552,10 +552,10 @@ class HttpConnection(protocol.Protocol):
         where a silent client holds memory that another request waits for.
         """
         left = end - self._reactor.seconds()
-        is_in_the_way = self.share.is_wanted and left <= IDLE - STALLED
+        is_in_the_way = self.share.is_wanted and left <= IDLE_TIMEOUT - STALL_TIMEOUT
         if self._gone or left <= 0 or is_in_the_way:
             raise ClientGone
-        self._wake_within(left if self.idle_since is not None else min(left, LOOK))
+        self._wake_within(left if self.idle_since is not None else min(left, POLL_INTERVAL))
         self._deadline = end
         self._waiter = Deferred()
         try:

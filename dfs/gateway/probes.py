@@ -17,9 +17,9 @@ STARTED = "/minio/health/live"  # compose files start their applications by it, 
 LIVE = ("/health/live", STARTED)
 READY = ("/health", "/healthz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")
 MAINTENANCE = "/minio/health/cluster", "maintenance=true"  # `mc ready --maintenance`: may a machine be stopped?
-FRESH = 1.0  # seconds for which all callers share one look at the cluster
-WAIT = 3.0
-COUNT_WAIT = 1.5  # for which the leader may hold back its answer while it counts
+CACHE_SECONDS = 1.0  # seconds for which all callers share one look at the cluster
+PROBE_TIMEOUT = 3.0
+COUNT_TIMEOUT = 1.5  # for which the leader may hold back its answer while it counts
 STATUS = {"unavailable": 503, "needed": 412}
 
 
@@ -39,7 +39,7 @@ def _has_content(path: str) -> bool:
         return False
 
 
-class SharedLook:
+class CachedProbe:
     """One look at the cluster, whose word all callers get for a moment.
 
     :param failure: the word if the cluster does not answer.
@@ -48,30 +48,30 @@ class SharedLook:
     def __init__(
         self,
         services: Services,
-        wait: float,
-        judge: Callable[[], Coroutine[Any, Any, str]],
+        timeout: float,
+        probe: Callable[[], Coroutine[Any, Any, str]],
         failure: str = "unavailable",
     ) -> None:
         self._services = services
-        self._wait = wait
-        self._judge = judge
+        self._timeout = timeout
+        self._probe = probe
         self._failure = failure
         self._lock = Lock()
-        self._word = ""
-        self._looked = float("-inf")
+        self._result = ""
+        self._probed_at = float("-inf")
 
-    async def word(self) -> str:
-        await locked(self._lock, self._look)
-        return self._word
+    async def result(self) -> str:
+        await locked(self._lock, self._refresh)
+        return self._result
 
-    async def _look(self) -> None:
+    async def _refresh(self) -> None:
         reactor = self._services.runtime.reactor
-        if reactor.seconds() - self._looked >= FRESH:
+        if reactor.seconds() - self._probed_at >= CACHE_SECONDS:
             try:
-                self._word = await within(self._services, self._wait, self._judge())
+                self._result = await within(self._services, self._timeout, self._probe())
             except DFSError:
-                self._word = self._failure
-            self._looked = reactor.seconds()
+                self._result = self._failure
+            self._probed_at = reactor.seconds()
 
 
 class Probes:
@@ -79,23 +79,25 @@ class Probes:
 
     def __init__(self, services: Services) -> None:
         self._services = services
-        self._ready = SharedLook(services, WAIT, lambda: self._judge(for_maintenance=False))
-        self._maintenance = SharedLook(services, WAIT + COUNT_WAIT, lambda: self._judge(for_maintenance=True))
+        self._ready = CachedProbe(services, PROBE_TIMEOUT, lambda: self._probe(for_maintenance=False))
+        self._maintenance = CachedProbe(
+            services, PROBE_TIMEOUT + COUNT_TIMEOUT, lambda: self._probe(for_maintenance=True)
+        )
 
     async def respond(self, request: Request) -> Response:
-        word = "ok"
+        result = "ok"
         if request.path not in LIVE:
-            word = await (self._maintenance if request.raw_query else self._ready).word()
+            result = await (self._maintenance if request.raw_query else self._ready).result()
         elif request.path == STARTED and not await self._is_prepared():
-            word = "unavailable"
+            result = "unavailable"
         headers = {"Content-Type": "text/plain", "Cache-Control": "no-store"}
-        return Response(STATUS.get(word, 200), headers, f"{word}\n".encode())
+        return Response(STATUS.get(result, 200), headers, f"{result}\n".encode())
 
     async def _is_prepared(self) -> bool:
         path = self._services.config.ready_file
         return not path or await self._services.runtime.threads.run(_has_content, path)
 
-    async def _judge(self, for_maintenance: bool) -> str:
+    async def _probe(self, for_maintenance: bool) -> str:
         if not await self._is_prepared():
             return "unavailable"
         health = await self._services.health(counts=for_maintenance)

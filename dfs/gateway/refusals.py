@@ -25,10 +25,10 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import SettingError
 
 REPORT_AFTER = 1.0  # seconds
-DELAY = 1.0
+PENALTY_SECONDS = 1.0
 FREE_TRIES = 10  # wrong secrets of an address before it is slowed
 FORGET_AFTER = 60.0  # seconds without another one
-FLOOD = 16  # wrong secrets of an address within one DELAY
+MAX_BURST = 16  # wrong secrets of an address within one PENALTY_SECONDS
 MAX_ADDRESSES = 4096
 
 
@@ -61,8 +61,8 @@ class Refusals:
     async def before_secret(self, request: Request, access_key: str) -> None:
         """Await this before a secret is checked."""
         guesser = self._guessers.get(_guesser_of(request, access_key)) if self._guessers else None
-        if guesser and guesser.burst > FLOOD and self._reactor.seconds() < guesser.last + DELAY:
-            await pause(self._reactor, DELAY)
+        if guesser and guesser.burst > MAX_BURST and self._reactor.seconds() < guesser.last + PENALTY_SECONDS:
+            await pause(self._reactor, PENALTY_SECONDS)
 
     async def wrong_secret(self, request: Request, access_key: str, outcome: str) -> None:
         """Await this before the refusal is sent."""
@@ -72,7 +72,9 @@ class Refusals:
         guesser = self._guessers.pop(name, None)
         if guesser is None or now > guesser.last + FORGET_AFTER:
             guesser = _Guesser()
-        if now > guesser.burst_began + DELAY and (guesser.burst <= FLOOD or now > guesser.last + 2 * DELAY):
+        if now > guesser.burst_began + PENALTY_SECONDS and (
+            guesser.burst <= MAX_BURST or now > guesser.last + 2 * PENALTY_SECONDS
+        ):
             guesser.burst = 0
             guesser.burst_began = now
         guesser.count, guesser.burst, guesser.last = guesser.count + 1, guesser.burst + 1, now
@@ -80,7 +82,7 @@ class Refusals:
         if len(self._guessers) > MAX_ADDRESSES:
             del self._guessers[next(iter(self._guessers))]
         if guesser.count > FREE_TRIES:
-            await pause(self._reactor, DELAY)
+            await pause(self._reactor, PENALTY_SECONDS)
 
     def note(self, request: Request, user: str, access_key: str, name: str, outcome: str, reason: str = "") -> None:
         """:param user: "" unless the signature was right."""

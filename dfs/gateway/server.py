@@ -33,7 +33,7 @@ from dfs.runtime.ledger import Ledger
 from dfs.runtime.listening import server_endpoint
 from dfs.runtime.timeout import when
 
-GRACE = 5.0  # seconds that requests under way get at a stop
+STOP_TIMEOUT = 5.0  # seconds that requests under way get at a stop
 _log = Logger()
 
 
@@ -159,7 +159,7 @@ class Gateway(Service):
             await port.stopListening()
         if self._further:
             self._further.stop_taking()
-        end = reactor.seconds() + GRACE
+        end = reactor.seconds() + STOP_TIMEOUT
         while http.in_flight and reactor.seconds() < end:
             await pause(reactor, 0.05)
         if part := self._first or self._further:

@@ -16,7 +16,7 @@ from dfs.disk.errors import DiskError
 from dfs.disk.keys import DiskKeys
 from dfs.disk.real import RealDisk
 from dfs.gateway.http import Exchange, HttpServer
-from dfs.gateway.memory import DEFAULT_MEMORY, Memory
+from dfs.gateway.memory import DEFAULT_MEMORY, MemoryBudget
 from dfs.gateway.refusals import Refusals
 from dfs.gateway.spool import Spool
 from dfs.protocol.errors import DFSError
@@ -26,7 +26,7 @@ from dfs.runtime.address import Networks
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
 
-KEY_CHECK = 1.0  # seconds between two looks at the key file
+KEY_CHECK_INTERVAL = 1.0  # seconds between two looks at the key file
 _log = Logger()
 
 
@@ -90,7 +90,7 @@ class Services:
         self.runtime = runtime
         self.ledger = ledger or Ledger()
         self._spool = Spool(runtime, config.spool, self.ledger)
-        self.memory = Memory(runtime.reactor, config.memory, self.ledger, self._spool)
+        self.memory = MemoryBudget(runtime.reactor, config.memory, self.ledger, self._spool)
         self.refusals = Refusals(runtime.reactor, self.client)
         self.observers: list[Callable[[Exchange], None]] = []
         self.listeners = 0
@@ -145,7 +145,7 @@ class Services:
             self.login = await self.runtime.threads.run(key_login, self.config.key_file)
         except (DFSError, DiskError) as error:
             _log.warn("the former key stays in use: {error}", error=error)
-        self._next_check = now + KEY_CHECK
+        self._next_check = now + KEY_CHECK_INTERVAL
 
     async def close(self) -> None:
         self.refusals.stop()

@@ -33,10 +33,10 @@ from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.ledger import Column, Ledger
 from dfs.runtime.timeout import deadline
 
-MIN_ROOM = 256 << 20  # bytes that a disk must have free above its mark for uploads, to take a new file
+MIN_FREE_SPACE = 256 << 20  # bytes that a disk must have free above its mark for uploads, to take a new file
 LEFT_FREE = 128 << 20  # bytes above that mark that no file grows into, so that other uploads can be stored
 RETRY_AFTER = 10.0  # seconds for which a folder is left alone after a failure
-HANGS_AFTER = 60.0  # seconds that one call may take, with its wait for the folder's thread
+DISK_TIMEOUT = 60.0  # seconds that one call may take, with its wait for the folder's thread
 KEY_LENGTH = 16
 AES_BLOCK = 16
 _log = Logger()
@@ -59,17 +59,17 @@ class _Folder:
         return self.executor.depth if self.executor else 0
 
 
-def _require_room(place: str | int, count: int) -> None:
+def _require_free_space(path_or_descriptor: str | int, count: int) -> None:
     """Raise OSError unless the disk of this path or descriptor takes ``count`` more bytes of uploads.  Blocks."""
-    space = os.statvfs(place)
-    mark = watermarks_of(space.f_blocks * space.f_frsize).uploads
-    if space.f_bavail * space.f_frsize < mark + count:
+    space = os.statvfs(path_or_descriptor)
+    watermark = watermarks_of(space.f_blocks * space.f_frsize).uploads
+    if space.f_bavail * space.f_frsize < watermark + count:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
 
 def _create(folder: str) -> BinaryIO:
     """Open a file without a name.  Blocks; raises OSError."""
-    _require_room(folder, MIN_ROOM)
+    _require_free_space(folder, MIN_FREE_SPACE)
     return tempfile.TemporaryFile(dir=folder, buffering=0)
 
 
@@ -128,7 +128,7 @@ class Spool:
         """Call the function on the folder's thread.  Raises OSError, also if the disk hangs."""
         assert folder.executor is not None
         try:
-            result: T = await deadline(folder.executor.run(function, *arguments), HANGS_AFTER, self._runtime.reactor)
+            result: T = await deadline(folder.executor.run(function, *arguments), DISK_TIMEOUT, self._runtime.reactor)
         except DeadlineExceeded:
             raise TimeoutError(errno.ETIMEDOUT, "the disk does not answer") from None
         return result
@@ -189,7 +189,7 @@ class SpoolFile:
             raise
 
     def _write(self, pieces: Sequence[bytes]) -> None:
-        _require_room(self._file.fileno(), LEFT_FREE + sum(map(len, pieces)))
+        _require_free_space(self._file.fileno(), LEFT_FREE + sum(map(len, pieces)))
         for piece in pieces:
             within = self._length % READ_LENGTH
             assert 0 < len(piece) <= READ_LENGTH - within

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dfs.protocol.messages.metrics import UploadLoad
 from dfs.runtime.ledger import Column, Ledger
 
-LASTING = 5.0  # seconds for which uploads must have waited without a break
+MIN_WAIT_SECONDS = 5.0  # seconds for which uploads must have waited without a break
 REMEMBER_SECONDS = 60.0
 
 
@@ -30,7 +30,7 @@ class UploadWaits:
             self._waiting_since = None
         elif self._waiting_since is None:
             self._waiting_since = now
-        elif now - self._waiting_since >= LASTING:
+        elif now - self._waiting_since >= MIN_WAIT_SECONDS:
             self._reason = self._why()
             self._reason_ends = now + REMEMBER_SECONDS
         reason = self._reason if now < self._reason_ends else ""

@@ -31,8 +31,8 @@ _FIELDS = re.compile(rf"(?:{_NAME}: [^\0\r\n]*\r\n)*")
 class HttpError(Exception):
     """A refusal, answered as plain text."""
 
-    def __init__(self, status: int, sentence: str) -> None:
-        super().__init__(sentence)
+    def __init__(self, status: int, message: str) -> None:
+        super().__init__(message)
         self.status = status
 
 

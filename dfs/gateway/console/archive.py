@@ -35,9 +35,9 @@ from dfs.protocol.messages import FileInfo, Right
 from dfs.runtime.concurrency import gather, pause
 
 MAX_INDEX = 48 << 20  # bytes of memory for one archive: about 50,000 files
-ENTRY = 750  # bytes of memory that one file takes beside its name
-AHEAD = 32  # files that are opened at once
-SMALL = 64 << 10  # bytes up to which a file is also read then
+INDEX_ENTRY_BYTES = 750  # bytes of memory that one file takes beside its name
+READ_AHEAD_FILES = 32  # files that are opened at once
+MAX_READ_AHEAD_FILE = 64 << 10  # bytes up to which a file is also read then
 IN_THREAD = 256 << 10  # bytes from which a checksum is computed outside the reactor
 EARLIEST, LATEST = 315_619_200, (1 << 31) - 1  # the times that a ZIP can hold
 
@@ -143,7 +143,7 @@ async def _contents(call: Call) -> Contents:
         if info.name != folder or info.size:
             names.append(info.name)
             size = size + info.size
-            memory = memory + ENTRY + 4 * len(info.name.encode())
+            memory = memory + INDEX_ENTRY_BYTES + 4 * len(info.name.encode())
         if memory > MAX_INDEX:
             hint = "Choose a smaller folder, or use the command dfs get -r."
             raise HttpError(400, f"More than {len(names):,} files are too many for one ZIP. {hint}")
@@ -169,7 +169,7 @@ async def download(call: Call) -> Response:
 async def _send(call: Call, contents: Contents, send: Write) -> None:
     index = Share(call.services.http.memory)
     index.trust()
-    if not index.for_answer(contents.memory + min(contents.size, AHEAD * SMALL)):
+    if not index.for_answer(contents.memory + min(contents.size, READ_AHEAD_FILES * MAX_READ_AHEAD_FILE)):
         raise busy()
     try:
         await _write_archive(call, contents, Outbox(send))
@@ -183,10 +183,10 @@ async def _write_archive(call: Call, contents: Contents, outbox: Outbox) -> None
     paths = await runtime.threads.run(unique_paths, [name.removeprefix(folder) for name in contents.names])
     archive = ZipFile(cast(IO[bytes], outbox), "w")
     try:
-        for start in range(0, len(paths), AHEAD):
-            names = contents.names[start : start + AHEAD]
+        for start in range(0, len(paths), READ_AHEAD_FILES):
+            names = contents.names[start : start + READ_AHEAD_FILES]
             opened = await gather(runtime.reactor, (_open(contents.fs, name) for name in names))
-            for path, (file, content) in zip(paths[start : start + AHEAD], opened, strict=True):
+            for path, (file, content) in zip(paths[start : start + READ_AHEAD_FILES], opened, strict=True):
                 path += "_" if path.endswith("/") and not is_marker(file.info) else ""  # it has bytes, so it is a file
                 with archive.open(header_of(path, file.info), "w") as entry:
                     if content is None:
@@ -202,7 +202,7 @@ async def _write_archive(call: Call, contents: Contents, outbox: Outbox) -> None
 async def _open(fs: Client, name: str) -> tuple[RemoteFile, bytes | None]:
     """A file, with its bytes if it is small.  Small reads that run at the same time share their requests."""
     file = await fs.open(name)
-    return file, await file.read_range() if file.size <= SMALL else None
+    return file, await file.read_range() if file.size <= MAX_READ_AHEAD_FILE else None
 
 
 async def _stream_file(call: Call, file: RemoteFile, entry: IO[bytes], outbox: Outbox) -> None:

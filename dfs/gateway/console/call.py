@@ -96,7 +96,7 @@ def versions_in(call: Call) -> list[tuple[str, int]]:
     return [(name, int(version)) for name, version in files]
 
 
-def sentence_of(error: Exception) -> str:
+def message_of(error: Exception) -> str:
     """What the page shows of an error."""
     text = str(error)
     if isinstance(error, DFSError):

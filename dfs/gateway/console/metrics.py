@@ -32,8 +32,8 @@ from dfs.runtime.ticker import Ticker
 
 IDLE_TICKS = round(IDLE_REPORT_INTERVAL / REPORT_INTERVAL)
 SPACE_INTERVAL = 60.0  # seconds between two looks whether this hour has its sample
-SPACE_WAIT = 5.0  # seconds; the reports wait meanwhile, and must not seem to have stopped
-FAREWELL = 1.0  # seconds that a stop waits for the leader
+SPACE_TIMEOUT = 5.0  # seconds; the reports wait meanwhile, and must not seem to have stopped
+STOP_TIMEOUT = 1.0  # seconds that a stop waits for the leader
 _log = Logger()
 
 
@@ -72,7 +72,7 @@ class Reporter:
         if self._reporting is not None:
             self._reporting.cancel()
             with suppress(DFSError):
-                await within(self._services, FAREWELL, self._report(stopping=True))
+                await within(self._services, STOP_TIMEOUT, self._report(stopping=True))
 
     def _count(self, exchange: Exchange) -> None:
         if self._latest is not None:
@@ -108,7 +108,7 @@ class Reporter:
             monitor = (await self._services.client()).monitor
             await monitor.report(report)
             if not stopping:
-                await within(self._services, SPACE_WAIT, self._record_space(monitor))
+                await within(self._services, SPACE_TIMEOUT, self._record_space(monitor))
         except (DFSError, CancelledError):  # the counters go on, and the next report has them
             self._wake()
 

@@ -17,7 +17,7 @@ from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.errors import DFSError, FileExists, FileNotFound, HistoryGone, PreconditionFailed
 from dfs.client.undo import Difference
-from dfs.gateway.console.call import Call, Document, argument, selection, sentence_of
+from dfs.gateway.console.call import Call, Document, argument, message_of, selection
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import Right, Snapshot
 from dfs.protocol.messages.folders import top_folder
@@ -28,8 +28,8 @@ from dfs.runtime.timeout import deadline
 
 MAX_CHANGES = 20_000  # that one restore makes; they are held in memory
 MAX_FAILURES = 20  # that are shown by name
-PREVIEWED = 200  # names
-COMPARE_WAIT = 30.0  # seconds
+MAX_PREVIEWED = 200  # names
+COMPARE_TIMEOUT = 30.0  # seconds
 TOO_LARGE = "Choose a smaller folder, or use the command dfs undo."
 
 
@@ -116,16 +116,16 @@ async def compare(call: Call) -> Document:
     seen = await _present(call)
     comparing = Deferred.fromCoroutine(_collect(call, seen))
     try:
-        found = await deadline(comparing, COMPARE_WAIT, call.services.runtime.reactor)
+        found = await deadline(comparing, COMPARE_TIMEOUT, call.services.runtime.reactor)
     except DeadlineExceeded:
-        raise HttpError(503, f"The comparison took more than {COMPARE_WAIT:g} seconds. {TOO_LARGE}") from None
+        raise HttpError(503, f"The comparison took more than {COMPARE_TIMEOUT:g} seconds. {TOO_LARGE}") from None
     entries: dict[str, Counter[str]] = {}
     for each in found:
         if each.before:
             entry = folder + "".join(each.name.removeprefix(folder).partition("/")[:2])
             entries.setdefault(entry, Counter())[each.kind.value] += 1
     user = await principal_of(call.fs.users)
-    first = sorted(found, key=lambda each: each.before is None)[:PREVIEWED]
+    first = sorted(found, key=lambda each: each.before is None)[:MAX_PREVIEWED]
     return {
         "seen": seen,
         "entries": entries,
@@ -186,4 +186,4 @@ def _failure(difference: Difference, error: DFSError) -> Document:
         return {"name": difference.name, "reason": "It has changed meanwhile, and was left as it is."}
     if isinstance(error, FileNotFound):
         return {"name": difference.name, "reason": "It is no longer there."}
-    return {"name": difference.name, "reason": sentence_of(error)}
+    return {"name": difference.name, "reason": message_of(error)}

@@ -19,7 +19,7 @@ from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
 from dfs.client.errors import DFSError, FileExists, HistoryGone, Unavailable
 from dfs.client.health import Health, ProblemKind
 from dfs.gateway.console import access, archive, details, files, past, settings, sign_on, trash
-from dfs.gateway.console.call import Call, Document, argument, endpoint, read_json, sentence_of, within
+from dfs.gateway.console.call import Call, Document, argument, endpoint, message_of, read_json, within
 from dfs.gateway.console.cluster import growth, health, notifications
 from dfs.gateway.console.sessions import Sessions, Signer, header_token
 from dfs.gateway.console.tokens import Token
@@ -37,8 +37,8 @@ PAGES = "/_console/"
 API = "/_console/api/"
 SHARE = "/_share/"
 CALLBACK = "/_console/sso/"  # and the provider's name, so that no provider can answer for another
-READ_WAIT = 10.0
-SCRAPE_WAIT = 6.0  # Prometheus gives up after 10 s
+READ_TIMEOUT = 10.0
+SCRAPE_TIMEOUT = 6.0  # Prometheus gives up after 10 s
 NAMING = (ProblemKind.MIRROR, ProblemKind.EVENTS_LOST, ProblemKind.OTHER)  # their subjects may tell of a folder
 TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
 HEADERS = {
@@ -143,7 +143,7 @@ def _refusal(error: Exception, advice: str = "") -> Response:
     if isinstance(error, DFSError):
         status = STATUSES.get(type(error)) or translate(error).status
     headers = {"Content-Type": "text/plain; charset=utf-8", **HEADERS}
-    message = sentence_of(error)
+    message = message_of(error)
     if advice and isinstance(error, DFSError) and status == 403:
         message += f" Also, {advice}."
     return Response(status, headers, f"{message}\n".encode())
@@ -214,10 +214,10 @@ class Console:
             raise HttpError(404, "The gateway does not know this call. Reload the page.")
         request.exchange.operation = COUNTED.get(route, "")
         arguments = await read_json(request) if request.method == "POST" else request.query
-        own = await within(self._services, READ_WAIT, self._services.client())
+        own = await within(self._services, READ_TIMEOUT, self._services.client())
         fs = own.acting_as(signer.access_key, facts_of(request))
         work = CALLS[route](Call(self._services, request, signer.access_key, fs, arguments))
-        answer = await (within(self._services, READ_WAIT, work) if request.method == "GET" else work)
+        answer = await (within(self._services, READ_TIMEOUT, work) if request.method == "GET" else work)
         return answer if isinstance(answer, Response) else _json(answer)
 
     async def _login(self, request: Request) -> Response:
@@ -258,7 +258,7 @@ class Console:
         try:
             signer = await self._by_typed(request, "", line.strip())
             request.share.trust()
-            snapshot = await within(self._services, SCRAPE_WAIT, self._snapshot(signer.user))
+            snapshot = await within(self._services, SCRAPE_TIMEOUT, self._snapshot(signer.user))
         except Unavailable:
             snapshot = None
         text = await self._services.runtime.threads.run(exposition, snapshot)

@@ -27,7 +27,7 @@ from dfs.runtime.settings import pasted
 
 MAX_REMEMBERED = 1024  # keys
 MAX_TICKETS = 32  # of one user that were used and have not ended
-WAIT = 3.0  # seconds until the cluster counts as away
+CLUSTER_TIMEOUT = 3.0  # seconds until the cluster counts as away
 WRONG_KEY = "This key is wrong, or was revoked."
 FOR_ADMINS = " Admins can sign in only at a gateway that runs as an admin."
 ENDED = {
@@ -79,7 +79,7 @@ class Sessions:
         if access_key == login.access_key_id and login.user == ADMIN.name:
             known = Signer(Principal(ADMIN), access_key, day, login.signing_key(day, *SCOPE))
         try:
-            signer = await within(self._services, WAIT if known else 3 * WAIT, ask())
+            signer = await within(self._services, CLUSTER_TIMEOUT if known else 3 * CLUSTER_TIMEOUT, ask())
         except (PermissionDenied, BadRequest):
             self._seen.pop((access_key, day), None)
             return None
@@ -138,7 +138,7 @@ class Sessions:
 
         day = day_of(self._now())
         with suppress(PermissionDenied):
-            given, key = await within(self._services, 3 * WAIT, ask())
+            given, key = await within(self._services, 3 * CLUSTER_TIMEOUT, ask())
             is_right = any(hmac.compare_digest(key, signing_key(each, day, *SCOPE)) for each in readings)
             if is_right and (signer := await self._signer(given, day)):
                 return signer

@@ -359,8 +359,8 @@ async def public(call: Call) -> Document:
 async def set_public(call: Call) -> Document | None:
     """Make a prefix public, as `dfs public --allow` does.  No rights makes it private."""
     prefix = call.text("prefix")
-    words = call.text("rights")
-    rights = parse_rule(f":{words}").rights if words else 0
+    text = call.text("rights")
+    rights = parse_rule(f":{text}").rights if text else 0
     if rights & (Right.WRITE | Right.DELETE) and not _is_confirmed(call):
         return {"ask": "Anyone who reaches the gateway can then change files here and fill the disks. Set a quota too."}
     await call.fs.users.set_public(prefix, rights)

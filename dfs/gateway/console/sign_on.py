@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from attrs import asdict, evolve
 
 from dfs.client.errors import PermissionDenied
-from dfs.gateway.console.call import Call, Document, argument, sentence_of, within
+from dfs.gateway.console.call import Call, Document, argument, message_of, within
 from dfs.gateway.http import HttpError, parse_query
 from dfs.gateway.services import Services
 from dfs.gateway.sso import flows
@@ -16,7 +16,7 @@ from dfs.gateway.sso.directory import Directory
 from dfs.protocol import messages as m
 from dfs.protocol.security.logins import Login
 
-WAIT = 3.0  # seconds; the page offers keys alone if the cluster does not answer
+PROVIDERS_TIMEOUT = 3.0  # seconds; the page offers keys alone if the cluster does not answer
 
 
 class SignOn:
@@ -36,7 +36,7 @@ class SignOn:
         }
 
     async def _providers(self, given: object) -> Document:
-        issuers = await within(self._services, WAIT, self._directory.issuers())
+        issuers = await within(self._services, PROVIDERS_TIMEOUT, self._directory.issuers())
         return {"providers": [name for name, each in issuers.items() if each.provider.endpoints.authorization]}
 
     async def _begin(self, given: object) -> Document:
@@ -103,4 +103,4 @@ def _own_hints() -> Iterator[None]:
     try:
         yield
     except PermissionDenied as error:
-        raise HttpError(403, sentence_of(ValueError("; ".join(filter(None, (error.message, error.hint)))))) from None
+        raise HttpError(403, message_of(ValueError("; ".join(filter(None, (error.message, error.hint)))))) from None

@@ -33,7 +33,7 @@ MAX_VERSIONS = 20_000  # the same
 MAX_ROWS = 500
 MAX_RECENT = 5  # changes that are offered as moments
 DELETION_GAP_MS = 30_000  # a longer pause ends the deletion of a folder
-LONGEST_DELETION_MS = 86_400_000  # how far a restore looks beyond the times that it is given
+MAX_DELETION_MS = 86_400_000  # how far a restore looks beyond the times that it is given
 CHANGE_GAP_MS = 3_000  # a longer pause ends a change that is offered as a moment
 
 
@@ -81,12 +81,12 @@ class _Search:
         """
         found: list[Gone] = []
         if not after:
-            looked = 0
+            inspected = 0
             async for each in self._in_trash("", TrashOrder.NEWEST):
-                if len(found) == MAX_FILES or looked == MAX_TRASHED:
+                if len(found) == MAX_FILES or inspected == MAX_TRASHED:
                     self.is_cut = True
                     break
-                looked += 1
+                inspected += 1
                 if each.info.name.startswith(self._folder) and text in each.info.name.casefold():
                     found.append(each)
         hidden = [each async for each in self._behind_markers(after, MAX_VERSIONS) if text in each.info.name.casefold()]
@@ -220,7 +220,7 @@ async def _whole_deletion(search: _Search, first: int, last: int) -> tuple[int, 
     """The times between which the deletion took place.  A search that stopped early has seen only a part of it."""
     spans: dict[int, tuple[int, int]] = {}  # no pause within one of them ends a deletion
     async for each in search.all():
-        if 0 < max(first - each.at_ms, each.at_ms - last) <= LONGEST_DELETION_MS:
+        if 0 < max(first - each.at_ms, each.at_ms - last) <= MAX_DELETION_MS:
             begin, end = spans.get(slot := each.at_ms // DELETION_GAP_MS, (each.at_ms, each.at_ms))
             spans[slot] = min(begin, each.at_ms), max(end, each.at_ms)
     for begin, end in sorted(spans.values()):
@@ -293,8 +293,8 @@ async def retention(call: Call) -> Document:
     """How long the trash keeps files, how many more it takes if it has a limit, and why it may not keep them."""
     overview = await call.fs.monitor.overview()
     trash = overview.trash
-    room = None if trash.limit is None else max(0, trash.limit - trash.files)
-    return {"keep_ms": overview.keep_ms, "room": room, "warning": sentence_of(trash_warning(trash))}
+    files_left = None if trash.limit is None else max(0, trash.limit - trash.files)
+    return {"keep_ms": overview.keep_ms, "room": files_left, "warning": sentence_of(trash_warning(trash))}
 
 
 async def timeline(call: Call) -> Document:

@@ -27,8 +27,8 @@ NO_GROUP = "XMinioAdminNoSuchGroup"
 class AdminError(S3Error):
     """An error with one of MinIO's admin codes, which `mc` and other tools act on."""
 
-    def __init__(self, status: int, code: str, sentence: str) -> None:
-        super().__init__(code, sentence)
+    def __init__(self, status: int, code: str, message: str) -> None:
+        super().__init__(code, message)
         self.status = status
 
 

@@ -9,7 +9,7 @@ from dfs.client.health import Health
 from dfs.gateway.console.call import within
 from dfs.gateway.http import Request, Response
 from dfs.gateway.minio.cluster import is_online
-from dfs.gateway.probes import COUNT_WAIT, WAIT, SharedLook
+from dfs.gateway.probes import COUNT_TIMEOUT, PROBE_TIMEOUT, CachedProbe
 from dfs.gateway.services import Services
 from dfs.protocol.errors import DFSError, PermissionDenied
 
@@ -56,7 +56,7 @@ def _decoded(part: str) -> bytes:
 class Metrics:
     def __init__(self, services: Services) -> None:
         self._services = services
-        self._look = SharedLook(services, WAIT + COUNT_WAIT, self._measure, _page({"health_status": 0}))
+        self._probe = CachedProbe(services, PROBE_TIMEOUT + COUNT_TIMEOUT, self._measure, _page({"health_status": 0}))
 
     async def _measure(self) -> str:
         return _page(figures(await self._services.health(counts=False)))
@@ -66,13 +66,13 @@ class Metrics:
         text = ""
         try:
             is_public = self._services.config.has_public_metrics
-            if not (is_public or await within(self._services, WAIT, self._is_allowed(request))):
+            if not (is_public or await within(self._services, PROBE_TIMEOUT, self._is_allowed(request))):
                 status = 403
                 text = f"{NO_TOKEN}\n"
         except DFSError:  # no token can be checked, and that the cluster is down is no secret
             text = _page({"health_status": 0})
         headers = {"Content-Type": "text/plain; version=0.0.4; charset=utf-8", "Cache-Control": "no-store"}
-        return Response(status, headers, (text or await self._look.word()).encode())
+        return Response(status, headers, (text or await self._probe.result()).encode())
 
     async def _is_allowed(self, request: Request) -> bool:
         """The token is a JWT that is signed with the secret of an access key, so the cluster compares."""

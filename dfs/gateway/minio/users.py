@@ -20,8 +20,8 @@ def _described(account: Account) -> dict[str, object]:
 def _other(call: AdminCall) -> str:
     """The user whom the request names.  As at MinIO, it may be neither root nor whoever asks."""
     if (name := call.parameter("accessKey")) in (ADMIN.name, call.user, call.access_key):
-        sentence = f"{name} is the cluster's admin or your own user; choose another name, or use `dfs user`"
-        raise AdminError(403, "XMinioIAMActionNotAllowed", sentence)
+        message = f"{name} is the cluster's admin or your own user; choose another name, or use `dfs user`"
+        raise AdminError(403, "XMinioIAMActionNotAllowed", message)
     return name
 
 

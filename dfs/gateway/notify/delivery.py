@@ -26,7 +26,7 @@ from dfs.client.events.sender import Posted
 from dfs.gateway.notify.notices import Notice
 from dfs.protocol.messages import NotifyTarget
 
-TIMEOUT = 10.0
+DELIVERY_TIMEOUT = 10.0
 MAX_ANSWER = 64 << 10  # bytes of an answer that are read to keep the connection
 BLAMING_THE_EVENT = (400, 409, 413, 422)  # other statuses are about the address, the token or the receiver
 DISCORD_LENGTH = 2000  # characters; Discord refuses more
@@ -141,7 +141,7 @@ class Webhook:
         if self._connection.sock is None:
             self._connection.connect()
         connection = self._connection.sock
-        end = time.monotonic() + TIMEOUT
+        end = time.monotonic() + DELIVERY_TIMEOUT
         connection.sendall(b"POST %s HTTP/1.1\r\n%s%d\r\n\r\n%s" % (path.encode(), self._head, len(body), body))
         if _is_whole_success(received := connection.recv(MAX_ANSWER)):
             return None
@@ -217,7 +217,7 @@ def _failure(send: Callable[[], str]) -> str:
     try:
         return send()
     except (TimeoutError, subprocess.TimeoutExpired):
-        return f"it did not answer within {TIMEOUT:g} s"
+        return f"it did not answer within {DELIVERY_TIMEOUT:g} s"
     except (OSError, HTTPException, ValueError) as error:
         return getattr(error, "strerror", None) or f"{type(error).__name__}: {error}"
 
@@ -230,7 +230,7 @@ def _prepare(url: SplitResult) -> tuple[HTTPConnection, str, dict[str, str]]:
         credentials = f"{unquote(url.username)}:{unquote(url.password or '')}"
         headers["Authorization"] = f"Basic {base64.b64encode(credentials.encode()).decode()}"
     kind = HTTPSConnection if url.scheme == "https" else HTTPConnection
-    return kind(url.netloc.rpartition("@")[2], timeout=TIMEOUT), path, headers
+    return kind(url.netloc.rpartition("@")[2], timeout=DELIVERY_TIMEOUT), path, headers
 
 
 def _request(address: str, body: dict[str, Any] | None) -> str:
@@ -279,12 +279,12 @@ def _run(command: str, body: dict[str, str]) -> str:
         ) as process,
     ):
         try:
-            process.communicate(f"{body['message']}\n".encode(), TIMEOUT)
+            process.communicate(f"{body['message']}\n".encode(), DELIVERY_TIMEOUT)
         except subprocess.TimeoutExpired:
             os.killpg(process.pid, signal.SIGKILL)
             raise
         if not process.returncode:
             return ""
         output.seek(0)
-        said = " ".join(output.read(200).decode(errors="replace").split())
-        return f"it exited with {process.returncode}" + (said and f": {said}")
+        printed = " ".join(output.read(200).decode(errors="replace").split())
+        return f"it exited with {process.returncode}" + (printed and f": {printed}")

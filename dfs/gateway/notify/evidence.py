@@ -70,7 +70,7 @@ class Evidence:
                 working = sum(disk.is_working for disk in layout.disks)
                 return health.room is not None and working >= min(health.room.quorum, len(layout.disks))
             case ProblemKind.FULL:
-                return _has_room(health, problem)
+                return _has_free_space(health, problem)
             case ProblemKind.TRASH:
                 return health.trash is not None
             case ProblemKind.HEALING | ProblemKind.CONVERSION:
@@ -112,6 +112,6 @@ def _server_answers(health: Health, name: str) -> bool:
     return _any_is_sound(disks) and all(member.is_up for member in members)
 
 
-def _has_room(health: Health, problem: Absent) -> bool:
+def _has_free_space(health: Health, problem: Absent) -> bool:
     disks = (disk for disk in health.layout.disks if problem.disks is None or disk.name in problem.disks)
     return health.can_upload is not False and all(map(_is_sound, disks))

@@ -9,9 +9,9 @@ from attrs import define, frozen
 from dfs.client.health import Problem, ProblemKind, Tone
 from dfs.gateway.notify.evidence import Absent, Evidence
 
-SETTLE = 10.0
+SETTLE_SECONDS = 10.0
 """Seconds for which a problem or its end must last before that is told.  An election or a restart is shorter."""
-CALM = 3600.0
+RENOTIFY_AFTER = 3600.0
 """Seconds for which a problem must be milder before it is told again that it got worse."""
 
 OUTAGE = ProblemKind.NO_LEADER
@@ -51,19 +51,19 @@ class _Absence:
     def is_settled(self, has_ended: bool, now: float) -> bool:
         """Returns whether the all-clear is due."""
         self.ended = None if not has_ended else now if self.ended is None else self.ended
-        return self.ended is not None and now - self.ended >= SETTLE
+        return self.ended is not None and now - self.ended >= SETTLE_SECONDS
 
 
 @define
 class _Watched:
-    """:ivar told: the problem as it was told.
+    """:ivar reported: the problem as it was told.
     :ivar news_since: since when there is something to tell of it.
     :ivar worse_is_news: when it will be news that the problem is grave, as when nearly full disks refuse uploads.
     """
 
     latest: Problem
     absence: _Absence
-    told: Problem | None = None
+    reported: Problem | None = None
     news_since: float | None = None
     worse_is_news: float = 0.0
 
@@ -71,16 +71,16 @@ class _Watched:
         """Record that the problem is present.  Returns whether a notice is due now."""
         self.latest, self.absence = problem, _Absence()
         is_grave = problem.tone is Tone.MISSING
-        if self.told is not None and not (is_grave and now >= self.worse_is_news):
+        if self.reported is not None and not (is_grave and now >= self.worse_is_news):
             self.news_since = None
         elif self.news_since is None:
             self.news_since = now
-        is_due = self.news_since is not None and now - self.news_since >= SETTLE
+        is_due = self.news_since is not None and now - self.news_since >= SETTLE_SECONDS
         if is_due:
-            self.told = problem
+            self.reported = problem
             self.news_since = None
         if is_grave and self.news_since is None:
-            self.worse_is_news = now + CALM
+            self.worse_is_news = now + RENOTIFY_AFTER
         return is_due
 
 
@@ -97,18 +97,18 @@ class Problems:
 
     def owed(self) -> list[Notice]:
         """The all-clears of all that was told and has not ended."""
-        return [*self._inherited, *(_ended(each.told) for each in self._watched.values() if each.told)]
+        return [*self._inherited, *(_ended(each.reported) for each in self._watched.values() if each.reported)]
 
-    def told(self) -> list[Notice]:
+    def reported(self) -> list[Notice]:
         """What a target that is new must hear."""
-        return [_began(each.latest) for each in self._watched.values() if each.told]
+        return [_began(each.latest) for each in self._watched.values() if each.reported]
 
     def keep_only_outage(self) -> None:
         """Forget the other problems, because another gateway tells them now."""
         self._watched = {key: each for key, each in self._watched.items() if each.latest.kind is OUTAGE}
         self._inherited = {notice: seen for notice, seen in self._inherited.items() if notice.kind == OUTAGE}
 
-    def look(self, problems: Iterable[Problem], now: float, evidence: Evidence) -> list[Notice]:
+    def update(self, problems: Iterable[Problem], now: float, evidence: Evidence) -> list[Notice]:
         """The notices that are due.  What began comes before what ended."""
         present = {(problem.kind, problem.subject): problem for problem in problems}
         notices = []
@@ -119,11 +119,11 @@ class Problems:
             watched = self._watched[key]
             watched.news_since = None
             absent = Absent(*key, watched.latest.disks)
-            if watched.told is None:
+            if watched.reported is None:
                 del self._watched[key]
             elif watched.absence.is_settled(evidence.has_ended(absent), now):
                 del self._watched[key]
-                notices.append(_ended(watched.told))
+                notices.append(_ended(watched.reported))
         return notices + self._end_inherited(now, evidence)
 
     def _end_inherited(self, now: float, evidence: Evidence) -> list[Notice]:
@@ -133,7 +133,7 @@ class Problems:
         for notice, absence in list(self._inherited.items()):
             again = watched.get((notice.kind, notice.subject))
             absent = Absent(notice.kind, notice.subject, None)
-            if again and again.told:
+            if again and again.reported:
                 del self._inherited[notice]
             elif again:
                 self._inherited[notice] = _Absence()

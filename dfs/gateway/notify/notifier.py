@@ -27,13 +27,13 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import SettingError
 from dfs.runtime.ticker import IDLE_TEMPO, until_next
 
-INTERVAL = 2.0
+POLL_INTERVAL = 2.0
 IDLE_AFTER = 30.0  # seconds without any target, after which the leader is asked only each IDLE_INTERVAL
 IDLE_INTERVAL = 2 * IDLE_TEMPO
-WAIT = 5.0
-LOOK_WAIT = 10.0  # a slow leader is no outage
-RETRY = 30.0
-HEARTBEAT = 60.0
+POLL_TIMEOUT = 5.0
+HEALTH_TIMEOUT = 10.0  # a slow leader is no outage
+RETRY_AFTER = 30.0
+HEARTBEAT_INTERVAL = 60.0
 MAX_WAITING = 100
 """Notices that wait for one target; beyond that the oldest are dropped."""
 TEST = Notice("test", "This is a test. Notices of problems will come this way.")
@@ -78,7 +78,7 @@ class Notifier:
         self._reactor = services.runtime.reactor
         self._deliver = deliver
         self._name = ""
-        self._is_sender = self._tells_outage = self._has_heard_leader = False
+        self._is_sender = self._reports_outage = self._has_heard_leader = False
         self._health: Health | None = None
         self._outboxes: dict[m.NotifyTarget, _Outbox] = {}
         self._problems = Problems()
@@ -102,7 +102,7 @@ class Notifier:
 
     async def _run(self) -> None:
         with suppress(CancelledError):
-            await pause(self._reactor, INTERVAL)
+            await pause(self._reactor, POLL_INTERVAL)
             owed = await self._all_clears.load(self._services.login.cluster, self._name)
             self._problems.inherit(owed)
             while self._running is not None:
@@ -119,24 +119,24 @@ class Notifier:
         now = self._reactor.seconds()
         if self._outboxes:
             self._had_target_at = now
-        return until_next(now, IDLE_INTERVAL if now - self._had_target_at >= IDLE_AFTER else INTERVAL)
+        return until_next(now, IDLE_INTERVAL if now - self._had_target_at >= IDLE_AFTER else POLL_INTERVAL)
 
     async def _round(self) -> None:
         try:
-            self._follow_leader(await within(self._services, WAIT, self._poll_leader()))
+            self._follow_leader(await within(self._services, POLL_TIMEOUT, self._poll_leader()))
         except (DFSError, SettingError):  # no leader, which the look below reports
             self._follow_members(await self._poll_members())
         for target, outbox in self._outboxes.items():
             if target.name and outbox.wants_test:
                 self._begin_sending(target, outbox)
-        told = {target: outbox for target, outbox in self._outboxes.items() if not target.name}
-        if not (told and (self._tells_outage or self._is_sender or self._problems.owed())):
+        for_notices = {target: outbox for target, outbox in self._outboxes.items() if not target.name}
+        if not (for_notices and (self._reports_outage or self._is_sender or self._problems.owed())):
             return
-        (problems, evidence), now = await self._look(), self._reactor.seconds()
-        own = [each for each in problems if (self._tells_outage if each.kind is OUTAGE else self._is_sender)]
-        notices = self._problems.look(own, now, evidence)
+        (problems, evidence), now = await self._read_health(), self._reactor.seconds()
+        own = [each for each in problems if (self._reports_outage if each.kind is OUTAGE else self._is_sender)]
+        notices = self._problems.update(own, now, evidence)
         is_well = self._is_sender and evidence.is_well
-        for target, outbox in told.items():
+        for target, outbox in for_notices.items():
             if target.is_heartbeat:
                 outbox.waiting = deque([BEAT] if is_well else [])
             else:
@@ -162,16 +162,16 @@ class Notifier:
         return await monitor.poll_notifications(self._poll(self._is_sender))
 
     async def _poll_members(self) -> list[m.Notifications]:
-        poll = self._poll(self._is_sender or bool(self._problems.told()))
+        poll = self._poll(self._is_sender or bool(self._problems.reported()))
         try:
-            client = await within(self._services, WAIT, self._services.client())
+            client = await within(self._services, POLL_TIMEOUT, self._services.client())
         except (DFSError, SettingError):  # no member has answered since the gateway started
             return []
         return await client.monitor.poll_members(poll)
 
     def _follow_leader(self, answer: m.Notifications) -> None:
         self._has_heard_leader = True
-        self._is_sender = self._tells_outage = answer.sender == self._name
+        self._is_sender = self._reports_outage = answer.sender == self._name
         if self._is_sender:
             self._problems.inherit(self._owed_by_sender)
         self._owed_by_sender = [] if self._is_sender else from_shared(answer.owed)
@@ -189,7 +189,7 @@ class Notifier:
 
     def _follow_members(self, answers: list[m.Notifications]) -> None:
         """The first member that answers chooses who tells of the outage.  If none does, every gateway tells."""
-        self._tells_outage = not answers or answers[0].sender == self._name
+        self._reports_outage = not answers or answers[0].sender == self._name
         if answers and not self._has_heard_leader:  # a member may lag, so a leader's list is the better one
             self._set_targets(max(answers, key=lambda answer: len(answer.deliveries)))
 
@@ -200,12 +200,12 @@ class Notifier:
         self._outboxes = {target: self._outboxes.get(target) or self._new_outbox(target) for target in targets}
 
     def _new_outbox(self, target: m.NotifyTarget) -> _Outbox:
-        return _Outbox(deque(() if target.name else self._problems.told(), MAX_WAITING))
+        return _Outbox(deque(() if target.name else self._problems.reported(), MAX_WAITING))
 
-    async def _look(self) -> tuple[tuple[Problem, ...], Evidence]:
+    async def _read_health(self) -> tuple[tuple[Problem, ...], Evidence]:
         """The problems, and what tells whether others have ended."""
         try:
-            self._health = await within(self._services, LOOK_WAIT, self._services.health(counts=False))
+            self._health = await within(self._services, HEALTH_TIMEOUT, self._services.health(counts=False))
         except Unavailable as error:
             health = await self._services.health_without_members(self._health, error.message)
             return health.problems, Evidence()
@@ -222,7 +222,7 @@ class Notifier:
         """
         if any(each.kind == ProblemKind.GATEWAY and each.subject != self._name for each in self._problems.owed()):
             with suppress(DFSError):
-                return {self._name, *await within(self._services, WAIT, self._ask_gateways())}
+                return {self._name, *await within(self._services, POLL_TIMEOUT, self._ask_gateways())}
         return {self._name}
 
     async def _ask_gateways(self) -> list[str]:
@@ -250,9 +250,9 @@ class Notifier:
         failure = await runtime.threads.run(self._deliver, target, body)
         self._note_failure(target, failure)
         if failure:
-            outbox.not_before = self._reactor.seconds() + RETRY
+            outbox.not_before = self._reactor.seconds() + RETRY_AFTER
         elif target.is_heartbeat:
-            outbox.not_before = self._reactor.seconds() + HEARTBEAT
+            outbox.not_before = self._reactor.seconds() + HEARTBEAT_INTERVAL
         return not failure
 
     def _note_delivery(self, attempt: m.Delivery) -> None:

@@ -169,8 +169,8 @@ class S3:
         if operation is None or not operation.is_for_guests or request.query.get("versionId"):
             raise _not_public()
         if any(name.startswith("response-") and value for name, value in request.query.items()):
-            sentence = "the parameters response-... need a signed link; or store the header with the object"
-            raise S3Error("AccessDenied", sentence)  # as in S3: a stranger's link must not relabel a public file
+            message = "the parameters response-... need a signed link; or store the header with the object"
+            raise S3Error("AccessDenied", message)  # as in S3: a stranger's link must not relabel a public file
         if not self._services.http.admit_guest(request):
             raise S3Error("SlowDown", "too many unsigned requests are under way; try again", {"Connection": "close"})
         if not await self._buckets.has_public(bucket):

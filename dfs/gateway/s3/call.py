@@ -30,9 +30,9 @@ from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import Properties
 
 MAX_PAGE = 1000
-FRESH = 1.0  # seconds for which writes take a bucket that was seen to exist
+CACHE_SECONDS = 1.0  # seconds for which writes take a bucket that was seen to exist
 MAX_SEEN = 1024
-TRIES = 5  # of a change that others get in the way of
+MAX_TRIES = 5  # of a change that others get in the way of
 
 
 @frozen
@@ -62,7 +62,7 @@ class Buckets:
 
     async def find(self, name: str, cached: bool = False) -> Bucket | None:
         now = self._services.runtime.reactor.seconds()
-        if cached and name in self._seen and now < self._seen[name][0] + FRESH:
+        if cached and name in self._seen and now < self._seen[name][0] + CACHE_SECONDS:
             return self._seen[name][1]
         changes = self._changes.elsewhere
         info = await (await self._services.client()).folders.info(f"{name}/")
@@ -102,7 +102,7 @@ class Buckets:
         """A bucket's expiry rules, cached for up to a second.  While one request asks again, others go on."""
         now = self._services.runtime.reactor.seconds()
         known = self._rules.get(name)
-        if known and now < known[0] + FRESH:
+        if known and now < known[0] + CACHE_SECONDS:
             return known[1]
         if len(self._rules) >= MAX_SEEN:
             self._rules.clear()
@@ -223,7 +223,7 @@ class Call:
         Apply ``change`` to the properties of the object or bucket, retrying after a concurrent change.  Returns the
         version id.
         """
-        for _ in range(TRIES):
+        for _ in range(MAX_TRIES):
             with suppress(PreconditionFailed):
                 if not self.key:
                     former = (await self.own_bucket()).properties

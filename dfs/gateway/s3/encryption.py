@@ -19,7 +19,7 @@ KMS = ("aws:kms", "aws:kms:dsse", "aws:fsx")
 
 MAY_ASK = ("PutObject", "PostObject", "CopyObject", "CreateMultipartUpload", "UploadPart", "CompleteMultipartUpload")
 REPORTED = (*MAY_ASK, "UploadPartCopy", "GetObject", "HeadObject")
-FRESH = 2.0  # seconds for which the cluster's answer is used again
+CACHE_SECONDS = 2.0  # seconds for which the cluster's answer is used again
 
 
 def check_consistent(headers: dict[str, str], operation: str) -> None:
@@ -65,7 +65,7 @@ class Encryption:
         is_asked = bool(headers.get(HEADER))
         if now >= self._until or (is_asked and not self._at_rest):
             self._at_rest = (await (await self._services.client()).users.whoami()).at_rest
-            self._until = now + FRESH
+            self._until = now + CACHE_SECONDS
         if is_asked and not self._at_rest:
             raise _not_encrypted()
         return {HEADER: AES256} if self._at_rest else {}

@@ -80,8 +80,8 @@ CODES: dict[type[Exception], str] = {
 class S3Error(Exception):
     """An error with one of S3's codes.  ``details`` are further elements of the error document."""
 
-    def __init__(self, code: str, sentence: str, headers: dict[str, str] | None = None, **details: str) -> None:
-        super().__init__(sentence)
+    def __init__(self, code: str, message: str, headers: dict[str, str] | None = None, **details: str) -> None:
+        super().__init__(message)
         self.code = code
         self.status = STATUS.get(code, 400)
         self.headers = headers or {}
@@ -91,13 +91,13 @@ class S3Error(Exception):
 def translate(error: S3Error | dfs.DFSError) -> S3Error:
     if isinstance(error, S3Error):
         return error
-    sentence = f"{error}; {error.hint}" if isinstance(error, dfs.NoSpace) and error.hint else str(error)
-    return S3Error(next(CODES[kind] for kind in type(error).__mro__ if kind in CODES), sentence)
+    message = f"{error}; {error.hint}" if isinstance(error, dfs.NoSpace) and error.hint else str(error)
+    return S3Error(next(CODES[kind] for kind in type(error).__mro__ if kind in CODES), message)
 
 
-def number(text: str | None, what: str, least: int = 0, most: int = (1 << 63) - 1) -> int:
+def number(text: str | None, what: str, minimum: int = 0, maximum: int = (1 << 63) - 1) -> int:
     """A number that a client wrote.  Raises S3Error."""
     text = (text or "").strip()
-    if text.isascii() and text.isdigit() and len(text) < 20 and least <= int(text) <= most:
+    if text.isascii() and text.isdigit() and len(text) < 20 and minimum <= int(text) <= maximum:
         return int(text)
-    raise S3Error("InvalidArgument", f"{what} must be a whole number from {least} to {most}")
+    raise S3Error("InvalidArgument", f"{what} must be a whole number from {minimum} to {maximum}")

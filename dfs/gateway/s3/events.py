@@ -17,8 +17,8 @@ from dfs.protocol.messages.events import LISTEN_MS, EventRule
 from dfs.runtime.concurrency import pause
 
 MAX_LISTENERS = 64  # of one gateway process
-BLANK = 2.0  # seconds between two blanks, by which both sides notice that the other is gone
-RENEWAL = LISTEN_MS / 1000 / 2.5  # seconds
+KEEP_ALIVE_INTERVAL = 2.0  # seconds between two blanks, by which both sides notice that the other is gone
+RENEWAL_INTERVAL = LISTEN_MS / 1000 / 2.5  # seconds
 
 
 async def get(call: Call) -> Response:
@@ -54,7 +54,7 @@ async def listen(call: Call) -> Response:
 
 async def _as_listener(call: Call, rule: EventRule, has_feed: bool, write: Write) -> None:
     services = call.services
-    if services.listeners >= min(MAX_LISTENERS, services.http.most_connections // 4):
+    if services.listeners >= min(MAX_LISTENERS, services.http.max_connections // 4):
         raise Busy(f"{services.listeners} clients listen to events already")
     services.listeners += 1
     try:
@@ -70,14 +70,14 @@ async def _follow(call: Call, rule: EventRule, has_feed: bool, write: Write) -> 
     renew_at = blank_at = reactor.seconds()
     while not call.services.http.stopping:
         if not has_feed and reactor.seconds() >= renew_at:
-            renew_at = reactor.seconds() + RENEWAL
+            renew_at = reactor.seconds() + RENEWAL_INTERVAL
             await call.fs.notify.keep_feed(call.folder)
         page = await call.fs.history.changes(call.folder, position, properties=True)
         for event in events_of(page):
             if asks_for(rule, event):
                 await write(json.dumps(for_listener(event)).encode() + b"\n")
         if reactor.seconds() >= blank_at:
-            blank_at = reactor.seconds() + BLANK
+            blank_at = reactor.seconds() + KEEP_ALIVE_INTERVAL
             await write(b" ")
         position = page.position
         await pause(reactor, 0.0 if page.more else POLL_INTERVAL)

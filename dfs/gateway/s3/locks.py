@@ -104,9 +104,9 @@ def _default(rule: Element) -> tuple[LockMode, int]:
     if mode not in MODES or len(given) != 1 or not given.keys() <= PERIODS.keys() or len(rule) != 1:
         raise S3Error("MalformedXML", "a DefaultRetention has the Mode GOVERNANCE or COMPLIANCE, and Days or Years")
     ((unit, text),) = given.items()
-    unit_ms, most = PERIODS[unit]
-    if not (text.isascii() and text.isdigit() and len(text) < 10 and 1 <= int(text) <= most):
-        raise S3Error("InvalidRetentionPeriod", f"{unit} must be a whole number from 1 to {most}")
+    unit_ms, limit = PERIODS[unit]
+    if not (text.isascii() and text.isdigit() and len(text) < 10 and 1 <= int(text) <= limit):
+        raise S3Error("InvalidRetentionPeriod", f"{unit} must be a whole number from 1 to {limit}")
     return MODES[mode], int(text) * unit_ms
 
 

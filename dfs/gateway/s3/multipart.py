@@ -87,18 +87,18 @@ async def create(call: Call) -> Response:
 
 
 async def upload_part(call: Call) -> Response:
-    place = number(call.query.get("partNumber"), "partNumber", 1, MAX_PARTS)
+    part_number = number(call.query.get("partNumber"), "partNumber", 1, MAX_PARTS)
     upload = await _upload(call)
     payload = call.payload(_wanted_checksum(upload)[0])
     chosen = call.services.config.chunk_size
     source = payload.stream(chosen, is_part=True)
     describe = partial(payload.describe, Properties())
-    await call.fs.multipart.upload_part(upload, place, source, describe, chunk_size=chosen)
+    await call.fs.multipart.upload_part(upload, part_number, source, describe, chunk_size=chosen)
     return Response(headers={"ETag": f'"{payload.etag}"', **checksums.as_headers(payload.checksum)})
 
 
 async def copy_part(call: Call) -> Response:
-    place = number(call.query.get("partNumber"), "partNumber", 1, MAX_PARTS)
+    part_number = number(call.query.get("partNumber"), "partNumber", 1, MAX_PARTS)
     upload = await _upload(call)
     info, whole = await copy_source(call)
     offset = 0
@@ -111,7 +111,9 @@ async def copy_part(call: Call) -> Response:
             raise S3Error("InvalidRange", f"the source has {info.size} bytes")
         offset = first
         length = last + 1 - first
-    part = await call.fs.multipart.copy_part(upload, place, evolve(whole, offset=offset, length=length), Properties())
+    part = await call.fs.multipart.copy_part(
+        upload, part_number, evolve(whole, offset=offset, length=length), Properties()
+    )
     return answer("CopyPartResult", _describe(part), source_header(info, whole))
 
 
@@ -123,10 +125,12 @@ async def complete(call: Call) -> Response:
     listed = (await call.document(own_checksum=False)).findall("Part")
     if not listed:
         raise S3Error("MalformedXML", "name at least one part")
-    places = [number(each.findtext("PartNumber"), "PartNumber", 1, MAX_PARTS) for each in listed]
-    if any(one > following for one, following in pairwise(places)):
+    part_numbers = [number(each.findtext("PartNumber"), "PartNumber", 1, MAX_PARTS) for each in listed]
+    if any(one > following for one, following in pairwise(part_numbers)):
         raise S3Error("InvalidPartOrder", "name the parts in ascending order")
-    chosen = dict(zip(places, listed, strict=True))  # a part that was sent twice may be named twice: the last counts
+    chosen = dict(
+        zip(part_numbers, listed, strict=True)
+    )  # a part that was sent twice may be named twice: the last counts
     etag = _whole_etag(map(_named_etag, chosen.values()))
     info = upload.file
     rules = await lifecycle.rules_shown(call)
@@ -152,13 +156,13 @@ def _named_etag(entry: Element) -> str:
 
 async def _assemble(call: Call, upload: MultipartUpload, chosen: dict[int, Element], etag: str) -> FileInfo:
     stored = {part.number: part async for part in call.fs.multipart.parts(upload)}
-    for place, entry in chosen.items():
-        if place not in stored or _etag(stored[place]) != _named_etag(entry):
-            raise S3Error("InvalidPart", f"part {place} was not uploaded, or has another ETag")
-        found = checksums.stored(stored[place].properties)
+    for part_number, entry in chosen.items():
+        if part_number not in stored or _etag(stored[part_number]) != _named_etag(entry):
+            raise S3Error("InvalidPart", f"part {part_number} was not uploaded, or has another ETag")
+        found = checksums.stored(stored[part_number].properties)
         if found and entry.findtext(f"Checksum{found.algorithm}") not in (None, "", found.value):
-            raise S3Error("InvalidPart", f"part {place} has another {found.algorithm}")
-    parts = [stored[place] for place in chosen]
+            raise S3Error("InvalidPart", f"part {part_number} has another {found.algorithm}")
+    parts = [stored[part_number] for part_number in chosen]
     if any(part.size < MIN_PART for part in parts[:-1]):
         raise S3Error("EntityTooSmall", f"each part but the last must have at least {MIN_PART} bytes")
     size = str(sum(part.size for part in parts))

@@ -53,8 +53,8 @@ async def delete(call: Call) -> Response:
     return Response(204)
 
 
-def _plain(status: int, sentence: str, **headers: str) -> Response:
-    return Response(status, {"Content-Type": "text/plain; charset=utf-8", **headers}, f"{sentence}\n".encode())
+def _plain(status: int, message: str, **headers: str) -> Response:
+    return Response(status, {"Content-Type": "text/plain; charset=utf-8", **headers}, f"{message}\n".encode())
 
 
 async def visit(

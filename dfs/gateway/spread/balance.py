@@ -13,9 +13,9 @@ from collections.abc import Mapping
 
 from attrs import define
 
-BUSY, EASY = 0.75, 0.5  # shares of its time in which a process does not wait for work
+BUSY_LOAD, EASY_LOAD = 0.75, 0.5  # shares of its time in which a process does not wait for work
 CALM_ROUNDS = 10  # in a row, until a process is given up
-ALL = 1 << 30  # connections to shed
+SHED_ALL = 1 << 30  # connections to shed
 
 
 @define
@@ -40,8 +40,8 @@ class Balance:
     :ivar width: the rows below it are in use.
     """
 
-    def __init__(self, most: int) -> None:
-        self._most = most
+    def __init__(self, max_processes: int) -> None:
+        self._max_processes = max_processes
         self.width = 1
         self._calm = 0
 
@@ -64,15 +64,19 @@ class Balance:
         used = [load for row, load in loads.items() if row < self.width]
         work = sum(load.busy for load in used)
         active = sum(load.active for load in used)
-        self._calm = self._calm + 1 if work < EASY * (self.width - 1) or active < self.width else 0
-        if self.width < min(self._most, active) and work >= BUSY * self.width:
+        self._calm = self._calm + 1 if work < EASY_LOAD * (self.width - 1) or active < self.width else 0
+        if self.width < min(self._max_processes, active) and work >= BUSY_LOAD * self.width:
             self.width += 1
         elif self.width > 1 and self._calm >= CALM_ROUNDS:
             self.width = self.width - 1
             self._calm = 0
         fair = -(-active // len(used))
-        has_room = any(load.busy < BUSY for load in used)
+        has_capacity = any(load.busy < BUSY_LOAD for load in used)
         return {
-            row: ALL if row >= self.width else max(0, load.active - fair) if has_room and load.busy >= BUSY else 0
+            row: SHED_ALL
+            if row >= self.width
+            else max(0, load.active - fair)
+            if has_capacity and load.busy >= BUSY_LOAD
+            else 0
             for row, load in loads.items()
         }

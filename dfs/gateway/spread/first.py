@@ -20,9 +20,9 @@ from dfs.gateway.memory import Share
 from dfs.gateway.spread.balance import Balance, Load
 from dfs.gateway.spread.link import (
     PLAIN,
-    ROUND,
+    ROUND_TICKS,
     SECURE,
-    TICK,
+    TICK_SECONDS,
     Answer,
     Gauge,
     Link,
@@ -35,8 +35,10 @@ from dfs.gateway.spread.link import (
 )
 from dfs.runtime.ticker import Ticker
 
-LATE = 4  # ticks without a report after which a further gateway gets no connections, and holds nothing in the ledger
-HUNG = 80  # the same, after which it is replaced
+LATE_TICKS = (
+    4  # ticks without a report after which a further gateway gets no connections, and holds nothing in the ledger
+)
+HUNG_TICKS = 80  # the same, after which it is replaced
 
 _log = Logger()
 
@@ -74,7 +76,7 @@ class First:
         self._load = Load()
         self._further: dict[int, _Further] = {}  # those that are wanted, by row
         self._ticks = 0
-        self._ticker = Ticker(self._reactor, TICK, self._tick)
+        self._ticker = Ticker(self._reactor, TICK_SECONDS, self._tick)
 
     def start(self) -> None:
         self._lobby = self._ledger.lobby()
@@ -90,7 +92,9 @@ class First:
 
     def _loads(self) -> dict[int, Load]:
         further = sorted(self._further.items())
-        return {0: self._load} | {row: each.load for row, each in further if each.load and each.silent_ticks < LATE}
+        return {0: self._load} | {
+            row: each.load for row, each in further if each.load and each.silent_ticks < LATE_TICKS
+        }
 
     def _hand_over(self, connection: socket.socket, is_secure: bool) -> bool:
         if not self._further or not (row := self._balance.choose(self._loads(), self._http.is_full)):
@@ -101,18 +105,18 @@ class First:
         self._ticks += 1
         self._load = self._gauge.read()
         self._admit()
-        shed = {} if self._ticks % ROUND else self._plan()
+        shed = {} if self._ticks % ROUND_TICKS else self._plan()
         self._http.shed = shed.get(0, self._http.shed)
         for row, further in list(self._further.items()):
             further.silent_ticks += 1
-            if further.silent_ticks >= HUNG:
+            if further.silent_ticks >= HUNG_TICKS:
                 _log.warn("gateway process {number} does not answer, and is ended", number=row + 1)
                 self._dismiss(row)
             elif further.link is not None:
                 pem = self._certificate.pem if self._certificate else b""
                 further.link.send(Turn(shed.get(row), b"" if pem == further.certificate else pem))
                 further.certificate = pem
-                if further.silent_ticks >= LATE:
+                if further.silent_ticks >= LATE_TICKS:
                     self._take_back(further)
         for row in set(range(self._ledger.rows)) - set(self._loads()):
             self._ledger.clear(row)
@@ -181,8 +185,8 @@ class First:
             yield asked.body
 
         share = Share(self._http.memory)
-        place = asked.raw_path, asked.raw_query, asked.path, asked.query
-        request = Request(asked.method, *place, asked.headers, asked.origin, body, share)
+        address = asked.raw_path, asked.raw_query, asked.path, asked.query
+        request = Request(asked.method, *address, asked.headers, asked.origin, body, share)
         self._http.in_flight += 1
         try:
             response = await self._http.respond(request)

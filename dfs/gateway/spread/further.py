@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 from dfs.gateway.certificate import Certificate
 from dfs.gateway.console.call import MAX_BODY
 from dfs.gateway.http import Exchange, HttpError, HttpServer, Request, Response
-from dfs.gateway.spread.balance import ALL
+from dfs.gateway.spread.balance import SHED_ALL
 from dfs.gateway.spread.link import Answer, Gauge, Link, Question, Report, Turn, send_sockets, serve_queue
 
 MAX_UNREPORTED = 50_000  # requests; the oldest are not counted if the first gateway hangs for so long
@@ -80,8 +80,8 @@ class Further:
             return _first_is_away()
         number = next(self._numbers)
         answer = self._questions[number] = Deferred(lambda _: self._forget(number))
-        place = request.raw_path, request.raw_query, request.path, request.query
-        self._link.send(Question(number, request.method, *place, request.headers, request.origin, body))
+        address = request.raw_path, request.raw_query, request.path, request.query
+        self._link.send(Question(number, request.method, *address, request.headers, request.origin, body))
         return await answer.addTimeout(ANSWER_TIMEOUT, self._reactor).addErrback(_first_is_away)
 
     def _forget(self, number: int) -> None:
@@ -108,7 +108,7 @@ class Further:
     def _lose(self) -> None:
         """The first gateway has ended, or has dismissed this one.  `dfs serve` stops it soon."""
         self._is_linked = False
-        self._http.shed = ALL
+        self._http.shed = SHED_ALL
         self.stop_taking()
         for waiting in list(self._questions.values()):
             waiting.cancel()

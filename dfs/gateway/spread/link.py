@@ -25,8 +25,8 @@ from dfs.gateway.origin import Origin
 from dfs.gateway.spread.balance import Load
 from dfs.runtime.ledger import Column
 
-TICK = 0.25  # seconds between two turns
-ROUND = 4  # ticks between two plans
+TICK_SECONDS = 0.25  # seconds between two turns
+ROUND_TICKS = 4  # ticks between two plans
 PLAIN = b"http"
 SECURE = b"https"
 
@@ -102,22 +102,22 @@ class Link(Int32StringReceiver):
         self._lose()
 
 
-def next_sockets(end: socket.socket, most: int) -> tuple[bytes, list[socket.socket]]:
+def next_sockets(end: socket.socket, limit: int) -> tuple[bytes, list[socket.socket]]:
     """The next datagram, or an empty one, and its sockets.  A process that is out of descriptors gets fewer of them."""
     descriptors = array("i")
     try:  # socket.recv_fds drops its flags
-        words, extras, _, _ = end.recvmsg(64, socket.CMSG_LEN(most * descriptors.itemsize), socket.MSG_CMSG_CLOEXEC)
+        datagram, extras, _, _ = end.recvmsg(64, socket.CMSG_LEN(limit * descriptors.itemsize), socket.MSG_CMSG_CLOEXEC)
     except OSError:
         return b"", []
     for _, _, content in extras:
         descriptors.frombytes(content)
-    return words, [socket.socket(fileno=each) for each in descriptors]
+    return datagram, [socket.socket(fileno=each) for each in descriptors]
 
 
-def send_sockets(end: socket.socket, words: bytes, sockets: Sequence[socket.socket]) -> bool:
+def send_sockets(end: socket.socket, datagram: bytes, sockets: Sequence[socket.socket]) -> bool:
     """Pass sockets to another process.  Returns False if that fails, as when its queue is full."""
     try:
-        socket.send_fds(end, [words], [each.fileno() for each in sockets])
+        socket.send_fds(end, [datagram], [each.fileno() for each in sockets])
     except OSError:
         return False
     return True
@@ -140,19 +140,19 @@ class Gauge:
         self._http = http
         self._waited = waited
         self._seconds = http.runtime.reactor.seconds
-        self._looks = [(self._seconds(), waited())] * ROUND
+        self._samples = [(self._seconds(), waited())] * ROUND_TICKS
 
     def read(self) -> Load:
         """Measure this process's load, once a tick.  It also brings this process's row of the ledger up to date."""
         http = self._http
         now = self._seconds()
         waited = self._waited()
-        (then, waited_then), self._looks = self._looks[0], [*self._looks[1:], (now, waited)]
+        (then, waited_then), self._samples = self._samples[0], [*self._samples[1:], (now, waited)]
         http.memory.ledger[Column.REQUESTS].set(http.in_flight)
         http.memory.ledger.publish()
         return Load(
-            1 - (waited - waited_then) / (now - then) if now - then >= ROUND * TICK / 2 else 0.0,
+            1 - (waited - waited_then) / (now - then) if now - then >= ROUND_TICKS * TICK_SECONDS / 2 else 0.0,
             len(http.connections),
-            sum(each.idle_since is None or each.idle_since > now - TICK for each in http.connections),
+            sum(each.idle_since is None or each.idle_since > now - TICK_SECONDS for each in http.connections),
             sum(not each.share.is_trusted for each in http.connections),
         )

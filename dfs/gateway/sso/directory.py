@@ -15,7 +15,7 @@ from dfs.protocol.messages.sign_on import MAX_REASON
 from dfs.runtime.concurrency import gather, pause
 
 CHECK_INTERVAL = 30.0
-FAILURES = 2  # in a row make an outage, so that a provider can restart unnoticed
+OUTAGE_AFTER_FAILURES = 2  # in a row make an outage, so that a provider can restart unnoticed
 _log = Logger()
 
 
@@ -48,7 +48,7 @@ class Directory:
         return tuple(
             Outage(name, each.failure.encode()[:MAX_REASON].decode(errors="ignore"))
             for name, each in self._issuers.items()
-            if each.failures >= FAILURES
+            if each.failures >= OUTAGE_AFTER_FAILURES
         )
 
     def start(self) -> None:

@@ -2,7 +2,7 @@
 
 from attrs import evolve
 
-from dfs.gateway.s3.encryption import FRESH
+from dfs.gateway.s3.encryption import CACHE_SECONDS
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.errors import BadRequest
 
@@ -46,7 +46,7 @@ class EncryptionTests(GatewayCase):
         self.s3.put_bucket_encryption(**BOX, ServerSideEncryptionConfiguration=DEFAULT)
         self.assertEqual(self.s3.get_bucket_encryption(**BOX)["ServerSideEncryptionConfiguration"], DEFAULT)
         self.require(False)
-        self.cluster.run(self.wait(FRESH))
+        self.cluster.run(self.wait(CACHE_SECONDS))
         self.assert_refused()
 
     def test_other_kinds(self):

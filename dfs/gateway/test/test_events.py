@@ -80,7 +80,7 @@ class EventCase(GatewayCase):
         for key in keys:
             self.s3.put_object(**BOX | more, Key=key, Body=b"hello")
 
-    def told(self, receiver=None, after=2.0):
+    def delivered(self, receiver=None, after=2.0):
         """The events since the last call, as "Put box/key"."""
         self.wait(after)
         receiver = receiver or self.app
@@ -209,14 +209,14 @@ class SendingTests(EventCase):
         s3.delete_object(**BOX, Key="a")
         s3.delete_object(**BOX, Key="a", VersionId="null")
         expected = "Put a, Copy b, CompleteMultipartUpload c, Delete b, Copy d, DeleteMarkerCreated a"
-        self.assertEqual(", ".join(self.told()).replace("box/", ""), expected)
-        self.assertEqual(self.told(self.other), ["PutTagging box/a", "DeleteTagging box/a"])
+        self.assertEqual(", ".join(self.delivered()).replace("box/", ""), expected)
+        self.assertEqual(self.delivered(self.other), ["PutTagging box/a", "DeleteTagging box/a"])
 
     def test_filters(self):
         """A target gets an event once, however many rules ask for it.  A star stands for any text."""
         self.set(queue(prefix="in/", suffix=".jpg"), queue(CREATED, prefix="*/raw/"), queue(suffix="*a.jpg"))
         self.put("in/a.jpg", "in/b.txt", "out/b.jpg", "x/raw/b", "raw/b")
-        self.assertEqual(self.told(), ["Put box/in/a.jpg", "Put box/x/raw/b"])
+        self.assertEqual(self.delivered(), ["Put box/in/a.jpg", "Put box/x/raw/b"])
 
     def test_changed_rules(self):
         """A new rule begins at the present, and one that stays keeps what waits for it."""
@@ -227,7 +227,7 @@ class SendingTests(EventCase):
         self.set(queue(prefix="b"), queue(prefix="a") | {"Id": "renamed"})
         self.put("b")
         self.app.refuses = lambda document: False
-        self.assertEqual(self.told(after=5.0), ["Put box/a", "Put box/b"])
+        self.assertEqual(self.delivered(after=5.0), ["Put box/a", "Put box/b"])
 
     def test_removed_bucket(self):
         """Its last events still come.  A new bucket of that name has no rules, and nothing is left."""
@@ -240,7 +240,7 @@ class SendingTests(EventCase):
         self.put("b")
         self.assertEqual(self.do(self.fs.notify.rules("box")), ())
         self.app.refuses = lambda document: False
-        self.assertEqual(self.told(after=5.0), ["Put box/a", "Delete box/a"])
+        self.assertEqual(self.delivered(after=5.0), ["Put box/a", "Delete box/a"])
         self.assertEqual(self.do(self.fs.notify.subscriptions("box")).positions, ())
 
     def test_refused_event(self):
@@ -252,13 +252,13 @@ class SendingTests(EventCase):
         self.app.refuses = lambda document: document["Key"] == "box/bad"
         self.put("a", "bad", "b")
         self.put("c", Bucket="two")
-        self.assertEqual((self.told(), len(self.told(self.other))), (["Put box/a", "Put two/c"], 3))
+        self.assertEqual((self.delivered(), len(self.delivered(self.other))), (["Put box/a", "Put two/c"], 3))
         self.assertEqual([each.failure for each in self.do(self.fs.notify.list()).deliveries], ["it answered 500", ""])
         self.do(self.fs.notify.add(HOOK))
         self.wait(20.0)
         self.assertEqual(self.problems(), [("events-late", "app")])
         self.app.refuses = lambda document: False
-        self.assertEqual((self.told(after=50.0), self.problems()), (["Put box/bad", "Put box/b"], []))
+        self.assertEqual((self.delivered(after=50.0), self.problems()), (["Put box/bad", "Put box/b"], []))
         self.assertEqual(self.notices, [("", "began", "events-late"), ("", "ended", "events-late")])
         self.assertEqual(self.do(self.fs.notify.list()).deliveries[0].failure, "")
 
@@ -276,7 +276,7 @@ class SendingTests(EventCase):
         self.refuse_for_good("a")
         self.do(self.fs.rename("box/c", "box/a"))
         self.put("later")
-        self.assertEqual(self.told(after=12.0), ["Delete box/c", "Put box/later"])
+        self.assertEqual(self.delivered(after=12.0), ["Delete box/c", "Put box/later"])
         self.assertEqual(self.app.refusals, sender.MAX_REFUSALS + 1)
         line = self.do(collect(self.fs.users.audit(name="box/a")))[-1]
         self.assertEqual((line["request"], line["arguments"]), ("SkipEvent", {"target": "app"}))
@@ -298,17 +298,17 @@ class SendingTests(EventCase):
         """A target that takes nothing, as behind a misconfigured proxy, loses nothing."""
         self.refuse_quickly(*"abc")
         self.put(*"abc")
-        self.assertEqual(self.told(after=10.0), [])
+        self.assertEqual(self.delivered(after=10.0), [])
         self.assertEqual((self.delivery().skipped, self.delivery().stuck.name), (None, "box/a"))
         self.app.refuses = lambda document: False
-        self.assertEqual(self.told(after=3.0), ["Put box/a", "Put box/b", "Put box/c"])
+        self.assertEqual(self.delivered(after=3.0), ["Put box/a", "Put box/b", "Put box/c"])
 
     def test_mended_between_two_posts(self):
         """The event comes late, but it comes."""
         self.refuse_quickly()
         self.app.refuses = lambda document: self.app.refusals < sender.MAX_REFUSALS
         self.put(*"ab")
-        self.assertCountEqual(self.told(after=6.0), ["Put box/a", "Put box/b"])
+        self.assertCountEqual(self.delivered(after=6.0), ["Put box/a", "Put box/b"])
 
     def test_next_event_on_a_later_page(self):
         """Changes that no rule asks for do not hide the event that shows that the receiver works."""
@@ -316,14 +316,14 @@ class SendingTests(EventCase):
         self.set(queue(suffix=".jpg"))
         self.patch(history, "MAX_PAGE", 4)
         self.put("a.jpg", *"bcdef", "g.jpg")
-        self.assertEqual(self.told(after=8.0), ["Put box/g.jpg"])
+        self.assertEqual(self.delivered(after=8.0), ["Put box/g.jpg"])
 
     def test_many_refused(self):
         """Beyond a few in a row the events wait.  The owner can pass over the first."""
         self.patch(sender, "MAX_SKIPS_IN_A_ROW", 2)
         self.refuse_quickly("a", "b", "c", "e")
         self.put(*"abcdef")
-        self.assertEqual(self.told(after=6.0), [])
+        self.assertEqual(self.delivered(after=6.0), [])
         stuck = self.delivery().stuck
         self.assertEqual(stuck.name, "box/a")
 
@@ -333,7 +333,7 @@ class SendingTests(EventCase):
         for _ in range(2):
             self.do(self.fs.notify.skip("app", stuck))
         self.assertIsNone(self.delivery().stuck)
-        self.assertEqual(self.told(after=8.0), ["Put box/d", "Put box/f"])
+        self.assertEqual(self.delivered(after=8.0), ["Put box/d", "Put box/f"])
         self.assertEqual(self.do(self.fs.notify.subscriptions("box")).positions[0].skipped.count, 4)
 
     def test_refused_during_an_upgrade(self):
@@ -348,7 +348,7 @@ class SendingTests(EventCase):
         self.patch(sender, "MAX_REFUSALS", 1)
         self.refuse_for_good("a")
         self.put("a", "b")
-        self.assertEqual((self.told(after=5.0), self.delivery().stuck.name), (["Put box/b"], "box/a"))
+        self.assertEqual((self.delivered(after=5.0), self.delivery().stuck.name), (["Put box/b"], "box/a"))
 
     def test_lost_position(self):
         """If the feed has dropped what waited, status says so, and the rest is sent."""
@@ -359,7 +359,7 @@ class SendingTests(EventCase):
         self.wait(5.0)
         self.assertEqual(self.problems(), [("events-lost", "box/")])
         self.app.refuses = lambda document: False
-        self.assertEqual(self.told(after=20.0), ["Put box/b", "Put box/c"])
+        self.assertEqual(self.delivered(after=20.0), ["Put box/b", "Put box/c"])
         self.patch(feed_readers, "LOSS_SHOWN_MS", 1000)
         self.wait(5.0)
         self.assertEqual(self.problems(), [])
@@ -394,7 +394,7 @@ class SendingTests(EventCase):
         self.put("a")
         self.do(self.fs.notify.keep_position("box/", "app", 1 << 60, 1))
         self.app.refuses = lambda document: False
-        self.assertEqual(self.told(after=5.0), ["Put box/a"])
+        self.assertEqual(self.delivered(after=5.0), ["Put box/a"])
 
     def test_older_gateway(self):
         """It is not given these targets, which it would post problems to, and it does not stay the sender."""
@@ -419,7 +419,7 @@ class ListenerTests(EventCase):
     def test_listener(self):
         """It hears what it may list, from now on.  The feed is on only while somebody listens."""
         self.patch(subscriptions, "LISTEN_MS", 5000)
-        self.patch(events, "RENEWAL", 2.0)
+        self.patch(events, "RENEWAL_INTERVAL", 2.0)
         self.put("own/before")
         socket = self.listen(keys=self.user("ann", "box/own/:list"))
         self.put("own/a b", "secret")

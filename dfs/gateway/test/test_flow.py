@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client.context.policies import POLICY_TTL
 from dfs.client.upload import known_hash
 from dfs.gateway import bodies
-from dfs.gateway.memory import LONGEST_SHARD, MAX_DOWNLOAD, Memory, Share
+from dfs.gateway.memory import MAX_DOWNLOAD, MAX_SHARD, MemoryBudget, Share
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.values import file_digest
 from dfs.simulation.cluster.cluster import ClusterSettings
@@ -24,7 +24,7 @@ class ShareTests(SynchronousTestCase):
     """The gateway has its default memory."""
 
     def setUp(self):
-        self.memory = Memory(Clock())
+        self.memory = MemoryBudget(Clock())
 
     def share(self):
         share = Share(self.memory)
@@ -33,13 +33,13 @@ class ShareTests(SynchronousTestCase):
 
     def download(self):
         share = self.share()
-        self.assertEqual(share.for_download(LONGEST_SHARD), LONGEST_SHARD)
+        self.assertEqual(share.for_download(MAX_SHARD), MAX_SHARD)
         return share
 
     def test_two_read_ahead(self):
         """Two downloads each read one shard ahead, and no more."""
         shares = [self.download(), self.download()]
-        self.assertEqual([each.borrow(LONGEST_SHARD, LONGEST_SHARD) for each in shares], [True, True])
+        self.assertEqual([each.borrow(MAX_SHARD, MAX_SHARD) for each in shares], [True, True])
         self.assertEqual(self.memory.users.held.total, 2 * MAX_DOWNLOAD)
         shares.pop().release()
         self.assertFalse(shares[0].borrow(MAX_DOWNLOAD, 1))
@@ -47,11 +47,11 @@ class ShareTests(SynchronousTestCase):
     def test_borrowed_memory_goes_back(self):
         """A download stops reading ahead once others need the memory, so four all read whole shards."""
         first = self.download()
-        self.assertTrue(first.borrow(LONGEST_SHARD, LONGEST_SHARD))
+        self.assertTrue(first.borrow(MAX_SHARD, MAX_SHARD))
         others = [self.download(), self.download()]
-        self.assertTrue(first.borrow(0, LONGEST_SHARD))
+        self.assertTrue(first.borrow(0, MAX_SHARD))
         others.append(self.download())
-        self.assertFalse(first.borrow(LONGEST_SHARD, LONGEST_SHARD))
+        self.assertFalse(first.borrow(MAX_SHARD, MAX_SHARD))
         for share in first, *others:
             share.release()
         self.assertEqual((self.memory.users.held.total, self.memory.users.downloading.total), (0, 0))

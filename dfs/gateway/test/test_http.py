@@ -8,7 +8,7 @@ from twisted.internet.testing import StringTransportWithDisconnection
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway import http
-from dfs.gateway.http import HIGH_WATER, IDLE, HttpServer, Response
+from dfs.gateway.http import HIGH_WATER, IDLE_TIMEOUT, HttpServer, Response
 from dfs.protocol.errors import Unavailable
 
 GET = b"GET / HTTP/1.1\r\nHost: h\r\n\r\n"
@@ -66,7 +66,7 @@ class HttpTests(SynchronousTestCase):
         self.respond = respond
         socket = self.connect(PUT % (HIGH_WATER + 1))
         socket.protocol.dataReceived(bytes(HIGH_WATER))
-        self.clock.advance(2 * IDLE)
+        self.clock.advance(2 * IDLE_TIMEOUT)
         self.assertEqual((socket.value(), socket.producerState, socket.connected), (b"", "paused", True))
         ready.callback(None)
         self.assertEqual((socket.value(), socket.producerState), (b"HTTP/1.1 100 Continue\r\n\r\n", "producing"))
@@ -92,7 +92,7 @@ class HttpTests(SynchronousTestCase):
         socket = self.connect(GET, room=1)
         for _ in range(5):
             queued[0] -= 1
-            self.clock.pump([1] * int(IDLE - 5))
+            self.clock.pump([1] * int(IDLE_TIMEOUT - 5))
         self.assertTrue(socket.connected)
         self.clock.pump([1] * 10)
         self.assertFalse(socket.connected)
@@ -130,7 +130,7 @@ class HttpTests(SynchronousTestCase):
     def test_idle(self):
         """Headers that trickle in, and a reader that takes nothing, are cut."""
         trickling, stalled = self.connect(b"GET"), self.connect(GET, room=1)
-        self.clock.advance(IDLE - 1)
+        self.clock.advance(IDLE_TIMEOUT - 1)
         trickling.protocol.dataReceived(b" /")
         self.clock.advance(1)
         self.assertEqual((trickling.connected, stalled.connected, self.server.in_flight), (False, False, 0))
@@ -140,7 +140,7 @@ class HttpTests(SynchronousTestCase):
         sockets = [self.connect(GET, room=1), self.connect(GET), self.connect(GET, room=1), self.connect(GET)]
         self.assertEqual([socket.connected for socket in sockets], [True, False, True, False])
 
-    def test_guests_make_room(self):
+    def test_guests_give_way(self):
         """At the limit a guest's connection is closed for a new one, though it is busy."""
         sockets = [self.connect(each, room=1) for each in (GET, GET.replace(b"/ ", b"/guest "), GET)]
         self.assertEqual([socket.connected for socket in sockets], [True, False, True])

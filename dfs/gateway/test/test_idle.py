@@ -54,9 +54,9 @@ class IdleTests(ConsoleCase):
         running = notifier.Notifier(services, all_clears, lambda target, fields: "")
         running.start("gateway")
         self.addCleanup(running.stop)
-        polls_in(notifier.IDLE_AFTER + notifier.INTERVAL)
+        polls_in(notifier.IDLE_AFTER + notifier.POLL_INTERVAL)
         self.assertEqual(polls_in(2 * notifier.IDLE_INTERVAL), 2)
 
         self.cluster.run(self.fs.notify.add(HOOK))
         polls_in(notifier.IDLE_INTERVAL)
-        self.assertEqual(polls_in(3 * notifier.INTERVAL), 3)
+        self.assertEqual(polls_in(3 * notifier.POLL_INTERVAL), 3)

@@ -5,7 +5,7 @@ from random import Random
 from attrs import evolve
 
 from dfs.client.context.policies import POLICY_TTL
-from dfs.gateway.http import LOOK
+from dfs.gateway.http import POLL_INTERVAL
 from dfs.gateway.test.simulated import BOX, GatewayCase
 from dfs.metaserver.tables import schema
 from dfs.runtime.ledger import Column
@@ -67,7 +67,7 @@ class LargeChunkTests(GatewayCase):
         self.advance(0.2)
         self.assertEqual([b" 100 " in each.value() for each in (first, second)], [True, True])
         self.assertEqual((self.pool.planned.total, self.pool.held.total), ((35 + 11) * MIB, 0))
-        self.advance(2 * LOOK)
+        self.advance(2 * POLL_INTERVAL)
         self.s3.put_object(**BOX, Key="fast", Body=LARGE)
         self.assertEqual(self.chunk_size("fast"), 32 * MIB)
 
@@ -76,7 +76,7 @@ class LargeChunkTests(GatewayCase):
         headers = self.signed("PUT", "/box/paused") | {"Transfer-Encoding": "chunked"}
         socket = self.begin("PUT", "/box/paused", b"", headers)
         socket.protocol.dataReceived(b"%x\r\n%b" % (len(LARGE), LARGE[:100_000]))
-        self.advance(3 * LOOK)
+        self.advance(3 * POLL_INTERVAL)
         self.assertEqual(self.gateway.services.ledger[Column.SPOOL_FILES].total, 1)
         socket.protocol.dataReceived(LARGE[100_000:] + b"\r\n0\r\n\r\n")
         self.assertEqual(self.answer(socket).status, 200)

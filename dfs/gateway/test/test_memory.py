@@ -14,11 +14,11 @@ from twisted.internet.defer import Deferred
 from dfs.client.admin.prometheus import exposition
 from dfs.client.destination import MemoryDestination, PieceDestination
 from dfs.disk.watermarks import watermarks_of
-from dfs.gateway.http import LOOK, STALLED
+from dfs.gateway.http import POLL_INTERVAL, STALL_TIMEOUT
 from dfs.gateway.memory import ALLOWANCE, QUEUE_TIMEOUT, TURN_TIMEOUT, Share
-from dfs.gateway.spool import HANGS_AFTER, LEFT_FREE, MIN_ROOM, RETRY_AFTER
+from dfs.gateway.spool import DISK_TIMEOUT, LEFT_FREE, MIN_FREE_SPACE, RETRY_AFTER
 from dfs.gateway.test.simulated import BOX, MIN_MEMORY, GatewayCase, outcome
-from dfs.gateway.upload_waits import LASTING
+from dfs.gateway.upload_waits import MIN_WAIT_SECONDS
 from dfs.protocol.connection.buffers import KEPT, LONGEST
 from dfs.protocol.errors import Busy
 from dfs.protocol.messages import ProblemKind
@@ -96,7 +96,7 @@ class SpoolTests(MemoryCase):
         sockets = [self.upload(number) for number in range(20)]
         for socket in sockets:
             socket.protocol.dataReceived(LARGE[:1_500_000])
-        self.advance(TURN_TIMEOUT + 3 * LOOK)
+        self.advance(TURN_TIMEOUT + 3 * POLL_INTERVAL)
         self.assertEqual((self.memory.held.total, self.spooled()), (0, len(sockets)))
         self.assertLess(tracemalloc.get_traced_memory()[0], ALLOWANCE * len(sockets))
         tracemalloc.stop()
@@ -129,7 +129,7 @@ class SpoolTests(MemoryCase):
         socket = self.upload("long")
         for piece in LARGE[:100_000], LARGE[100_000:-500_000]:
             socket.protocol.dataReceived(piece)
-            self.advance(3 * LOOK)
+            self.advance(3 * POLL_INTERVAL)
             self.assertEqual(self.spooled(), 1)
 
     def test_pause_after_several_segments(self):
@@ -139,7 +139,7 @@ class SpoolTests(MemoryCase):
         socket = self.begin("PUT", "/box/late", LARGE[:sent], signed | {"Content-Length": str(len(LARGE))})
         self.advance(0.2)
         self.assertEqual(self.spooled(), 0)
-        self.advance(3 * LOOK)
+        self.advance(3 * POLL_INTERVAL)
         self.assertEqual(self.spooled(), 1)
         socket.protocol.dataReceived(LARGE[sent:])
         self.assertEqual(self.answer(socket).status, 200)
@@ -158,7 +158,7 @@ class SpoolTests(MemoryCase):
         """A spooled upload that lacks the last byte of MEDIUM."""
         signed = self.signed("PUT", "/box/medium", headers)
         socket = self.begin("PUT", "/box/medium", MEDIUM[:-1], signed | {"Content-Length": str(len(MEDIUM))})
-        self.advance(3 * LOOK)
+        self.advance(3 * POLL_INTERVAL)
         self.assertEqual((self.memory.held.total, self.spooled()), (0, 1))
         return socket
 
@@ -183,7 +183,7 @@ class SpoolTests(MemoryCase):
         self.assertEqual(self.answer(socket).status, 503)
         self.assertEqual(outcome(self.s3.head_object, Key="medium"), "404")
 
-    def set_room(self, room):
+    def set_free_space(self, room):
         """Let the spool's disk have 1 TiB, of which so many bytes are free above the mark for uploads."""
         total = 1 << 40
         space = SimpleNamespace(f_frsize=1, f_blocks=total, f_bavail=watermarks_of(total).uploads + room)
@@ -202,12 +202,12 @@ class SpoolTests(MemoryCase):
         """An upload that has sent the first 100,000 bytes of LARGE."""
         signed = self.signed("PUT", "/box/slow")
         socket = self.begin("PUT", "/box/slow", LARGE[:100_000], signed | {"Content-Length": str(len(LARGE))})
-        self.advance(3 * LOOK)
+        self.advance(3 * POLL_INTERVAL)
         return socket
 
     def test_nearly_full_disk(self):
         """It takes no new file, and the upload stays in memory."""
-        self.set_room(MIN_ROOM - 1)
+        self.set_free_space(MIN_FREE_SPACE - 1)
         socket = self.paused_large()
         self.assertEqual(self.spooled(), 0)
         socket.protocol.dataReceived(LARGE[100_000:])
@@ -216,17 +216,17 @@ class SpoolTests(MemoryCase):
 
     def test_disk_fills(self):
         """A file stops growing before it takes the space of other uploads, of healing or of the metadata."""
-        self.set_room(MIN_ROOM)
+        self.set_free_space(MIN_FREE_SPACE)
         socket = self.paused_large()
         self.assertEqual(self.spooled(), 1)
-        self.set_room(LEFT_FREE)
+        self.set_free_space(LEFT_FREE)
         self.assert_fails_cleanly(socket)
 
     def test_failed_file_is_freed_at_once(self):
         """Otherwise the writes that wait behind it would all fail for want of its space."""
         file = self.cluster.run(self.gateway.services.memory.spool.open())
         self.addCleanup(file.close)
-        self.set_room(LEFT_FREE)
+        self.set_free_space(LEFT_FREE)
         self.assertRaises(Busy, self.cluster.run, file.append([b"x"]))
         self.assertTrue(file._file.closed)
 
@@ -250,7 +250,7 @@ class SpoolTests(MemoryCase):
         self.addCleanup(file.close)
         self.patch(file._folder, "executor", SimpleNamespace(run=lambda *_: Deferred(), depth=1))
         write = Deferred.fromCoroutine(file.append([b"x"]))
-        self.advance(HANGS_AFTER + 1)
+        self.advance(DISK_TIMEOUT + 1)
         self.failureResultOf(write, Busy)
         self.assertFalse(spool.is_usable())
 
@@ -258,7 +258,7 @@ class SpoolTests(MemoryCase):
         """At the limit of connections it is closed for a new one."""
         self.gateway.services.memory.connections = 1
         stalled = self.upload("stalled")
-        self.advance(STALLED + LOOK)
+        self.advance(STALL_TIMEOUT + POLL_INTERVAL)
         self.s3.put_object(**BOX, Key="new", Body=b"x")
         self.assertFalse(stalled.connected)
 
@@ -272,7 +272,7 @@ class NoSpoolTests(MemoryCase):
         super().setUp()
         first = self.upload("first")  # finds the folder missing, and stays in memory
         first.protocol.dataReceived(LARGE[:100_000])
-        self.advance(3 * LOOK)
+        self.advance(3 * POLL_INTERVAL)
         first.protocol.dataReceived(LARGE[100_000:])
         self.assertEqual(self.answer(first).status, 200)
 
@@ -282,7 +282,7 @@ class NoSpoolTests(MemoryCase):
         reporter.name = "gateway:9000"
         for number in range(4):
             self.upload(number)
-        for _ in range(int(LASTING) + 3):
+        for _ in range(int(MIN_WAIT_SECONDS) + 3):
             self.advance(1)
             self.cluster.run(reporter._report())
         snapshot = self.cluster.run(self.fs.monitor.snapshot())
@@ -318,7 +318,7 @@ class NoSpoolTests(MemoryCase):
         (last,) = (socket for socket in sockets if not socket.value())
         self.s3.put_object(**BOX, Key="small", Body=b"at once")
         self.assertEqual(last.value(), b"")
-        self.advance(STALLED + 2 * LOOK)
+        self.advance(STALL_TIMEOUT + 2 * POLL_INTERVAL)
         last.protocol.dataReceived(LARGE)
         self.assertEqual(self.answer(last).status, 200)
 

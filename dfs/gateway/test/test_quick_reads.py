@@ -1,7 +1,7 @@
 """Reads that are answered from memory: lookups by the leader, and small contents by the gateway."""
 
 from dfs.client.small.requests import SharedRequests
-from dfs.gateway.memory import ENTRY, ContentCache
+from dfs.gateway.memory import CACHE_ENTRY_BYTES, ContentCache
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.metaserver.database import Database
 from dfs.protocol.messages import Right, Rule
@@ -41,7 +41,7 @@ class CacheTests(CountingCase):
 
     def test_bound(self):
         """The object that was not read for the longest time makes room."""
-        self.gateway.services.http.memory.cache = ContentCache(2 * (1 + ENTRY))
+        self.gateway.services.http.memory.cache = ContentCache(2 * (1 + CACHE_ENTRY_BYTES))
         for key in "abc":
             self.s3.put_object(**BOX, Key=key, Body=key.encode())
         gets, fetched = self.count(SharedRequests, "get"), []

@@ -16,7 +16,7 @@ from dfs.client.s3_metadata import with_tags
 from dfs.gateway import refusals
 from dfs.gateway.minio.api import PREFIX
 from dfs.gateway.minio.sealing import Seal
-from dfs.gateway.refusals import DELAY, FREE_TRIES
+from dfs.gateway.refusals import FREE_TRIES, PENALTY_SECONDS
 from dfs.gateway.test.attempts import policy, statement
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.gateway.test.test_http import Socket
@@ -151,8 +151,8 @@ class ConditionTests(RightsCase):
             self.ask("GET", "/box/a", headers=self.signed("GET", "/box/a", {"Via": "1.1 proxy"}, (access_key, "wrong")))
             return self.clock.seconds() - began
 
-        self.assertGreaterEqual([seconds("guessed") for _ in range(FREE_TRIES + 1)][-1], DELAY)
-        self.assertLess(seconds("mistyped"), DELAY)
+        self.assertGreaterEqual([seconds("guessed") for _ in range(FREE_TRIES + 1)][-1], PENALTY_SECONDS)
+        self.assertLess(seconds("mistyped"), PENALTY_SECONDS)
 
     def test_links_behind_an_unknown_proxy(self):
         """A link has the address of the page that asked for it, or is left for the page to complete."""
@@ -168,7 +168,7 @@ class ConditionTests(RightsCase):
         headers = self.signed("GET", "/box/a", {"X-Forwarded-For": "192.0.2.1"})
         self.assertEqual(self.ask("GET", "/box/a", headers=headers).status, 200)
 
-    def test_every_door(self):
+    def test_every_front_end(self):
         """A condition holds in the console and for dfs's own clients too.  An older gateway, which sends no facts, gets
         nothing by it, and its own checks see no wider rights."""
         self.ann(statement("*", "*", Condition=OFFICE))
@@ -391,7 +391,7 @@ class KeyTests(RightsCase):
         self.do(main.revoke("ann", plain.key))
         self.assertEqual([key.terms.disabled for key in self.do(main.get("ann")).keys], [False, True])
 
-    def test_room_for_admins(self):
+    def test_space_for_admins(self):
         """The policies of users' keys cannot use up those of the cluster."""
         self.patch(own_keys, "MAX_OWN_POLICIES", len(m.BUILT_IN) + 2)
         self.ann(*USUAL)
@@ -494,7 +494,7 @@ class AuditTests(RightsCase):
         for s3 in [wrong] * (refusals.FREE_TRIES + 2) + [right]:
             began = self.clock.seconds()
             outcome(s3.get_object, Key="a")
-            waits.append(self.clock.seconds() - began >= refusals.DELAY)
+            waits.append(self.clock.seconds() - began >= refusals.PENALTY_SECONDS)
         self.assertEqual(waits, [False] * refusals.FREE_TRIES + [True, True, False])
         self.clock.advance(COUNTING_INTERVAL)
         first, rest = self.audit(user="ann")

@@ -21,10 +21,10 @@ class ShortPageTests(GatewayCase):
         for key in KEYS:
             self.s3.put_object(**BOX, Key=key, Body=b"")
         for listing, entries in ((self.s3.list_objects_v2, "Contents"), (self.s3.list_object_versions, "Versions")):
-            for most in (7, 10, 1000):
-                page = listing(**BOX, MaxKeys=most)
+            for limit in (7, 10, 1000):
+                page = listing(**BOX, MaxKeys=limit)
                 keys = [each["Key"] for each in page[entries]]
-                self.assertEqual((keys, page["IsTruncated"]), (KEYS[:most], most < 10))
+                self.assertEqual((keys, page["IsTruncated"]), (KEYS[:limit], limit < 10))
             page = listing(**BOX, Delimiter="/")
             self.assertEqual((len(page[entries]), len(page["CommonPrefixes"]), page["IsTruncated"]), (5, 5, False))
         page = self.s3.list_objects_v2(**BOX, EncodingType="url")

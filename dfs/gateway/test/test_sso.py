@@ -218,8 +218,8 @@ class AddingTests(ProviderCase):
         for call in (user.registrations(), user.admit(self.added, root), gateway.revoke("id"), gateway.remove("id")):
             self.assertRaises(PermissionDenied, self.wait, call)
         self.assertRaises(BadRequest, self.wait, gateway.admit(self.added, evolve(root, name="ann")))
-        for door, is_admin in ((gateway, False), (self.fs.providers, True)):
-            token = self.wait(door.admit(self.added, root)).session_token
+        for front_end, is_admin in ((gateway, False), (self.fs.providers, True)):
+            token = self.wait(front_end.admit(self.added, root)).session_token
             self.assertEqual(self.wait(self.fs.acting_as(token).users.whoami()).user.admin, is_admin)
 
     def test_mistakes(self):

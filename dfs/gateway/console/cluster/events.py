@@ -34,10 +34,10 @@ def lately(events: Sequence[Event], layout: Layout) -> list[tuple[int, str]]:
             runs[-1].append(event)
         elif event.kind in EVENTS:
             runs.append([event])
-    return [(run[-1].wall_ms, _sentence(run, layout)) for run in reversed(runs[-MAX_EVENTS:])]
+    return [(run[-1].wall_ms, _message(run, layout)) for run in reversed(runs[-MAX_EVENTS:])]
 
 
-def _sentence(run: Sequence[Event], layout: Layout) -> str:
+def _message(run: Sequence[Event], layout: Layout) -> str:
     nodes = {event.node for event in run}
     known = [disk for disk in layout.disks if disk.name in nodes]
     names = layout.names(known) + sorted(nodes - {disk.name for disk in known}, key=in_order)

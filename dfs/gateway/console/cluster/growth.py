@@ -19,31 +19,35 @@ from dfs.protocol.messages import SpaceSample
 from dfs.runtime.container import INNER_ADDRESSES, POD, has_private_network
 from dfs.runtime.units import format_size
 
-HORIZON = 5 * 365 * DAY
-MAKE_ROOM = "Add a disk, or delete files and empty the trash."
+MAX_FORECAST = 5 * 365 * DAY
+FREE_SPACE_ADVICE = "Add a disk, or delete files and empty the trash."
 
 
-def forecast(samples: list[SpaceSample], room: Capacity | None, can_upload: bool | None = False) -> tuple[str, str]:
+def forecast(samples: list[SpaceSample], capacity: Capacity | None, can_upload: bool | None = False) -> tuple[str, str]:
     """A headline and its detail.
 
     :param samples: oldest first; the last one is of now.
     """
-    if room is None or room.written.parity < room.scheme.parity:
+    if capacity is None or capacity.written.parity < capacity.scheme.parity:
         return "The free space is not known while servers are missing.", "The Safety page says what to do."
-    rate = room.growth
-    seconds = room.full_in
-    left = f"There is free space for about {format_size(room.fits)} of files."
-    if not room.fits and can_upload is not False:
+    rate = capacity.growth
+    seconds = capacity.full_in
+    left = f"There is free space for about {format_size(capacity.fits)} of files."
+    if not capacity.fits and can_upload is not False:
         detail = f"{'Uploads work, but new' if can_upload else 'New'} files may get fewer copies than they should."
-        return "Too few disks have free space for full redundancy.", f"{detail} {MAKE_ROOM}"
-    if not room.fits:
-        return "The disks are full.", MAKE_ROOM
+        return "Too few disks have free space for full redundancy.", f"{detail} {FREE_SPACE_ADVICE}"
+    if not capacity.fits:
+        return "The disks are full.", FREE_SPACE_ADVICE
     if rate is None:
         return left, f"A forecast follows once the used space has been measured for {MIN_HOURS} hours."
     period = rounded(HOUR * min(RATE_HOURS, samples[-1].hour - samples[0].hour))
     if seconds is None:
         return left, f"The used space has not grown in the last {period}."
-    when = f"will be full in about {rounded(max(HOUR, seconds))}" if seconds < HORIZON else "last more than five years"
+    when = (
+        f"will be full in about {rounded(max(HOUR, seconds))}"
+        if seconds < MAX_FORECAST
+        else "last more than five years"
+    )
     growth = f"The used space grew by {format_size(int(24 * rate))} a day in the last {period}."
     return f"At this rate the disks {when}.", f"{growth} {left}"
 
@@ -74,8 +78,8 @@ def _folder(text: str) -> str:
     return posixpath.normpath(text)
 
 
-def _step(text: str, *words: str) -> Document:
-    return {"text": text, "command": shlex.join(words)}
+def _step(text: str, *command: str) -> Document:
+    return {"text": text, "command": shlex.join(command)}
 
 
 def _chunk_server(layout: Layout, host: str, folder: str) -> list[str]:

@@ -32,10 +32,10 @@ from dfs.runtime.locks import Lock
 from dfs.runtime.units import format_size
 
 MAX_SURVEYED = 200_000  # chunks or files, for "what if"
-SLICE = 0.004  # seconds of work between two pauses of a survey
-FRESH = 0.5  # seconds for which a look is used again
-WAIT = 5.0
-EVENTS = 200
+SURVEY_SLICE_SECONDS = 0.004  # seconds of work between two pauses of a survey
+CACHE_SECONDS = 0.5  # seconds for which a look is used again
+CLUSTER_TIMEOUT = 5.0
+EVENTS_READ = 200
 
 
 def verdict_document(health: Health, is_admin: bool) -> Document:
@@ -74,12 +74,16 @@ def _sign(verdict: Verdict) -> str:
 
 
 def _space(health: Health) -> str:
-    room = health.room
-    if room is None or not room.fits or room.is_nearly_full:  # then a problem tells of it
+    capacity = health.room
+    if capacity is None or not capacity.fits or capacity.is_nearly_full:  # then a problem tells of it
         return ""
     if not health.bytes:
-        return f"They get {scheme_name(room.written)}, and there is free space for about {format_size(room.fits)}."
-    return f"{format_size(health.bytes)} are stored, and there is free space for about {format_size(room.fits)} more."
+        return (
+            f"They get {scheme_name(capacity.written)}, and there is free space for about {format_size(capacity.fits)}."
+        )
+    return (
+        f"{format_size(health.bytes)} are stored, and there is free space for about {format_size(capacity.fits)} more."
+    )
 
 
 class SafetyPage:
@@ -88,7 +92,7 @@ class SafetyPage:
     def __init__(self, services: Services) -> None:
         self._services = services
         self._lock = Lock()
-        self._looked = float("-inf")
+        self._polled_at = float("-inf")
         self._health: Health | None = None
         self._is_stale = True
         self._picture: Document | None = None  # this and the next are of the last look that the leader answered
@@ -101,7 +105,7 @@ class SafetyPage:
         document["no_backup"] = await self._unprotected(signer, self._health)
         if signer.user.admin and not self._is_stale:
             with suppress(Unavailable):  # the next look tells of it
-                document["events"] = await within(self._services, WAIT, self._events(signer, self._health))
+                document["events"] = await within(self._services, CLUSTER_TIMEOUT, self._events(signer, self._health))
         return document
 
     def _shown_to(self, user: Principal, health: Health) -> Document:
@@ -119,28 +123,28 @@ class SafetyPage:
         if found.is_cut and not signer.user.admin:  # this user's buckets may lie behind the cut
             fs = (await self._services.client()).acting_as(signer.access_key)
             with suppress(Unavailable):
-                return unprotected_document(await within(self._services, WAIT, fs.mirrors.unprotected()))
+                return unprotected_document(await within(self._services, CLUSTER_TIMEOUT, fs.mirrors.unprotected()))
             return None
         shown = tuple(each for each in found.buckets if signer.user.may(Right.LIST, each.folder))
         return unprotected_document(Unprotected(shown, found.is_cut))
 
     async def _events(self, signer: Signer, health: Health) -> list[Document]:
         fs = (await self._services.client()).acting_as(signer.access_key)
-        events = [event async for event in fs.operator.events(limit=EVENTS)]
+        events = [event async for event in fs.operator.events(limit=EVENTS_READ)]
         return [{"at": wall_ms, "text": text} for wall_ms, text in lately(events, health.layout)]
 
     async def _refresh(self) -> None:
         services = self._services
-        if services.runtime.reactor.seconds() - self._looked < FRESH:
+        if services.runtime.reactor.seconds() - self._polled_at < CACHE_SECONDS:
             return
         try:
-            await within(services, WAIT, self._look())
+            await within(services, CLUSTER_TIMEOUT, self._poll())
         except DFSError as error:
             self._health = await services.health_without_members(self._health, error.message)
             self._is_stale = True
-        self._looked = services.runtime.reactor.seconds()
+        self._polled_at = services.runtime.reactor.seconds()
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         fs = await self._services.client()
         health = await self._services.health()
         overview = await fs.monitor.overview() if health.healing else None
@@ -176,7 +180,7 @@ async def _paced_survey(fs: Client, reactor: Any) -> AsyncIterator[Part]:
         for start in range(0, len(part.chunks) or 1, 100):
             is_last = part.last and start + 100 >= len(part.chunks)
             yield evolve(part, chunks=part.chunks[start : start + 100], last=is_last)
-            if (worked := reactor.seconds() - began) > SLICE:
+            if (worked := reactor.seconds() - began) > SURVEY_SLICE_SECONDS:
                 await pause(reactor, min(worked, 0.1))
                 began = reactor.seconds()
 

@@ -273,13 +273,13 @@ class ArchiveTests(ConsoleCase):
         self.assertEqual(self.unzipped(**BOX, names=["a/"], moment=token), {"a/é": wanted["a/é"]})
         self.call("GET zip", 404, **BOX, names=["a/"])
         self.assertIn(b"may not read", self.call("GET zip", 403, self.user_with(Right.LIST), **BOX, names=[""]))
-        self.patch(archive, "MAX_INDEX", 2 * archive.ENTRY)
+        self.patch(archive, "MAX_INDEX", 2 * archive.INDEX_ENTRY_BYTES)
         self.assertIn(b"too many", self.call("GET zip-size", 400, **BOX, names=[""]))
 
     def test_slow_reader_and_failure(self):
         """The gateway reads no faster than the client, and a file that ends meanwhile cuts the archive."""
         self.store("box/a", content=bytes(300_000))
-        self.store(*(f"box/b{number:02}" for number in range(archive.AHEAD)))
+        self.store(*(f"box/b{number:02}" for number in range(archive.READ_AHEAD_FILES)))
         login = self.ask(
             "POST",
             API + "login",
@@ -290,7 +290,7 @@ class ArchiveTests(ConsoleCase):
         socket = self.begin("GET", f"{API}zip?{query}", headers={"Cookie": login.getheader("Set-Cookie")}, room=1000)
         self.wait(3)
         self.assertTrue(socket.connected)
-        self.delete(f"box/b{archive.AHEAD - 1}")
+        self.delete(f"box/b{archive.READ_AHEAD_FILES - 1}")
         self.cluster.run(self.fs.history.drop("box/"))
         socket.room = 1 << 30
         socket.protocol.resumeProducing()

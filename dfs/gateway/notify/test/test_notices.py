@@ -12,7 +12,7 @@ from dfs.client.health.assessment import assess
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, TWO, facts, served
 from dfs.gateway.notify import delivery
 from dfs.gateway.notify.evidence import Evidence
-from dfs.gateway.notify.notices import CALM, SETTLE, Notice, Problems
+from dfs.gateway.notify.notices import RENOTIFY_AFTER, SETTLE_SECONDS, Notice, Problems
 from dfs.gateway.notify.test.receiver import KeepingReceiver, RawReceiver, Receiver
 from dfs.protocol.messages import Alarm, Backups, NotifyTarget, TrashCause, TrashCut, TrashState
 
@@ -29,12 +29,12 @@ class ProblemTests(SynchronousTestCase):
     def setUp(self):
         self.problems, self.now = Problems(), 0
 
-    def lasting(self, *present, seconds=SETTLE + 1, is_complete=True):
+    def lasting(self, *present, seconds=SETTLE_SECONDS + 1, is_complete=True):
         """The notices while these problems last."""
         notices, health = [], evolve(assess(facts()), problems=present, is_complete=is_complete)
         for _ in range(int(seconds)):
             self.now += 1
-            notices += self.problems.look(present, self.now, Evidence(health))
+            notices += self.problems.update(present, self.now, Evidence(health))
         return notices
 
     def events(self, *present, **options):
@@ -49,29 +49,29 @@ class ProblemTests(SynchronousTestCase):
         """A problem is told once while its words change.  The all-clear names it as it was told, without the advice."""
         said = "/mnt/disk2 on nas has failed. No file is lost. Mount an empty disk there."
         self.assertEqual(self.lasting(FAILED), [Notice("began", said, "disk", "nas-2")])
-        self.assertEqual(self.lasting(evolve(FAILED, summary="It is being replaced."), seconds=2 * CALM), [])
+        self.assertEqual(self.lasting(evolve(FAILED, summary="It is being replaced."), seconds=2 * RENOTIFY_AFTER), [])
         self.assertEqual(self.lasting(), [Notice("ended", "Resolved: /mnt/disk2 on nas has failed.", "disk", "nas-2")])
-        self.assertEqual(self.problems.told(), [])
+        self.assertEqual(self.problems.reported(), [])
 
     def test_subjects_differ(self):
         """Problems with the same words are told apart by their subject."""
-        told = self.events(FAILED, evolve(FAILED, subject="nas-3"))
-        self.assertEqual(told, [("began", "disk", "nas-2"), ("began", "disk", "nas-3")])
+        reported = self.events(FAILED, evolve(FAILED, subject="nas-3"))
+        self.assertEqual(reported, [("began", "disk", "nas-2"), ("began", "disk", "nas-3")])
 
     def test_getting_worse(self):
         """Filling disks are told again when uploads are refused, but not whenever a little room comes and goes."""
         self.assertEqual([each.message for each in self.lasting(FILLING)], ["The disks are nearly full."])
         self.assertEqual([each.message for each in self.lasting(FULL)], ["The disks are full."])
         self.assertEqual(self.lasting(FILLING, seconds=60) + self.lasting(FULL), [])
-        self.assertEqual(self.lasting(FILLING, seconds=CALM), [])
+        self.assertEqual(self.lasting(FILLING, seconds=RENOTIFY_AFTER), [])
         self.assertEqual(self.events(FULL), [("began", "full", "")])
         self.assertEqual(self.events(), [("ended", "full", "")])
 
     def test_no_end_without_a_leader(self):
         """While nobody can know, a problem is not said to have ended."""
-        told = self.lasting(FAILED)
+        reported = self.lasting(FAILED)
         self.assertEqual(self.lasting(seconds=100, is_complete=False) + self.lasting(seconds=1), [])
-        self.assertEqual(self.problems.told(), told)
+        self.assertEqual(self.problems.reported(), reported)
 
     def test_no_end_behind_a_greater_problem(self):
         """A failed disk gets no all-clear because its whole machine is down now, nor does healing that is stuck."""
@@ -83,12 +83,12 @@ class ProblemTests(SynchronousTestCase):
         self.assertEqual(self.judged(failed), [("ended", "machine", "a")])
         self.assertEqual(self.judged(served(hosts="aabc")), [("ended", "healing", ""), ("ended", "disk", "nasa-1")])
 
-    def judged(self, given, seconds=3 * SETTLE, gateways=()):
+    def judged(self, given, seconds=3 * SETTLE_SECONDS, gateways=()):
         """The events while the cluster stands so."""
         health, notices = assess(given), []
         for _ in range(30):
             self.now += seconds / 30
-            notices += self.problems.look(health.problems, self.now, Evidence(health, gateways))
+            notices += self.problems.update(health.problems, self.now, Evidence(health, gateways))
         return [(notice.event, notice.kind, notice.subject) for notice in notices]
 
     def restart(self):
@@ -125,10 +125,10 @@ class ProblemTests(SynchronousTestCase):
         """A new leader has not waited long for the backup of the metadata.  That is no all-clear."""
         due, made = Backups(0, None, 0, False, True, True), Backups(1, 0, 100, True, False, True)
         states = (evolve(due, due_ms=3_600_000), due, None, made)
-        told = [[each[0] for each in self.judged(served(backups=state))] for state in states]
-        self.assertEqual(told, [["began"], [], [], ["ended"]])
+        reported = [[each[0] for each in self.judged(served(backups=state))] for state in states]
+        self.assertEqual(reported, [["began"], [], [], ["ended"]])
 
-    def test_room_beside_a_dead_disk(self):
+    def test_free_space_beside_a_dead_disk(self):
         """Full disks that have room again get their all-clear, although another disk is dead."""
         self.judged(served("dead", "full", "full", "full"))
         self.assertEqual(self.judged(served("dead")), [("ended", "full", "")])
@@ -216,7 +216,7 @@ class DeliveryTests(SynchronousTestCase):
         """Its exit code and its words are kept; one that hangs is ended."""
         failure = delivery.deliver(NotifyTarget("echo no mail >&2; exit 3", True), HOSTILE)
         self.assertEqual(failure, "it exited with 3: no mail")
-        self.patch(delivery, "TIMEOUT", 0.1)
+        self.patch(delivery, "DELIVERY_TIMEOUT", 0.1)
         self.assertIn("did not answer", delivery.deliver(NotifyTarget("sleep 600", True), HOSTILE))
 
 
@@ -269,7 +269,7 @@ class WebhookTests(SynchronousTestCase):
 
     def test_endless_answer(self):
         """The time to answer holds for the whole answer, and not for each piece."""
-        self.patch(delivery, "TIMEOUT", 0.2)
+        self.patch(delivery, "DELIVERY_TIMEOUT", 0.2)
         receiver = RawReceiver(self, {"/events": repeat(b"HTTP/1.1 100 Continue\r\n\r\n")})
         self.assertEqual(self.webhook(receiver).post([{}]), Posted(0, "it did not answer within 0.2 s"))
 

@@ -55,7 +55,7 @@ class NotifierCase(SynchronousTestCase):
         for name in names:
             self.world.hosts[name].crash()
 
-    def told(self):
+    def reported(self):
         """The notices of the next while."""
         self.world.run(LONG)
         notices, self.notices = self.notices, []
@@ -66,54 +66,54 @@ class SenderTests(NotifierCase):
     def test_new_leaders(self):
         """A dead disk is told once and gets one all-clear, however often the leader changes meanwhile."""
         self.crash("chunk-1")
-        self.assertEqual(self.told(), [("a", "began", "disk")])
+        self.assertEqual(self.reported(), [("a", "began", "disk")])
         for _ in range(4):
             self.cluster.run(self.cluster.clients[0].files.membership.transfer())
             self.world.run(20.5)
         self.cluster.start()
-        self.assertEqual(self.told(), [("a", "ended", "disk")])
+        self.assertEqual(self.reported(), [("a", "ended", "disk")])
 
     def test_repair_with_a_restart(self):
         """The all-clear comes although the machine was switched off for the repair, and it comes once."""
         self.crash("b", "c", "chunk-1")
-        self.assertEqual(self.told(), [("a", "began", "disk")])
+        self.assertEqual(self.reported(), [("a", "began", "disk")])
         for is_repaired, expected in ((False, ["began"]), (True, ["ended"]), (True, [])):
             self.crash("a")
             if is_repaired:
                 self.cluster.start()
             self.boot("a")
-            self.assertEqual(self.told(), [("a", event, "disk") for event in expected])
+            self.assertEqual(self.reported(), [("a", event, "disk") for event in expected])
 
     def test_repair_without_the_sender(self):
         """The gateway that takes over sends the all-clear, also under a new leader.  The former sender does not."""
         self.crash("chunk-1")
-        self.assertEqual(self.told(), [("a", "began", "disk")])
+        self.assertEqual(self.reported(), [("a", "began", "disk")])
         self.crash("a", "c")
         self.cluster.run(self.cluster.clients[0].files.membership.transfer())
         self.cluster.start()
-        self.assertEqual(self.told(), [("b", "ended", "disk")])
+        self.assertEqual(self.reported(), [("b", "ended", "disk")])
         self.boot("a")
-        self.assertEqual(self.told(), [])
+        self.assertEqual(self.reported(), [])
         self.crash("b")
-        self.assertEqual((self.told(), self.sender()), ([], "a"))
+        self.assertEqual((self.reported(), self.sender()), ([], "a"))
 
     def test_repair_with_all_switched_off(self):
         """Whichever gateway starts first sends the all-clear."""
         self.crash("chunk-1")
-        self.assertEqual(self.told(), [("a", "began", "disk")])
+        self.assertEqual(self.reported(), [("a", "began", "disk")])
         self.crash("a", "b", "c", *self.meta)
         self.cluster.start()
         self.boot("c")
-        self.assertEqual(self.told(), [("c", "ended", "disk")])
+        self.assertEqual(self.reported(), [("c", "ended", "disk")])
 
     def test_takeover_during_a_problem(self):
         """The new sender tells the problem again, and gives no all-clear before its end."""
         self.crash("chunk-1")
-        self.assertEqual(self.told(), [("a", "began", "disk")])
+        self.assertEqual(self.reported(), [("a", "began", "disk")])
         self.crash("a", "c")
-        self.assertEqual(self.told(), [("b", "began", "disk")])
+        self.assertEqual(self.reported(), [("b", "began", "disk")])
         self.cluster.start()
-        self.assertEqual(self.told(), [("b", "ended", "disk")])
+        self.assertEqual(self.reported(), [("b", "ended", "disk")])
 
     def test_filling_disks(self):
         """The owner hears of filling disks while uploads still work, again when they stop, and gets one all-clear."""
@@ -122,7 +122,7 @@ class SenderTests(NotifierCase):
         def fill(share):
             for disk in disks:
                 disk.fill(int(disk.capacity * (1 - share)))
-            return self.told()
+            return self.reported()
 
         self.assertEqual(fill(0.92), [("a", "began", "full")])
         self.cluster.run(client.upload(b"it fits", "new"))
@@ -132,47 +132,47 @@ class SenderTests(NotifierCase):
     def test_outage_takes_the_sender(self):
         """One of the gateways that are left tells of the outage and of its end."""
         self.crash("a", "meta-1", "meta-2")
-        ((gateway, *notice),) = self.told()
+        ((gateway, *notice),) = self.reported()
         self.assertEqual(tuple(notice), DOWN)
         self.cluster.start()
         self.boot("a")
-        self.assertEqual(self.told(), [(gateway, *UP)])
+        self.assertEqual(self.reported(), [(gateway, *UP)])
 
     def test_outage_spares_the_sender(self):
         """The others stay silent."""
         self.crash("meta-1", "meta-2")
-        self.assertEqual(self.told(), [("a", *DOWN)])
+        self.assertEqual(self.reported(), [("a", *DOWN)])
 
     def test_restart_in_an_outage(self):
         """After a power cut one member and one gateway come back.  The member knows the targets."""
         self.crash(*self.world.hosts)
         self.meta["meta-3"].start()
         self.boot("c")
-        self.assertEqual(self.told(), [("c", *DOWN)])
+        self.assertEqual(self.reported(), [("c", *DOWN)])
 
     def test_no_member_is_left(self):
         """Nobody can choose a sender, so each gateway tells what it sees."""
         self.crash("a", *self.meta)
-        self.assertEqual(sorted(self.told()), [("b", *DOWN), ("c", *DOWN)])
+        self.assertEqual(sorted(self.reported()), [("b", *DOWN), ("c", *DOWN)])
 
     def test_login_of_a_gateway(self):
         """A gateway needs no admin's login for notices and all-clears.  If its login is revoked, that is no outage."""
         users = self.cluster.clients[0].files.users
         self.crash("b", "c", "chunk-1")
         self.boot("a", self.cluster.run(users.add("gate", gateway=True)))
-        self.assertEqual(self.told(), [("a", "began", "disk")])
+        self.assertEqual(self.reported(), [("a", "began", "disk")])
         self.cluster.start()
-        self.assertEqual(self.told(), [("a", "ended", "disk")])
+        self.assertEqual(self.reported(), [("a", "ended", "disk")])
         self.cluster.run(users.remove("gate"))
-        self.assertEqual(self.told(), [("a", "began", "gateway")])
+        self.assertEqual(self.reported(), [("a", "began", "gateway")])
 
     def test_gateway_that_was_cut_off(self):
         """It takes back what it said, and leaves the rest to the sender."""
         self.crash("chunk-1")
         self.world.isolate("b")
-        self.assertEqual(sorted(self.told()), [("a", "began", "disk"), ("b", *DOWN)])
+        self.assertEqual(sorted(self.reported()), [("a", "began", "disk"), ("b", *DOWN)])
         self.world.heal()
-        self.assertEqual(self.told(), [("b", *UP)])
+        self.assertEqual(self.reported(), [("b", *UP)])
         self.assertEqual(self.sender(), "a")
 
 

@@ -49,7 +49,7 @@ class Sender:
         return self.access_key == GUEST_KEY
 
 
-class _Proof:
+class _SignatureCheck:
     """Around the check of a signature: a wrong one goes to the audit log, and is slowed."""
 
     def __init__(self, services: Services, request: Request, access_key: str) -> None:
@@ -77,19 +77,19 @@ async def sender_of(services: Services, request: Request, operation: str, hosted
     if is_v2_link(request):
         link = signature_v2.read_link(request, operation, now, hosted_bucket, external_url)
         access_key = _or_token(services, link.access_key, request.query, request.headers)
-        async with _Proof(services, request, link.access_key):
+        async with _SignatureCheck(services, request, link.access_key):
             known = await _check_v2(services, access_key, link.texts, link.signature)
         return _without_key(known, request, link.access_key)
     if signature_v2.is_in_header(request):
         claim = signature_v2.read_header(request, now, hosted_bucket, external_url)
         access_key = _or_token(services, claim.access_key, request.headers)
-        async with _Proof(services, request, claim.access_key):
+        async with _SignatureCheck(services, request, claim.access_key):
             known = await _check_v2(services, access_key, claim.texts, claim.signature)
         return _without_key(known, request, claim.access_key)
     if not request.headers.get("authorization") and not {"X-Amz-Algorithm", "X-Amz-Signature"} & set(request.query):
         return _without_key(GUEST_KEY, request)
     signature = read_signature(request, now)
-    async with _Proof(services, request, signature.access_key):
+    async with _SignatureCheck(services, request, signature.access_key):
         access_key, key = await _signer(services, signature, request.query, request.headers)
         verify(request, signature, key, external_url)
     is_unhashed = "x-amz-content-sha256" not in request.headers and "X-Amz-Algorithm" not in request.query
@@ -106,7 +106,7 @@ async def sender_to_sts(services: Services, request: Request, body_digest: str) 
     if not request.headers.get("authorization"):
         raise S3Error("AccessDenied", "this action must be signed; `dfs login --s3` prints your keys")
     signature = evolve(read_signature(request, services.runtime.wall_time(), "sts"), payload=body_digest)
-    async with _Proof(services, request, signature.access_key):
+    async with _SignatureCheck(services, request, signature.access_key):
         access_key, key = await _signer(services, signature, request.headers)
         verify(request, signature, key, services.config.external_url)
     return Sender(access_key, signature, key, signature.access_key)
@@ -122,23 +122,23 @@ async def signer_of_form(services: Services, request: Request, fields: dict[str,
     if needed is V2_FIELDS:
         texts = [fields["policy"].encode()]
         access_key = _or_token(services, fields["awsaccesskeyid"], fields)
-        async with _Proof(services, request, fields["awsaccesskeyid"]):
+        async with _SignatureCheck(services, request, fields["awsaccesskeyid"]):
             known = await _check_v2(services, access_key, texts, fields["signature"])
         return Sender(known, written=fields["awsaccesskeyid"])
     signature = read_form_signature(fields)
-    async with _Proof(services, request, signature.access_key):
+    async with _SignatureCheck(services, request, signature.access_key):
         access_key, key = await _signer(services, signature, fields)
         verify_form(fields["policy"], signature, key)
     return Sender(access_key, written=signature.access_key)
 
 
-def _or_token(services: Services, access_key: str, *places: Mapping[str, str]) -> str:
+def _or_token(services: Services, access_key: str, *sources: Mapping[str, str]) -> str:
     """The session token of a temporary key, and otherwise the access key.
 
     A lasting key is judged by itself, even if a token of earlier keys is still in the client's environment."""
     if not access_key.startswith(session_tokens.ID_PREFIX) or not session_tokens.ID.fullmatch(access_key):
         return access_key
-    text = next((value for place in places for name, value in place.items() if name.lower() == TOKEN), "")
+    text = next((value for source in sources for name, value in source.items() if name.lower() == TOKEN), "")
     if not text:
         raise S3Error("InvalidAccessKeyId", "a temporary key needs its session token; set AWS_SESSION_TOKEN")
     try:
@@ -152,9 +152,9 @@ def _or_token(services: Services, access_key: str, *places: Mapping[str, str]) -
     return text
 
 
-async def _signer(services: Services, signature: Signature, *places: Mapping[str, str]) -> tuple[str, bytes]:
-    """:param places: where a session token may stand."""
-    access_key = _or_token(services, signature.access_key, *places)
+async def _signer(services: Services, signature: Signature, *sources: Mapping[str, str]) -> tuple[str, bytes]:
+    """:param sources: where a session token may stand."""
+    access_key = _or_token(services, signature.access_key, *sources)
     users = (await services.client()).users
     return await _of_known_key(users.signer(access_key, signature.day, signature.region, signature.service))
 
@@ -166,8 +166,8 @@ async def _check_v2(services: Services, access_key: str, texts: Iterable[bytes],
         if known := await _of_known_key(users.check_signature(access_key, text, signature)):
             return known
         tried.append(text.decode("latin-1"))
-    sentence = "the signature does not match: check the secret key, and send the Content-Type that was signed"
-    raise S3Error("SignatureDoesNotMatch", sentence, StringToSign=tried[0])
+    message = "the signature does not match: check the secret key, and send the Content-Type that was signed"
+    raise S3Error("SignatureDoesNotMatch", message, StringToSign=tried[0])
 
 
 async def _of_known_key(asking: Awaitable[T]) -> T:

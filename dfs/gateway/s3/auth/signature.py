@@ -159,8 +159,8 @@ def check_time(signed_at: float, now: float, expires: str | None) -> None:
     if signed_at > now + MAX_SKEW or (expires is None and signed_at < now - MAX_SKEW):
         theirs = moment_of(signed_at)
         ours = moment_of(now)
-        sentence = f"the request was signed at {theirs}, and the gateway's time is {ours}: set the clock that is wrong"
-        raise S3Error("RequestTimeTooSkewed", sentence, RequestTime=theirs, ServerTime=ours)
+        message = f"the request was signed at {theirs}, and the gateway's time is {ours}: set the clock that is wrong"
+        raise S3Error("RequestTimeTooSkewed", message, RequestTime=theirs, ServerTime=ours)
     if expires is not None:
         if not _EXPIRES.fullmatch(expires) or int(expires) > MAX_EXPIRES:
             raise S3Error("AccessDenied", f"X-Amz-Expires must be from 1 to {MAX_EXPIRES} seconds")

@@ -49,8 +49,8 @@ def read_link(request: Request, operation: str, now: float, hosted_bucket: str =
     if now >= int(expires):
         raise S3Error("AccessDenied", "Request has expired", Expires=moment_of(int(expires)))
     if operation not in OPERATIONS:
-        sentence = f"a link of Signature Version 2 is good only for {', '.join(OPERATIONS)}; sign with {ALGORITHM}"
-        raise S3Error("AccessDenied", sentence)
+        message = f"a link of Signature Version 2 is good only for {', '.join(OPERATIONS)}; sign with {ALGORITHM}"
+        raise S3Error("AccessDenied", message)
     in_query = _in_query(request)
     content = {name: request.headers.get(name, in_query.get(name, "")) for name in CONTENT}
     texts = _texts(request, content, expires, _PARAMETER, _paths(request, hosted_bucket, external_url))

@@ -9,7 +9,7 @@ from multipart import MultipartError, MultipartSegment, PushMultipartParser, par
 from dfs.gateway.s3.errors import S3Error
 
 MAX_FIELDS = 64 << 10  # bytes of the body before the file, and after it
-STEP = 4 << 10  # bytes that are parsed at once outside the file
+PARSE_STEP = 4 << 10  # bytes that are parsed at once outside the file
 FILENAME = "${filename}"
 
 
@@ -41,7 +41,7 @@ class FormData:
                 start = 0
                 while start < len(piece):
                     # Small steps outside the file, so that a flood of fields is refused before it is parsed.
-                    end = len(piece) if self._in_file else min(len(piece), start + STEP)
+                    end = len(piece) if self._in_file else min(len(piece), start + PARSE_STEP)
                     if not self._in_file:
                         self._check_length()
                         self._outside += end - start
@@ -56,7 +56,7 @@ class FormData:
             raise _malformed(error) from None
 
     def _check_length(self) -> None:
-        if self._outside > MAX_FIELDS + STEP:
+        if self._outside > MAX_FIELDS + PARSE_STEP:
             raise _too_long()
 
     async def fields(self) -> dict[str, str]:
@@ -84,7 +84,7 @@ class FormData:
         async for event in self._events:
             if not isinstance(event, bytes | bytearray):
                 self._in_file = False
-                self._outside += STEP // 32  # their bytes may lie in the file's last piece, which was not counted
+                self._outside += PARSE_STEP // 32  # their bytes may lie in the file's last piece, which was not counted
             elif self._in_file:
                 yield bytes(event)
             del event

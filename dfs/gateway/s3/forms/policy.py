@@ -84,19 +84,19 @@ def parse_form_policy(encoded: str) -> FormPolicy:
     if not isinstance(document["conditions"], list):
         raise _invalid('"conditions" must be a list')
     conditions: list[Condition] = []
-    least, most = ANY_SIZE
+    min_size, max_size = ANY_SIZE
     for each in document["conditions"]:
         match each:
             case {**pairs} if pairs:
                 conditions += [Condition("eq", str(name).lower(), _text(value, each)) for name, value in pairs.items()]
             case [str(kind), low, high] if kind.lower() == "content-length-range":
-                least = max(least, _size(low, each))
-                most = min(most, _size(high, each))
+                min_size = max(min_size, _size(low, each))
+                max_size = min(max_size, _size(high, each))
             case [str(kind), str(name), value] if kind.lower() in ("eq", "starts-with") and name.startswith("$"):
                 conditions.append(Condition(kind.lower(), name[1:].lower(), _text(value, each)))
             case _:
                 raise _invalid(f"{_shown(each)} is not a condition")
-    return FormPolicy(_expiry(document["expiration"]), tuple(conditions), (least, most))
+    return FormPolicy(_expiry(document["expiration"]), tuple(conditions), (min_size, max_size))
 
 
 def _text(value: Any, condition: object) -> str:

@@ -18,7 +18,7 @@ from dfs.gateway.s3 import documents, objects, tags
 from dfs.gateway.s3.auth.authentication import Sender, signer_of_form
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.errors import S3Error
-from dfs.gateway.s3.forms.data import MAX_FIELDS, STEP, FormData
+from dfs.gateway.s3.forms.data import MAX_FIELDS, PARSE_STEP, FormData
 from dfs.gateway.s3.forms.policy import ANY_SIZE, parse_form_policy
 from dfs.gateway.services import Services
 from dfs.protocol.limits import MAX_SMALL
@@ -75,10 +75,10 @@ async def read_form(services: Services, request: Request, bucket: str) -> Form:
         raise S3Error("AccessDenied", "the form is for another bucket than its address names")
     if policy is not None:
         policy.check(fields, services.runtime.wall_time())
-    least, most = policy.sizes if policy else ANY_SIZE
-    if request.length is not None and request.length > most + 2 * (MAX_FIELDS + STEP):
-        raise _too_large(most)
-    file = _limited(data.file(), least, most)
+    min_size, max_size = policy.sizes if policy else ANY_SIZE
+    if request.length is not None and request.length > max_size + 2 * (MAX_FIELDS + PARSE_STEP):
+        raise _too_large(max_size)
+    file = _limited(data.file(), min_size, max_size)
     headers = await _headers(fields)
     headers["host"] = request.headers.get("host", "")
     if request.length is not None and request.length <= MAX_SMALL:  # so that it can travel together with others
@@ -104,17 +104,19 @@ async def _once(content: bytes) -> AsyncIterator[bytes]:
     yield content
 
 
-def _too_large(most: int) -> S3Error:
-    return S3Error("EntityTooLarge", f"the form allows files of at most {most} bytes", MaxSizeAllowed=str(most))
+def _too_large(max_size: int) -> S3Error:
+    return S3Error("EntityTooLarge", f"the form allows files of at most {max_size} bytes", MaxSizeAllowed=str(max_size))
 
 
-async def _limited(pieces: AsyncIterator[bytes], least: int, most: int) -> AsyncIterator[bytes]:
+async def _limited(pieces: AsyncIterator[bytes], min_size: int, max_size: int) -> AsyncIterator[bytes]:
     """A wrong size raises before the end, so the upload never commits."""
     size = 0
     async for piece in pieces:
-        if (size := size + len(piece)) > most:
-            raise _too_large(most)
+        if (size := size + len(piece)) > max_size:
+            raise _too_large(max_size)
         yield piece
         del piece  # or it would stay in memory while the sender is silent
-    if size < least:
-        raise S3Error("EntityTooSmall", f"the form needs a file of at least {least} bytes", MinSizeAllowed=str(least))
+    if size < min_size:
+        raise S3Error(
+            "EntityTooSmall", f"the form needs a file of at least {min_size} bytes", MinSizeAllowed=str(min_size)
+        )

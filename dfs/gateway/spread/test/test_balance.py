@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.gateway.spread.balance import ALL, CALM_ROUNDS, Balance, Load
+from dfs.gateway.spread.balance import CALM_ROUNDS, SHED_ALL, Balance, Load
 
 
 class BalanceTests(SynchronousTestCase):
@@ -32,7 +32,7 @@ class BalanceTests(SynchronousTestCase):
         self.plan((1.0, 16))
         self.assertEqual(self.plan((0.2, 8), (0.2, 8), rounds=CALM_ROUNDS - 1), (2, [0, 0]))
         self.assertEqual(self.plan((0.3, 8), (0.3, 8), rounds=CALM_ROUNDS), (2, [0, 0]))
-        self.assertEqual(self.plan((0.2, 8), (0.2, 8), rounds=CALM_ROUNDS), (1, [0, ALL]))
+        self.assertEqual(self.plan((0.2, 8), (0.2, 8), rounds=CALM_ROUNDS), (1, [0, SHED_ALL]))
         self.assertEqual(self.balance.choose({0: Load(active=8), 1: Load()}, False), 0)
 
     def test_choice(self):

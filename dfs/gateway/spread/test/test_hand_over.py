@@ -12,11 +12,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway import certificate
 from dfs.gateway.http import HttpServer, Response
-from dfs.gateway.memory import Memory
+from dfs.gateway.memory import MemoryBudget
 from dfs.gateway.spread import first
 from dfs.gateway.spread.balance import CALM_ROUNDS
 from dfs.gateway.spread.further import Further
-from dfs.gateway.spread.link import ROUND
+from dfs.gateway.spread.link import ROUND_TICKS
 from dfs.gateway.spread.test.test_sharing import ledgers
 from dfs.runtime.ledger import Column
 from dfs.runtime.reactors import Loop, SharedReactor
@@ -32,7 +32,7 @@ class Process:
         self.reactor = SharedReactor(self.loop)
         case.addCleanup(self.kill)
         runtime = SimpleNamespace(reactor=self.reactor, wall_time=time.time, descriptors=16, random=Random(1))
-        self.http = HttpServer(runtime, self.respond, self.counted.append, Memory(self.reactor, ledger=ledger))
+        self.http = HttpServer(runtime, self.respond, self.counted.append, MemoryBudget(self.reactor, ledger=ledger))
 
     async def respond(self, request):
         if request.path == "/ask" and self.name == "further":
@@ -53,7 +53,7 @@ class HandOverTests(SynchronousTestCase):
     """The further gateway is in use, and gets the next connections."""
 
     def setUp(self):
-        self.patch(first, "TICK", 3600.0)  # the test ticks
+        self.patch(first, "TICK_SECONDS", 3600.0)  # the test ticks
         self.ledger, other = ledgers(self)
         self.first, self.further = self.running = [Process(self, "first", self.ledger), Process(self, "further", other)]
         self.trusted = self.new_certificate()
@@ -64,7 +64,7 @@ class HandOverTests(SynchronousTestCase):
         factories = map(self.first.http.factory, (None, self.certificate.context))
         self.ports = [self.first.reactor.listenTCP(0, each, interface="127.0.0.1").getHost().port for each in factories]
         self.first.part._balance.width = 2
-        self.tick(ROUND)
+        self.tick(ROUND_TICKS)
         self.assertTrue(self.ledger.wanted[1])
         self.further.part = Further(self.further.http, time.monotonic)
         self.further.http.finished = self.further.part.count
@@ -126,7 +126,7 @@ class HandOverTests(SynchronousTestCase):
     def test_question_of_a_guest(self):
         """The first gateway frees the guest's place when it has answered."""
         client = self.connect()
-        for _ in range(self.first.http.most_connections):
+        for _ in range(self.first.http.max_connections):
             self.assertIn("<first", self.ask(client, "/ask"))
         self.assertEqual(self.first.http.in_flight, 0)
 
@@ -157,11 +157,11 @@ class HandOverTests(SynchronousTestCase):
         start = self.ledger.wanted[1]
         self.further.http.memory.users.held.add(1000)
         client = self.queued()
-        self.tick(first.LATE)
+        self.tick(first.LATE_TICKS)
         self.assertIn("<first ", self.ask(client))
         self.assertIn("<first ", self.ask(self.connect()))
         self.assertEqual(self.ledger[Column.USERS_HELD].total, 0)
-        self.tick(first.HUNG)
+        self.tick(first.HUNG_TICKS)
         self.assertNotEqual(self.ledger.wanted[1], start)
 
     def test_kill(self):
@@ -174,8 +174,8 @@ class HandOverTests(SynchronousTestCase):
         """Out of use it stays wanted until its last connection has ended, which it asks for."""
         client = self.connect()
         self.assertNotIn("Connection: close", self.ask(client))
-        self.tick(2 * ROUND * CALM_ROUNDS)
+        self.tick(2 * ROUND_TICKS * CALM_ROUNDS)
         self.assertTrue(self.ledger.wanted[1])
         self.assertRegex(self.ask(client), "(?s)Connection: close.*<further ")
-        self.tick(3 * ROUND)
+        self.tick(3 * ROUND_TICKS)
         self.assertFalse(self.ledger.wanted[1])

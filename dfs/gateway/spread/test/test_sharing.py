@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.shared_memory import memory_file
 from dfs.gateway.console.routes import API
-from dfs.gateway.memory import POLL, Memory, Share
+from dfs.gateway.memory import LEDGER_POLL_INTERVAL, MemoryBudget, Share
 from dfs.gateway.server import Gateway
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.runtime.ledger import Ledger
@@ -25,21 +25,21 @@ def ledgers(case):
 class MemoryTests(SynchronousTestCase):
     def setUp(self):
         self.clock = Clock()
-        self.one, self.two = (Memory(self.clock, ledger=each) for each in ledgers(self))
+        self.one, self.two = (MemoryBudget(self.clock, ledger=each) for each in ledgers(self))
 
     def assert_turns(self, take, give_back):
         """The first holds all.  It cannot pass it on to its own next request while the second has waited longer."""
         self.successResultOf(take(self.one))
         second = take(self.two)
-        self.clock.pump([POLL] * 3)
+        self.clock.pump([LEDGER_POLL_INTERVAL] * 3)
         self.assertNoResult(second)
         first = take(self.one)
         give_back(self.one)
-        self.clock.pump([0, POLL, POLL])
+        self.clock.pump([0, LEDGER_POLL_INTERVAL, LEDGER_POLL_INTERVAL])
         self.successResultOf(second)
         self.assertNoResult(first)
         give_back(self.two)
-        self.clock.pump([0, POLL, POLL])
+        self.clock.pump([0, LEDGER_POLL_INTERVAL, LEDGER_POLL_INTERVAL])
         self.successResultOf(first)
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
@@ -66,7 +66,7 @@ class MemoryTests(SynchronousTestCase):
         waiting = Deferred.fromCoroutine(self.one.users.take(1))
         self.assertTrue(self.two.users.is_wanted)
         self.one.ledger.clear(1)
-        self.clock.advance(POLL)
+        self.clock.advance(LEDGER_POLL_INTERVAL)
         self.successResultOf(waiting)
 
 

@@ -155,7 +155,7 @@ class MoveTests(MoveCase):
         self.bring()
         self.assertEqual((self.observed.errors, self.there()), (["no right to the notifications"], {"a": [b"1"]}))
 
-    def test_room_that_is_not_sure(self):
+    def test_free_space_that_is_not_sure(self):
         """What is compressed, in a tier or of unknown parity frees nothing, unless the owner has measured it."""
         self.fill({key: [bytes(1000)] for key in "abcde"})
         self.patch(Space, "available", lambda space, drives=None, freed=0: 6000 + freed)  # for two, with three copies
@@ -175,7 +175,7 @@ class MoveTests(MoveCase):
         self.assertEqual((len(self.there()), self.minio.versioning), (5, ""))
         self.assertRaises(UsageError, self.bring, move=False, reclaimable=9000)
 
-    def test_room_of_a_half_moved_bucket(self):
+    def test_free_space_of_a_half_moved_bucket(self):
         """If its rest may not fit, the owner is warned before the question.  The move can still be finished."""
         self.fill({key: [bytes(1000)] for key in "abcde"})
         self.once("get_bucket_versioning", lambda: self.once("get_object", self.kill))
