@@ -12,7 +12,7 @@ UNKNOWN = 0
 
 KILLED = 1 << signal.SIGKILL - 1
 """The kernel marks each thread with SIGKILL when any signal is about to end its process."""
-TOLD_TO_END = KILLED | sum(1 << number - 1 for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGTERM))
+TERMINATING_SIGNALS = KILLED | sum(1 << number - 1 for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGTERM))
 
 
 def _status(thread: int) -> bytes:

@@ -20,7 +20,7 @@ from dfs.client.errors import DFSError, Unavailable
 from dfs.mount.callers import has_signal
 from dfs.mount.files import PASSED_ON
 from dfs.mount.inodes import Holding, Inode
-from dfs.mount.operations import AT_ONCE, BLOCK, LARGEST_WRITE, OPERATIONS, RENAME, RENAME2, WRITE, Operations, Request
+from dfs.mount.operations import AT_ONCE, BLOCK, MAX_WRITE, OPERATIONS, RENAME, RENAME2, WRITE, Operations, Request
 from dfs.runtime.concurrency import ByteSemaphore, gather, pause
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
@@ -31,9 +31,9 @@ FORGET, INTERRUPT, BATCH_FORGET = 2, 36, 42  # these get no answer
 INVALIDATE_INODE = 2
 INVALIDATE_ENTRY = 3
 MAX_INODES = 200_000  # beyond these the kernel is asked to forget files
-STORE_EVERY = 1.0  # seconds between two rounds of what is stored without a request
-STORES = 32  # of such a round, at once
-SIGNAL_POLL = 0.25  # seconds between two looks at the signals of an interrupted caller
+STORE_INTERVAL = 1.0  # seconds between two rounds of what is stored without a request
+STORES_AT_ONCE = 32  # of such a round, at once
+SIGNAL_POLL_INTERVAL = 0.25  # seconds between two looks at the signals of an interrupted caller
 
 
 @implementer(IReadDescriptor)
@@ -62,7 +62,7 @@ class Channel:
         """Serve the kernel's requests, until the folder is unmounted and every file is stored."""
         self._reactor.addReader(self)
         while not self._is_unmounted:
-            self._rest = pause(self._reactor, STORE_EVERY)
+            self._rest = pause(self._reactor, STORE_INTERVAL)
             with suppress(CancelledError):
                 await self._rest
             await self._store_unasked()
@@ -98,7 +98,7 @@ class Channel:
                         return
 
         if jobs:
-            await gather(self._reactor, (work() for _ in jobs[:STORES]))
+            await gather(self._reactor, (work() for _ in jobs[:STORES_AT_ONCE]))
 
     def _turn(self, turns: int) -> Holding:
         return Holding(self._reactor, self._turns.acquire(turns), lambda: self._turns.release(turns))
@@ -114,7 +114,7 @@ class Channel:
         self._rest.cancel()
 
     def doRead(self) -> Failure | None:
-        buffer = self._buffer = self._buffer or memoryview(bytearray(LARGEST_WRITE + BLOCK))
+        buffer = self._buffer = self._buffer or memoryview(bytearray(MAX_WRITE + BLOCK))
         try:
             length = os.readv(self._descriptor, [buffer])
         except (BlockingIOError, FileNotFoundError):  # the request was taken back
@@ -129,7 +129,7 @@ class Channel:
         elif operation not in OPERATIONS:
             self._send(number, -errno.ENOSYS)
         else:
-            lent = buffer if length > LARGEST_WRITE // 4 else None  # a large write is not copied
+            lent = buffer if length > MAX_WRITE // 4 else None  # a large write is not copied
             self._buffer = None if lent else buffer
             _, layout, signals = OPERATIONS[operation]
             rest = body[layout.size :] if lent else memoryview(bytes(body[layout.size :]))
@@ -185,9 +185,9 @@ class Channel:
         if request is not None and request.lock is not None:
             request.lock.cancel()
         elif request is not None:
-            self._reactor.callLater(SIGNAL_POLL, self._look_at_signals, number)
+            self._reactor.callLater(SIGNAL_POLL_INTERVAL, self._poll_signals, number)
 
-    def _look_at_signals(self, number: int) -> None:
+    def _poll_signals(self, number: int) -> None:
         request = self._running.get(number)
         if request is not None and request.signals and has_signal(request.thread, request.signals):
             request.is_abandoned = True

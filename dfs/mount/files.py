@@ -34,8 +34,8 @@ from dfs.client.results import UploadResult
 from dfs.client.upload.begin import LateProperties
 from dfs.disk.errors import DiskError
 from dfs.mount.callers import UNKNOWN, process_of
-from dfs.mount.inodes import FRESH, Holding, Inode, Inodes, refusal, type_of
-from dfs.mount.local_copy import TAIL, CopyFolder, CopySource, LocalCopy
+from dfs.mount.inodes import CACHE_SECONDS, Holding, Inode, Inodes, refusal, type_of
+from dfs.mount.local_copy import TAIL_BYTES, CopyFolder, CopySource, LocalCopy
 from dfs.protocol.messages import ADMIN, Right, Source
 from dfs.protocol.redundancy import follows_policy
 from dfs.protocol.rights.evaluation import Principal
@@ -43,9 +43,9 @@ from dfs.protocol.values import CHUNK_SIZE, S3_TIME, Properties, for_other_bytes
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
 
-LARGEST_FILE = 1 << 43
+MAX_FILE_SIZE = 1 << 43
 MAX_WRITERS = 64  # processes that are told apart for one file
-IN_MEMORY = 256 << 10  # bytes that are read at once and uploaded from memory
+MAX_IN_MEMORY = 256 << 10  # bytes that are read at once and uploaded from memory
 PASSED_ON = (errno.ENOSPC, errno.EDQUOT, errno.EACCES)
 """Failures of storing that programs are told as they are."""
 
@@ -217,7 +217,7 @@ class Files:
         """:param offset: None appends.
         :param is_direct: the bytes are not in the kernel's cache, so the pages that it has there are wrong now.
         """
-        if (offset or 0) + len(data) > LARGEST_FILE:
+        if (offset or 0) + len(data) > MAX_FILE_SIZE:
             raise refusal(errno.EFBIG)
         async with self._changing(file):
             if file.early and file.early.result.called and isinstance(refused := await file.early.result, NoSpace):
@@ -240,7 +240,7 @@ class Files:
                     self._begin_early(file)
 
     async def truncate(self, file: OpenFile, size: int, thread: int) -> None:
-        if size > LARGEST_FILE:
+        if size > MAX_FILE_SIZE:
             raise refusal(errno.EFBIG)
         async with self._changing(file):
             file.is_appended = False
@@ -262,7 +262,7 @@ class Files:
         """Prepare the local copy for a change at ``offset``, after which ``needed`` stored bytes are still in use."""
         copy = self._copy(file)
         file.is_extended &= offset >= file.stored
-        if offset < copy.size - TAIL or (file.early is not None and offset <= file.early.source.taken):
+        if offset < copy.size - TAIL_BYTES or (file.early is not None and offset <= file.early.source.taken):
             file.is_sequential = False
             await self._cancel_early(file)
         if offset < copy.missing:
@@ -425,7 +425,7 @@ class Files:
         """The bytes go to whatever regular file has the name now, and the inode becomes that file."""
         inode = file.inode
         client = self._client
-        if self._inodes.reactor.seconds() - file.checked_at > FRESH:
+        if self._inodes.reactor.seconds() - file.checked_at > CACHE_SECONDS:
             with suppress(FileNotFound):
                 if type_of((await client.stat(inode.name)).properties or Properties()) != modes.S_IFREG:
                     raise PreconditionFailed(f"{inode.name!r} is no longer a regular file")
@@ -454,8 +454,8 @@ class Files:
             raise
 
     async def _source(self, copy: LocalCopy, start: int, chunk_size: int | None) -> bytes | CopySource:
-        if copy.size - start <= IN_MEMORY:
-            return await copy.read(start, IN_MEMORY)
+        if copy.size - start <= MAX_IN_MEMORY:
+            return await copy.read(start, MAX_IN_MEMORY)
         source = CopySource(copy, start, chunk_size)
         source.end()
         return source

@@ -57,9 +57,9 @@ def _is_dead(folder: str) -> bool:
     return False
 
 
-def _run(*words: str, **options: Any) -> None:
+def _run(*arguments: str, **options: Any) -> None:
     try:
-        done = subprocess.run([PROGRAM, *words], capture_output=True, errors="replace", check=False, **options)
+        done = subprocess.run([PROGRAM, *arguments], capture_output=True, errors="replace", check=False, **options)
     except FileNotFoundError as error:
         raise LocalFileError(f"a mount needs the program {PROGRAM}", "install the package fuse3") from error
     if done.returncode:

@@ -34,8 +34,8 @@ from dfs.runtime.locks import Lock
 OWNER = "dfs.owner"  # "uid:gid"; without it a file belongs to whoever mounts
 SPECIAL_TYPES = (modes.S_IFIFO, modes.S_IFSOCK, modes.S_IFCHR, modes.S_IFBLK)
 
-FRESH = 1  # seconds for which names and attributes are taken as known
-LONGEST_PART = 255  # bytes
+CACHE_SECONDS = 1  # seconds for which names and attributes are taken as known
+MAX_PART_LENGTH = 255  # bytes
 PAGE = os.sysconf("SC_PAGE_SIZE")
 
 # Ranges of st_ino above those of file ids.  All stay below 2**53, which JavaScript can still tell apart.
@@ -126,7 +126,7 @@ class Inode:
     :ivar version: the file id, that of its marker for a folder; 0 while nothing is stored.
     :ivar info: the version as the cluster last told it; this mount may have stored another since.
     :ivar edited_at: when this mount last changed it, by the reactor's clock.  Older answers of the cluster are void.
-    :ivar told_change_ms: the cluster's time of its last change; None after a change by this mount.
+    :ivar reported_change_ms: the cluster's time of its last change; None after a change by this mount.
     :ivar readers: how many handles have it open for reading.
     :ivar cached: the kernel has no pages of it from this offset on.
     :ivar is_dirty: it has changes that are not stored.
@@ -146,7 +146,7 @@ class Inode:
     info: FileInfo | None = None
     lookups: int = 0
     edited_at: float = 0.0
-    told_change_ms: int | None = 0
+    reported_change_ms: int | None = 0
     readers: int = 0
     cached: int = 0
     is_dirty: bool = False
@@ -180,7 +180,7 @@ class Inode:
     def name_of(self, part: str) -> str:
         """The cluster's name for the file ``part`` in this folder.  Raises OSError."""
         name = self.name + part
-        if len(part.encode()) > LONGEST_PART or len(name.encode()) >= MAX_NAME:
+        if len(part.encode()) > MAX_PART_LENGTH or len(name.encode()) >= MAX_NAME:
             raise refusal(errno.ENAMETOOLONG)
         return name
 
@@ -267,7 +267,7 @@ class Inodes:
         if dentry is not None:
             former = dentry.inodes[-1]
             serial = former.serial if former.type == modes.S_IFREG and (opening or not former.readers) else 0
-        elif asked_at - noted_at > FRESH or serial in self._serials:
+        elif asked_at - noted_at > CACHE_SECONDS or serial in self._serials:
             serial = 0
         if serial:
             self._passed_on[key] = serial, self.reactor.seconds()
@@ -284,9 +284,9 @@ class Inodes:
         """
         properties = (info.properties if info else None) or Properties()
         if info is not None:
-            if inode.told_change_ms not in (None, info.last_change_ms) or properties != inode.properties:
+            if inode.reported_change_ms not in (None, info.last_change_ms) or properties != inode.properties:
                 inode.changed_ns = max(inode.changed_ns, info.last_change_ms * 10**6)
-            inode.told_change_ms = info.last_change_ms
+            inode.reported_change_ms = info.last_change_ms
         if properties.modified_ns not in (0, inode.properties.modified_ns):
             inode.modified_ns = properties.modified_ns
         inode.info = info
@@ -299,7 +299,7 @@ class Inodes:
 
     def edited(self, inode: Inode, modified: bool = False) -> None:
         """Update an inode's ctime after a change through this mount, and with ``modified`` its mtime too."""
-        inode.edited_at, inode.changed_ns, inode.told_change_ms = self.reactor.seconds(), time.time_ns(), None
+        inode.edited_at, inode.changed_ns, inode.reported_change_ms = self.reactor.seconds(), time.time_ns(), None
         if modified:
             inode.accessed_ns = inode.modified_ns if inode.accessed_ns is None else inode.accessed_ns
             inode.modified_ns = inode.changed_ns

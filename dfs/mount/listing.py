@@ -6,11 +6,11 @@ import stat as modes
 from typing import NamedTuple
 
 from dfs.client.api import Client
-from dfs.mount.inodes import FRESH, LONGEST_PART, Inode, Inodes, serial_of, type_of
+from dfs.mount.inodes import CACHE_SECONDS, MAX_PART_LENGTH, Inode, Inodes, serial_of, type_of
 from dfs.protocol.messages import FileInfo
 from dfs.runtime.concurrency import gather
 
-MARKERS = 32  # asked for at once
+MARKERS_AT_ONCE = 32  # asked for at once
 
 
 class Name(NamedTuple):
@@ -40,7 +40,7 @@ class Listing:
         self._after: str | None = None
         self._asked_at = 0.0
 
-    async def names(self, position: int, most: int) -> list[Name]:
+    async def names(self, position: int, limit: int) -> list[Name]:
         """Some names from this position on; none at the end of the folder."""
         if position < self._start or not position or not self._local:
             self._page = [Name(".", modes.S_IFDIR), Name("..", modes.S_IFDIR)]
@@ -49,14 +49,14 @@ class Listing:
             self._start = 0
             self._after = ""
         while position >= self._start + len(self._page) and self._after is not None:
-            await self._turn(self._after)
+            await self._next_page(self._after)
         page = self._page
         first = position - self._start
-        end = min(len(page), first + most)
+        end = min(len(page), first + limit)
         folders = [at for at in range(first, end) if page[at].lacks_marker and not self.folder.child(page[at].part)]
-        if len(folders) > MARKERS:
-            end = folders[MARKERS]
-            folders = folders[:MARKERS]
+        if len(folders) > MARKERS_AT_ONCE:
+            end = folders[MARKERS_AT_ONCE]
+            folders = folders[:MARKERS_AT_ONCE]
         if folders:
             names = await gather(self._inodes.reactor, (self._with_marker(page[at]) for at in folders))
             for at, name in zip(folders, names, strict=True):
@@ -76,10 +76,10 @@ class Listing:
 
     def inode(self, name: Name) -> Inode | None:
         """The name's inode, which saves the kernel a look-up; None if the page may be out of date."""
-        is_fresh = max(self.folder.edited_at, self._inodes.reactor.seconds() - FRESH) < self._asked_at
+        is_fresh = max(self.folder.edited_at, self._inodes.reactor.seconds() - CACHE_SECONDS) < self._asked_at
         return self._inodes.learn(self.folder, name.part, name.info, self._asked_at) if name.info and is_fresh else None
 
-    async def _turn(self, after: str) -> None:
+    async def _next_page(self, after: str) -> None:
         prefix = self.folder.name
         asked_at = self._inodes.reactor.seconds()
         page = await self._client.folders.page(prefix, after=after and prefix + after)
@@ -95,5 +95,7 @@ class Listing:
         self._start = self._start + len(self._page)
         self._asked_at = asked_at
         self._page = [
-            name for part, name in found.items() if part not in self._local and 0 < len(part.encode()) <= LONGEST_PART
+            name
+            for part, name in found.items()
+            if part not in self._local and 0 < len(part.encode()) <= MAX_PART_LENGTH
         ]

@@ -25,16 +25,17 @@ from dfs.runtime.interfaces import IThreads
 
 T = TypeVar("T")
 
-TAIL = 256 << 10
+TAIL_BYTES = 256 << 10
 """Bytes at the end of a copy that its upload leaves for later, because programs often go back a little."""
-SMALL, QUICK = 128 << 10, 0.002  # bytes and seconds
+MAX_INLINE_BYTES, MAX_INLINE_SECONDS = 128 << 10, 0.002  # bytes and seconds
 
 
 class CopyFolder:
     """Where the local copies are.
 
     Handing a small job to a thread costs several times as much as the job, which only changes the page cache.  So jobs
-    of up to SMALL bytes run on the reactor, as long as the job before took less than QUICK seconds."""
+    of up to MAX_INLINE_BYTES bytes run on the reactor, as long as the job before took less than MAX_INLINE_SECONDS
+    seconds."""
 
     def __init__(self, threads: IThreads, path: str) -> None:
         self.threads = threads
@@ -42,14 +43,18 @@ class CopyFolder:
         self._is_quick = True
 
     async def run(self, size: int, job: Callable[[], T]) -> T:
-        return self._timed(job) if self._is_quick and size <= SMALL else await self.threads.run(self._timed, job)
+        return (
+            self._timed(job)
+            if self._is_quick and size <= MAX_INLINE_BYTES
+            else await self.threads.run(self._timed, job)
+        )
 
     def _timed(self, job: Callable[[], T]) -> T:
         began = time.monotonic()
         try:
             return job()
         finally:
-            self._is_quick = time.monotonic() - began < QUICK
+            self._is_quick = time.monotonic() - began < MAX_INLINE_SECONDS
 
 
 def abandoned(folder: str) -> list[str]:
@@ -169,7 +174,7 @@ class CopySource:
     async def next_body(self) -> FileBody | None:
         copy = self._copy
         start = self.taken
-        while self.size is None and copy.size <= start + self._chunk_size + TAIL:
+        while self.size is None and copy.size <= start + self._chunk_size + TAIL_BYTES:
             self.grown.shut()
             await self.grown.passed()
         if start == copy.size:

@@ -25,7 +25,7 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, room_now
 from dfs.protocol.values import LINK, NodeState, Properties
 
-NEIGHBOURS = 4  # names asked for in a look-up: "a.txt" lies between "a" and "a/"
+LOOKUP_NAMES = 4  # names asked for in a look-up: "a.txt" lies between "a" and "a/"
 
 
 class Namespace:
@@ -53,9 +53,9 @@ class Namespace:
         asked_at = self._inodes.reactor.seconds()
         if (known := folder.child(part)) is not None and known.is_dirty:
             return known
-        found = await self._first(name, NEIGHBOURS)
+        found = await self._first(name, LOOKUP_NAMES)
         marker = f"{name}/"
-        if len(found) == NEIGHBOURS and found[-1].name < marker:
+        if len(found) == LOOKUP_NAMES and found[-1].name < marker:
             found += await self._first(marker, 1)
         for info in found:
             if info.name.startswith(marker):
@@ -191,7 +191,7 @@ class Namespace:
             folder.properties = evolve(folder.properties, modified_ns=modified_ns)
             folder.modified_ns = self.touched.get(folder, modified_ns)
             folder.edited_at = self._inodes.reactor.seconds()
-            folder.told_change_ms = None
+            folder.reported_change_ms = None
 
     async def sync_folder(self, folder: Inode) -> None:
         """Make a folder's names durable, by storing its new files that are still open."""

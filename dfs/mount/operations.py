@@ -22,9 +22,9 @@ from typing import NamedTuple
 from attrs import define
 from twisted.internet.defer import Deferred
 
-from dfs.mount.callers import KILLED, TOLD_TO_END, UNKNOWN
+from dfs.mount.callers import KILLED, TERMINATING_SIGNALS, UNKNOWN
 from dfs.mount.files import Files, Handle
-from dfs.mount.inodes import FRESH, LONGEST_PART, PAGE, Inode, Inodes, pair, refusal
+from dfs.mount.inodes import CACHE_SECONDS, MAX_PART_LENGTH, PAGE, Inode, Inodes, pair, refusal
 from dfs.mount.listing import Listing
 from dfs.mount.locks import Lock, Locks
 from dfs.mount.namespace import Namespace
@@ -51,7 +51,7 @@ FLOCK = 1
 SECOND = 10**9
 BLOCK = 4096
 
-LARGEST_WRITE = 1 << 20
+MAX_WRITE = 1 << 20
 AT_ONCE = 256  # requests at work; each of the others is a thread that waits in the kernel
 
 
@@ -105,7 +105,7 @@ class Operations:
         return ATTRIBUTES.pack(
             inode.serial, size, -(-size // 512), accessed // SECOND, modified // SECOND, changed // SECOND,
             accessed % SECOND, modified % SECOND, changed % SECOND,
-            inode.mode, not inode.is_removed, *self.inodes.owner(inode), device, LARGEST_WRITE,
+            inode.mode, not inode.is_removed, *self.inodes.owner(inode), device, MAX_WRITE,
         )  # fmt: skip
 
     def _entry(self, request: Request, inode: Inode) -> bytes:
@@ -114,7 +114,7 @@ class Operations:
             self.inodes.forget(inode.number, 0)
         else:
             inode.lookups += 1
-        return ENTRY.pack(inode.number, FRESH, FRESH) + self._attributes(inode)
+        return ENTRY.pack(inode.number, CACHE_SECONDS, CACHE_SECONDS) + self._attributes(inode)
 
     def _opened(self, handle: Handle) -> bytes:
         self._handles[number := next(self._numbers)] = handle
@@ -122,12 +122,12 @@ class Operations:
 
     async def init(self, request: Request, read_ahead: int, offered: int) -> bytes:
         flags = offered & FEATURES
-        pages = LARGEST_WRITE // PAGE
-        return pack("=4I2H2IH34x", 7, 31, read_ahead, flags, AT_ONCE // 2, AT_ONCE // 4, LARGEST_WRITE, 1, pages)
+        pages = MAX_WRITE // PAGE
+        return pack("=4I2H2IH34x", 7, 31, read_ahead, flags, AT_ONCE // 2, AT_ONCE // 4, MAX_WRITE, 1, pages)
 
     async def statfs(self, request: Request) -> bytes:
         total, free = (size // BLOCK for size in await self.namespace.space())
-        return pack("=3Q16x3I28x", total, free, free, BLOCK, LONGEST_PART, BLOCK)
+        return pack("=3Q16x3I28x", total, free, free, BLOCK, MAX_PART_LENGTH, BLOCK)
 
     async def lookup(self, request: Request) -> bytes:
         try:
@@ -138,7 +138,7 @@ class Operations:
             raise
 
     async def getattr(self, request: Request) -> bytes:
-        return pack("=Q8x", FRESH) + self._attributes(request.inode)
+        return pack("=Q8x", CACHE_SECONDS) + self._attributes(request.inode)
 
     async def setattr(
         self,
@@ -284,13 +284,15 @@ class Operations:
         self._listings[number := next(self._numbers)] = self.namespace.listing(request.inode)
         return pack("=Q8x", number)
 
-    async def readdirplus(self, request: Request, handle: int, position: int, room: int) -> bytes:
+    async def readdirplus(self, request: Request, handle: int, position: int, max_length: int) -> bytes:
         listing = self._listings[handle]
         answer = bytearray()
-        for following, name in enumerate(await listing.names(position, min(256, room // len(NO_ENTRY))), position + 1):
+        for following, name in enumerate(
+            await listing.names(position, min(256, max_length // len(NO_ENTRY))), position + 1
+        ):
             text = name.part.encode()
             padded = text + bytes(-len(text) % 8)
-            if len(answer) + len(NO_ENTRY) + NAME.size + len(padded) > room:
+            if len(answer) + len(NO_ENTRY) + NAME.size + len(padded) > max_length:
                 break
             inode = listing.inode(name)
             answer += self._entry(request, inode) if inode else NO_ENTRY
@@ -329,10 +331,10 @@ class Operation(NamedTuple):
 
 
 OPERATIONS = {
-    1: Operation(Operations.lookup, signals=TOLD_TO_END),
-    3: Operation(Operations.getattr, signals=TOLD_TO_END),
+    1: Operation(Operations.lookup, signals=TERMINATING_SIGNALS),
+    3: Operation(Operations.getattr, signals=TERMINATING_SIGNALS),
     4: Operation(Operations.setattr, Struct("=I4xQQ8xqq8xII4xI4xII4x")),
-    5: Operation(Operations.readlink, signals=TOLD_TO_END),
+    5: Operation(Operations.readlink, signals=TERMINATING_SIGNALS),
     6: Operation(Operations.symlink),
     8: Operation(Operations.mknod, Struct("=II8x")),
     9: Operation(Operations.mkdir, Struct("=I4x")),
@@ -340,10 +342,10 @@ OPERATIONS = {
     11: Operation(Operations.rmdir),
     RENAME: Operation(Operations.rename, Struct("=Q")),
     13: Operation(Operations.link),
-    14: Operation(Operations.open, Struct("=I"), TOLD_TO_END),
-    15: Operation(Operations.read, Struct("=QQI"), TOLD_TO_END),
+    14: Operation(Operations.open, Struct("=I"), TERMINATING_SIGNALS),
+    15: Operation(Operations.read, Struct("=QQI"), TERMINATING_SIGNALS),
     WRITE: Operation(Operations.write, Struct("=QQ4xI8xI4x")),
-    17: Operation(Operations.statfs, signals=TOLD_TO_END),
+    17: Operation(Operations.statfs, signals=TERMINATING_SIGNALS),
     18: Operation(Operations.release, Struct("=Q")),
     20: Operation(Operations.fsync, Struct("=Q"), KILLED),
     25: Operation(Operations.flush, Struct("=Q8xQ"), KILLED),
@@ -355,7 +357,7 @@ OPERATIONS = {
     32: Operation(Operations.setlk, LOCK),
     33: Operation(Operations.setlkw, LOCK),
     35: Operation(Operations.create, Struct("=II8x")),
-    44: Operation(Operations.readdirplus, Struct("=QQI"), TOLD_TO_END),
+    44: Operation(Operations.readdirplus, Struct("=QQI"), TERMINATING_SIGNALS),
     RENAME2: Operation(Operations.rename, Struct("=QI4x")),
 }
 """By their numbers in ``enum fuse_opcode``."""

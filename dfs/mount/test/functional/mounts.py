@@ -9,13 +9,13 @@ from twisted.trial.unittest import SkipTest
 
 from dfs.client.errors import LocalFileError
 from dfs.mount import fusermount
-from dfs.mount.inodes import FRESH
+from dfs.mount.inodes import CACHE_SECONDS
 from dfs.test.functional.served import ServeCase
 
 
 def outlast_cache():
     """Wait for as long as the manual says that a mount may show old names and attributes."""
-    Event().wait(FRESH + 0.1)
+    Event().wait(CACHE_SECONDS + 0.1)
 
 
 def need_fuse(folder):
