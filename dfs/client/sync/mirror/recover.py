@@ -161,9 +161,10 @@ async def _shut_out_mirror(location: FolderLocation, state: State) -> State:
         await location.client.delete(location.prefix + FENCE)
     except FileNotFound:
         if not was_promoted and not state.own_stamp:
-            message = f"the mirror wrote through S3, so it cannot be shut out; waiting {PROMOTION_NOTICED_WITHIN:.0f} s for it to stop"
+            seconds = PROMOTION_NOTICED_WITHIN
+            message = f"the mirror wrote through S3, so it cannot be shut out; waiting {seconds:.0f} s for it to stop"
             warn(message, "to be sure that it writes no more, run `dfs user revoke` for its user")
-            await pause(location.setup.runtime.reactor, PROMOTION_NOTICED_WITHIN)
+            await pause(location.setup.runtime.reactor, seconds)
     return state
 
 
