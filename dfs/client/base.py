@@ -85,10 +85,11 @@ from dfs.protocol.messages.history import Moment
 from dfs.protocol.security.logins import ANONYMOUS, Login, access_key_id
 from dfs.protocol.values import APPEND, FileId, FileSpec, Lock, Properties, Provenance, Role, When
 from dfs.runtime.address import parse_addresses
-from dfs.runtime.concurrency import ByteSemaphore, at_most
+from dfs.runtime.concurrency import ByteSemaphore
 from dfs.runtime.interfaces import IThreads, Runtime
 from dfs.runtime.local_cluster import DEFAULT_FOLDER, meta_addresses, read_cluster_file
 from dfs.runtime.options import META
+from dfs.runtime.timeout import wait_at_most
 
 PAGE_SIZE = 1000
 MAX_ACTED_FOR = 1024  # users whose clients a gateway keeps
@@ -178,7 +179,7 @@ class BaseClient:
             if short_circuit is not None:
                 short_circuit.close()
         ends: tuple[Deferred[None], ...] = (context.pool.stop(), context.caller.stop())
-        await at_most(context.runtime.reactor, CLOSE_TIMEOUT, DeferredList(ends, consumeErrors=True))
+        await wait_at_most(context.runtime.reactor, CLOSE_TIMEOUT, DeferredList(ends, consumeErrors=True))
         if self._threads is not None:
             self._threads.stop()  # type: ignore[unused-awaitable]  # one may wait for a pipe, or for a name server
 

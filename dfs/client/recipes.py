@@ -21,7 +21,8 @@ from dfs.protocol.errors import DFSError, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import GetRecipe, Recipe
 from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.values import MIN_CHUNK_SIZE, PartKey
-from dfs.runtime.concurrency import FlowSwitch, at_most, gather
+from dfs.runtime.concurrency import FlowSwitch, gather
+from dfs.runtime.timeout import wait_at_most
 
 _log = Logger()
 
@@ -85,7 +86,7 @@ class RecipeQueue:
         self._is_closing = True
         self._rested.open()
         if self._running is not None:
-            await at_most(self._reactor, RECIPE_TIMEOUT, self._running)
+            await wait_at_most(self._reactor, RECIPE_TIMEOUT, self._running)
 
     async def _wait(self, gate: FlowSwitch, seconds: float) -> None:
         """Shut the gate, and wait at most ``seconds`` for it to be opened."""

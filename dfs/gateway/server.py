@@ -27,11 +27,10 @@ from dfs.gateway.spread.first import First
 from dfs.gateway.spread.further import Further
 from dfs.gateway.sso.directory import Directory
 from dfs.gateway.sso.sts import MAX_BODY, Sts, is_for_sts
-from dfs.runtime.concurrency import pause
+from dfs.runtime.concurrency import pause, when
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
 from dfs.runtime.listening import server_endpoint
-from dfs.runtime.timeout import when
 
 STOP_TIMEOUT = 5.0  # seconds that requests under way get at a stop
 _log = Logger()

@@ -14,8 +14,8 @@ from twisted.python.failure import Failure
 
 from dfs.raft.interfaces import Command, IStateMachine
 from dfs.raft.messages import Entry, EntryKind
+from dfs.runtime.concurrency import when
 from dfs.runtime.interfaces import ISerialExecutor
-from dfs.runtime.timeout import when
 
 
 class Applier:

@@ -27,7 +27,7 @@ from dfs.raft.snapshot_sender import SnapshotSender
 from dfs.raft.storage.queue import StorageQueue
 from dfs.raft.storage.segment import NoSpace
 from dfs.raft.storage.storage import LogStorage
-from dfs.runtime.timeout import when
+from dfs.runtime.concurrency import when
 
 IDLE_TIME = 1.0
 """Seconds without a new commit after which the log is idle."""

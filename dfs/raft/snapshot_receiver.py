@@ -22,7 +22,7 @@ from dfs.raft.interfaces import ISnapshotSink
 from dfs.raft.membership import Configuration, decode_configuration
 from dfs.raft.messages import SnapshotPiece, SnapshotProgress, SnapshotReply
 from dfs.raft.storage.segment import NoSpace
-from dfs.runtime.timeout import when
+from dfs.runtime.concurrency import when
 
 _log = Logger()
 

@@ -29,7 +29,7 @@ from dfs.raft.apply import Applier
 from dfs.raft.core.types import SnapshotMark
 from dfs.raft.interfaces import ISnapshotSource
 from dfs.raft.messages import SnapshotPiece, SnapshotProgress, SnapshotReply
-from dfs.runtime.timeout import when
+from dfs.runtime.concurrency import when
 
 _log = Logger()
 

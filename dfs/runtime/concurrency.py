@@ -219,39 +219,6 @@ def _tick(reactor: Any, seconds: float, look: Callable[[], None], timers: list[A
     look()
 
 
-async def at_most(reactor: Any, seconds: float, work: Deferred[Any]) -> None:
-    """Wait for the end of ``work``, good or bad, but not longer; then cancel it."""
-    ended: Deferred[None] = Deferred()
-
-    def end(_: object) -> None:
-        if not ended.called:
-            ended.callback(None)
-
-    def give_up() -> None:
-        if late.active():
-            late.cancel()
-        work.cancel()
-
-    late = reactor.callLater(seconds, end, None)
-    work.addBoth(end)  # type: ignore[unused-awaitable]  # `ended` tells
-    with Afterwards(give_up):
-        await ended
-
-
-async def unless_late(reactor: Any, seconds: float, work: Deferred[T]) -> T | None:
-    """The result of ``work``, or None if it had to be cancelled after so many seconds."""
-    late = reactor.callLater(seconds, work.cancel)
-    try:
-        return await work
-    except CancelledError:
-        if late.active():
-            raise
-        return None
-    finally:
-        if late.active():
-            late.cancel()
-
-
 def after(work: Deferred[Any]) -> Deferred[None]:
     """Fires when ``work`` has ended, good or bad.  Cancelling it leaves the work alone."""
     ended: Deferred[None] = Deferred()
@@ -263,6 +230,11 @@ def after(work: Deferred[Any]) -> Deferred[None]:
 
     work.addBoth(end)  # type: ignore[unused-awaitable]  # whoever has it awaits it
     return ended
+
+
+def when(done: Deferred[Any], then: Callable[[Any], object], failed: Callable[[Failure], object]) -> None:
+    """Call ``then`` with the result; ``failed`` with the failure of ``done`` or of ``then``."""
+    _ = done.addCallback(then).addErrback(failed)
 
 
 class FlowSwitch:

@@ -1,14 +1,26 @@
-"""Deferreds: a deadline for each remote call, and both ends of one that nobody awaits."""
+"""Timeouts for Deferreds.
+
+There is one mechanism, Twisted's ``addTimeout``: work that is late is cancelled.  Choose by what the caller wants then:
+
+=====================  ==========================================================================================
+:func:`deadline`       being late is an error.  It raises DeadlineExceeded.  This is the usual choice.
+:func:`result_within`  being late is normal, as for a fast path that has a fallback.  It gives None.
+:func:`wait_at_most`   the caller wants neither result nor error, and does not wait for cancelled work to end.
+=====================  ==========================================================================================
+
+To let late work go on, pass ``after(work)`` (dfs.runtime.concurrency) instead of the work.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any, TypeVar
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from dfs.runtime.cleanup import Afterwards
+from dfs.runtime.concurrency import after
 from dfs.runtime.errors import DeadlineExceeded
 
 T = TypeVar("T")
@@ -29,6 +41,20 @@ def deadline(deferred: Deferred[T], seconds: float, clock: IReactorTime, what: s
     return deferred.addTimeout(seconds, clock, timed_out)
 
 
-def when(done: Deferred[Any], then: Callable[[Any], object], failed: Callable[[Failure], object]) -> None:
-    """Call ``then`` with the result; ``failed`` with the failure of ``done`` or of ``then``."""
-    _ = done.addCallback(then).addErrback(failed)
+def result_within(clock: IReactorTime, seconds: float, work: Deferred[T]) -> Deferred[T | None]:
+    """The result of ``work``, or None if it had to be cancelled after ``seconds``.  Its own errors are passed on."""
+    return work.addTimeout(seconds, clock, _none_if_cancelled)
+
+
+def _none_if_cancelled(result: T | Failure, timeout: float) -> T | None:
+    if isinstance(result, Failure):
+        result.trap(CancelledError)
+        return None
+    return result
+
+
+async def wait_at_most(clock: IReactorTime, seconds: float, work: Deferred[Any]) -> None:
+    """Wait until ``work`` has ended or ``seconds`` have passed, and then cancel it.  Its result or error is dropped."""
+    ended = after(work.addBoth(lambda _: None))
+    with Afterwards(work.cancel):
+        await result_within(clock, seconds, ended)

@@ -49,9 +49,10 @@ from dfs.protocol.security.logins import Login
 from dfs.protocol.values import NodeState, Purpose, Role
 from dfs.runtime.address import parse_address
 from dfs.runtime.cleanup import Afterwards
-from dfs.runtime.concurrency import after, at_most, cancel_each, cancellable
+from dfs.runtime.concurrency import after, cancel_each, cancellable
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.timeout import wait_at_most
 
 Answer = TypeVar("Answer")
 Via = Login | LeaderCaller | None
@@ -127,9 +128,9 @@ async def _ask_each(runtime: Runtime, addresses: list[str], problems: dict[str, 
         asking += [Deferred.fromCoroutine(one(address)) for address in addresses]
         everyone = DeferredList(asking, consumeErrors=True)
         await cancellable(DeferredList([after(everyone), enough], fireOnOneCallback=True, consumeErrors=True))
-        await at_most(runtime.reactor, STRAGGLER_TIMEOUT, after(everyone))
+        await wait_at_most(runtime.reactor, STRAGGLER_TIMEOUT, after(everyone))
         if (leader := _address(views, followed_by(views))) and leader in addresses:  # a slow leader is no election
-            await at_most(runtime.reactor, 2 * STATUS_TIMEOUT, after(asking[addresses.index(leader)]))
+            await wait_at_most(runtime.reactor, 2 * STATUS_TIMEOUT, after(asking[addresses.index(leader)]))
         for address, each in zip(addresses, asking, strict=True):
             if not each.called:
                 looking = runtime.names.is_looking(parse_address(address).host)

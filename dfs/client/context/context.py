@@ -46,9 +46,10 @@ from dfs.protocol.messages import (
 from dfs.protocol.messages.files import OpenRange
 from dfs.protocol.messages.table import rights_of
 from dfs.protocol.values import FileId, NodeState, ReadGrant, Target, When
-from dfs.runtime.concurrency import ByteSemaphore, after, at_most, cancellable
+from dfs.runtime.concurrency import ByteSemaphore, after, cancellable
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.locks import Semaphore
+from dfs.runtime.timeout import wait_at_most
 
 A = TypeVar("A")
 
@@ -212,9 +213,9 @@ class Context:
         if not tries:
             return
         if min(map(pool.paths.round_trip, servers)) == math.inf:
-            await at_most(reactor, self.hedge_after, DeferredList(map(after, tries), True, consumeErrors=True))
+            await wait_at_most(reactor, self.hedge_after, DeferredList(map(after, tries), True, consumeErrors=True))
         wait = min(self.hedge_after, 2 * min(map(pool.paths.round_trip, servers)) + HELLO_SECONDS)
-        await at_most(reactor, wait, DeferredList(map(after, tries), consumeErrors=True))
+        await wait_at_most(reactor, wait, DeferredList(map(after, tries), consumeErrors=True))
 
     def mtu_error(self, addresses: Iterable[str]) -> Unavailable | None:
         """The error to tell where large packets are known to be lost on the way to one of these chunk servers."""

@@ -10,7 +10,8 @@ from twisted.python.failure import Failure
 
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.messages import ReportCorrupt
-from dfs.runtime.concurrency import at_most, cancellable
+from dfs.runtime.concurrency import cancellable
+from dfs.runtime.timeout import wait_at_most
 
 _log = Logger()
 
@@ -47,4 +48,4 @@ class Reports:
     async def finish(self) -> None:
         """Wait a moment for the reports on their way, then cancel them."""
         if self._running:
-            await at_most(self._reactor, CLOSE_TIMEOUT, DeferredList(list(self._running.values())))
+            await wait_at_most(self._reactor, CLOSE_TIMEOUT, DeferredList(list(self._running.values())))

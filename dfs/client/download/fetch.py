@@ -32,7 +32,8 @@ from dfs.protocol.errors import (
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.protocol.messages import LocateChunk, Replica, ReplicaPlace, ReportCorrupt
 from dfs.protocol.values import NodeState
-from dfs.runtime.concurrency import cancellable, every, unless_late
+from dfs.runtime.concurrency import cancellable, every
+from dfs.runtime.timeout import result_within
 
 MAX_LOCAL_ROUND_TRIP = 0.002  # seconds of a round trip, up to which a server is asked whether it is on this machine
 RATE_CHECK_INTERVAL = 1.0  # seconds between looks at the pace of a read
@@ -101,7 +102,7 @@ class Fetch:
             return False
         with context.read_rates.reading(replica.node):
             try:
-                place = await unless_late(reactor, context.hedge_after, Deferred.fromCoroutine(self._locate(replica)))
+                place = await result_within(reactor, context.hedge_after, Deferred.fromCoroutine(self._locate(replica)))
             except DFSError:
                 return False  # the read over its socket meets the error too
             if place is None:

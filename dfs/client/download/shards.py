@@ -27,7 +27,8 @@ from dfs.codec import erasure
 from dfs.protocol.digests import has_hash
 from dfs.protocol.messages import ChunkInfo, Replica, Stripe
 from dfs.protocol.values import BLOCK, PIECE, NodeState
-from dfs.runtime.concurrency import after, at_most, cancel_all, cancellable, gather
+from dfs.runtime.concurrency import after, cancel_all, cancellable, gather
+from dfs.runtime.timeout import wait_at_most
 
 DECODE_WINDOW = 2 << 20  # bytes of each shard that are held at once to decode a range
 SHUN_SECONDS = 5.0  # seconds for which a server is asked last after others had to stand in for its silence
@@ -176,7 +177,7 @@ class ShardFetch:
                     running[position] = Deferred.fromCoroutine(read(position))
                 has_moved = False
                 one_ends = DeferredList(map(after, running.values()), fireOnOneCallback=True, consumeErrors=True)
-                await at_most(reactor, self._context.hedge_after, one_ends)
+                await wait_at_most(reactor, self._context.hedge_after, one_ends)
                 ended = [position for position, reading in running.items() if reading.called]
                 for position in ended:
                     await cancellable(running.pop(position))

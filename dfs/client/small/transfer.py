@@ -52,7 +52,8 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import FileSpec, file_digest
-from dfs.runtime.concurrency import gather, holding_any, unless_late
+from dfs.runtime.concurrency import gather, holding_any
+from dfs.runtime.timeout import result_within
 
 _log = Logger()
 
@@ -244,7 +245,7 @@ async def get_small(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo) 
             return await _get_shards(requests, info, chunk, chunk.stripe)
         if chunk.places and len(chunk.replicas) > 1:  # on this machine a delay is the disk's, not the link's
             context, reading = requests.context, Deferred.fromCoroutine(requests.get(info, chunk))
-            return await unless_late(context.runtime.reactor, context.hedge_after, reading)
+            return await result_within(context.runtime.reactor, context.hedge_after, reading)
         return await requests.get(info, chunk)
     except DFSError as error:
         _log.debug("{name} is fetched alone: {error}", name=info.name, error=error)
@@ -267,7 +268,7 @@ async def _get_shards(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo
         return content
 
     reading = Deferred.fromCoroutine(gather(reactor, map(get, shards)))
-    if contents := await unless_late(reactor, context.hedge_after, reading):
+    if contents := await result_within(reactor, context.hedge_after, reading):
         return b"".join(contents)[: chunk.length]
     until = reactor.seconds() + SHUN_SECONDS
     context.shunned.update({each.node: until for shard in missing for each in shard.replicas})

@@ -28,7 +28,8 @@ from dfs.protocol.digests import fast_hash_of
 from dfs.protocol.errors import Cancelled, DFSError, ReplicaCorrupt
 from dfs.protocol.interfaces import IBlockSink
 from dfs.protocol.values import FileId, Generation, Grant, GrantKind, NodeNumber, Target
-from dfs.runtime.concurrency import ByteSemaphore, at_most, cancel_all, cancellable, gather, holding_any
+from dfs.runtime.concurrency import ByteSemaphore, cancel_all, cancellable, gather, holding_any
+from dfs.runtime.timeout import wait_at_most
 
 
 class ConcurrencyTests(SynchronousTestCase):
@@ -80,22 +81,22 @@ class ConcurrencyTests(SynchronousTestCase):
         self.failureResultOf(waiting, CancelledError)
         self.assertEqual(unwanted, [7])
 
-    def test_at_most(self) -> None:
+    def test_wait_at_most(self) -> None:
         """Work is waited for, but not longer than told; then it is cancelled."""
         clock = Clock()
         work: Deferred[None] = Deferred()
-        waiting = Deferred.fromCoroutine(at_most(clock, 2.0, work))
+        waiting = Deferred.fromCoroutine(wait_at_most(clock, 2.0, work))
         clock.advance(1.9)
         self.assertNoResult(waiting)
         clock.advance(0.2)
         self.successResultOf(waiting)
         self.assertTrue(work.called)
-        self.successResultOf(Deferred.fromCoroutine(at_most(clock, 2.0, succeed(None))))
+        self.successResultOf(Deferred.fromCoroutine(wait_at_most(clock, 2.0, succeed(None))))
         self.assertEqual(clock.getDelayedCalls(), [])
 
-    def test_at_most_is_closed(self) -> None:
+    def test_wait_at_most_is_closed(self) -> None:
         """The collector closes the coroutines of a simulated process that was killed.  That resumes none of them."""
-        coroutine = at_most(Clock(), 2.0, Deferred())
+        coroutine = wait_at_most(Clock(), 2.0, Deferred())
         waiting = Deferred.fromCoroutine(coroutine)
         coroutine.close()
         self.assertNoResult(waiting)

@@ -28,11 +28,11 @@ from dfs.metaserver.damaged_tables import ASIDE, TablesHang, remove_aside
 from dfs.metaserver.database import Database
 from dfs.protocol.messages import ProblemKind
 from dfs.raft.node import RaftNode
+from dfs.runtime.concurrency import when
 from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.options import SCRUB_PERIOD
 from dfs.runtime.rest import rest_after
 from dfs.runtime.ticker import Ticker
-from dfs.runtime.timeout import when
 
 _log = Logger()
 

@@ -22,9 +22,9 @@ from dfs.metaserver.cluster.members import Members
 from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.config import MetaConfig
 from dfs.protocol.messages import GetRoom, ProblemKind, RoomFound
+from dfs.runtime.concurrency import when
 from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.ticker import Ticker
-from dfs.runtime.timeout import when
 
 _log = Logger()
 

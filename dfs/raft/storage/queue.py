@@ -24,8 +24,8 @@ from dfs.raft.core.types import Ready
 from dfs.raft.messages import Entry
 from dfs.raft.storage.segment import NoSpace
 from dfs.raft.storage.storage import LogStorage, Write
+from dfs.runtime.concurrency import when
 from dfs.runtime.interfaces import ISerialExecutor
-from dfs.runtime.timeout import when
 
 _log = Logger()
 

@@ -21,7 +21,7 @@ from dfs.client.sync.options import SCHEME
 from dfs.protocol.messages import Right
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.security.logins import Login
-from dfs.runtime.concurrency import at_most
+from dfs.runtime.timeout import wait_at_most
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.mirror.events import MIRROR_TIMEOUT
 from dfs.simulation.mirror.folder import paths_of
@@ -152,7 +152,7 @@ class BucketHunt:
         runtime = sites.laptop.runtime
         setup = Setup(runtime, lambda: nullcontext(new), lambda: nullcontext(sites.copies), transfer=TRANSFER)
         first = Deferred.fromCoroutine(restore_all(setup, SCHEME + COPY, key))
-        await at_most(sites.laptop.reactor, dice.between(0.0, 0.3), first)
+        await wait_at_most(sites.laptop.reactor, dice.between(0.0, 0.3), first)
         await sites.sleep(2.0)
         result = await restore_all(setup, SCHEME + COPY, key)
         sites.operations["restore of all"] += 1

@@ -22,8 +22,9 @@ from dfs.client.sync.mirror.state import State, source_of
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.route import RateLimit
 from dfs.protocol.messages import MAX_MIRROR_TEXT, Mirror, MirrorReport, MirrorStep
-from dfs.runtime.concurrency import after, at_most, gather, pause
+from dfs.runtime.concurrency import after, gather, pause
 from dfs.runtime.errors import CommandFailed, UsageError
+from dfs.runtime.timeout import wait_at_most
 
 MAX_REST = 3600.0
 """Seconds between two rounds, and between two tries of the owed names, at most."""
@@ -261,7 +262,7 @@ class Runner:
 
         async def watch() -> None:
             while True:
-                await at_most(self._reactor, WATCH_INTERVAL, after(ended))
+                await wait_at_most(self._reactor, WATCH_INTERVAL, after(ended))
                 if ended.called:
                     return
                 with suppress(DFSError):  # the round finds an outage by itself

@@ -36,8 +36,9 @@ from dfs.client.sync.options import S3, SCHEME
 from dfs.protocol.lineage import contains
 from dfs.protocol.messages import Mirror, MirrorBucket, MirrorBucketPage, MirrorStep
 from dfs.protocol.messages.mirrors import ALL_BUCKETS, RESTORED
-from dfs.runtime.concurrency import after, at_most, cancel_all, pause
+from dfs.runtime.concurrency import after, cancel_all, pause
 from dfs.runtime.errors import CommandFailed, UsageError
+from dfs.runtime.timeout import wait_at_most
 
 BUCKETS_AT_ONCE = 8
 MAX_RESTING = 1000  # buckets of which it is remembered when they are tried again
@@ -290,7 +291,7 @@ class MirrorRunner(Runner):
             if left <= 0:
                 return False
             self._one_ended = Deferred()
-            await at_most(self._reactor, left, after(self._one_ended))
+            await wait_at_most(self._reactor, left, after(self._one_ended))
 
     def _start(self, client: BaseClient, location: Location, folder: str, catalog: Catalog) -> None:
         def ended(_: None) -> None:
