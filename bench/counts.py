@@ -33,7 +33,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, gatherResults
 
 from dfs.client.many import Ended, Pair
-from dfs.runtime.ticker import Ticker
+from dfs.runtime.periodic import Ticker
 from dfs.simulation.cluster.cluster import LOCAL, ClusterClient, ClusterSettings, SimulatedCluster
 from dfs.simulation.runs.run import prepare
 from dfs.simulation.world.clock import ScheduledCall, SimulatedClock

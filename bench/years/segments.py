@@ -37,9 +37,10 @@ from dfs.chunkserver.test.fakes import ENDED, InlineThreads, fake_runtime, resul
 from dfs.chunkserver.test.packed import PACK, ref, small
 from dfs.chunkserver.upkeep import compaction
 from dfs.chunkserver.upkeep.compaction import Compactor
-from dfs.chunkserver.upkeep.rounds import Rounds
 from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealDisk
+from dfs.protocol.errors import DFSError
+from dfs.runtime.periodic import Rounds
 
 MIB = 1 << 20
 PUTS = 8
@@ -183,7 +184,10 @@ def _measure(roots: list[str], count: int, counts: bool) -> Measured:
 
     turns.cost = costs[CHANGES]
     compactors = [Compactor(runtime, store) for store in stores]
-    savers = [Rounds(runtime, saved.SAVE_INTERVAL, store.saved.save, "saving of the index") for store in stores]
+    savers = [
+        Rounds(runtime.reactor, saved.SAVE_INTERVAL, store.saved.save, "saving of the index", expected=(DFSError,))
+        for store in stores
+    ]
     timers: list[Compactor | Rounds] = [*compactors, *savers]
     for timer in timers:
         timer.start()

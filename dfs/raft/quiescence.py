@@ -14,7 +14,7 @@ from typing import Any
 
 from attrs import frozen
 
-from dfs.runtime.ticker import IDLE_TEMPO, Ticker
+from dfs.runtime.periodic import IDLE_TEMPO, Ticker
 
 QUIESCE_AFTER = 3.0
 """Seconds without work.  By then the followers have applied everything, and the log has its commit marker."""

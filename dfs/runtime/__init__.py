@@ -5,7 +5,7 @@
     interfaces.py      IThreads, ISerialExecutor, and Runtime: what a server is given to run on
     real.py            the Runtime of production; threads.py: real threads; clock.py: a monotonic reactor
     reactors.py        several reactors that share one event loop, for servers that share a process
-    ticker.py          calls at fixed intervals; timeout.py: deadlines; backoff.py: waiting before the next try
+    periodic.py        calls at fixed intervals; timeout.py: deadlines; backoff.py: waiting before the next try
     rest.py            how long a routine job rests
     locks.py           a lock and a semaphore for long queues
     cleanup.py         `finally` for coroutines that the garbage collector may close

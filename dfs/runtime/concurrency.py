@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any, TypeVar
 
 from twisted.internet.defer import CancelledError, Deferred, DeferredList, gatherResults
@@ -200,23 +199,6 @@ def pause(reactor: Any, seconds: float) -> Deferred[None]:
     waiting: Deferred[None] = Deferred(lambda _: call.cancel())
     call = reactor.callLater(seconds, waiting.callback, None)
     return waiting
-
-
-@contextmanager
-def every(reactor: Any, seconds: float, look: Callable[[], None]) -> Iterator[None]:
-    """Call ``look`` at this interval while the block runs."""
-    timers: list[Any] = []  # a closure that calls itself would keep the buffers behind `look` until a collection
-    timers.append(reactor.callLater(seconds, _tick, reactor, seconds, look, timers))
-    try:
-        yield
-    finally:
-        if timers[0].active():
-            timers[0].cancel()
-
-
-def _tick(reactor: Any, seconds: float, look: Callable[[], None], timers: list[Any]) -> None:
-    timers[0] = reactor.callLater(seconds, _tick, reactor, seconds, look, timers)
-    look()
 
 
 def after(work: Deferred[Any]) -> Deferred[None]:

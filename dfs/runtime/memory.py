@@ -14,7 +14,7 @@ from contextlib import suppress
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from dfs.runtime.capacity import memory_share
-from dfs.runtime.ticker import until_next
+from dfs.runtime.periodic import until_next
 
 MALLOC = {
     -3: 8 << 20,  # M_MMAP_THRESHOLD: only larger blocks are mapped each time

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from dfs.protocol.values import NodeState
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.ticker import IDLE_TEMPO, until_next
+from dfs.runtime.periodic import IDLE_TEMPO, until_next
 from dfs.serve.cluster_status import ClusterStatus
 from dfs.serve.machine import Machine
 from dfs.serve.reconciler import Reconciler

@@ -21,7 +21,7 @@ from dfs.protocol.errors import DFSError, Forbidden, WrongCluster
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import GetMembers, MemberInfo, Members
 from dfs.protocol.values import Purpose
-from dfs.runtime.ticker import Ticker
+from dfs.runtime.periodic import Ticker
 
 _log = Logger()
 

@@ -3,5 +3,4 @@
 - :mod:`~dfs.chunkserver.upkeep.scrub`: read every replica now and then, to find damage early;
 - :mod:`~dfs.chunkserver.upkeep.quarantine`: serve again or delete what was set aside, as metadata decides;
 - :mod:`~dfs.chunkserver.upkeep.compaction`: give the space of removed small replicas back;
-- :mod:`~dfs.chunkserver.upkeep.rounds`: the timer of these.
 """

@@ -30,7 +30,6 @@ from dfs.chunkserver.files.segment_format import RecordHead, RecordLocation
 from dfs.chunkserver.files.segment_table import EMPTY, NOT_DUE, SHORT, SPARSE
 from dfs.chunkserver.files.segment_writer import Record
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.upkeep.rounds import Rounds
 from dfs.disk.interfaces import IDisk
 from dfs.erasing import gate
 from dfs.erasing.gate import ErasurePermit
@@ -39,6 +38,7 @@ from dfs.erasing.unlink import erase_file
 from dfs.protocol.errors import DFSError, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.values import ChunkRef
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.periodic import Rounds
 
 _log = Logger()
 
@@ -89,7 +89,7 @@ class Compactor:
         self._interval = interval
         self._removals: int | None = None  # of the store, when a round last found nothing to do on a short disk
         self._rests_until = 0.0
-        self._rounds = Rounds(runtime, interval, self._round, "compaction")
+        self._rounds = Rounds(runtime.reactor, interval, self._round, "compaction", expected=(DFSError,))
 
     def start(self) -> None:
         self._rounds.start()

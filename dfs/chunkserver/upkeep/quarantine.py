@@ -32,7 +32,6 @@ from dfs.chunkserver.files.footer import Footer
 from dfs.chunkserver.files.quarantine import Entry
 from dfs.chunkserver.files.reader import READ, ChunkReader
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.upkeep.rounds import Rounds
 from dfs.erasing import gate
 from dfs.erasing.gate import ErasurePermit
 from dfs.erasing.proofs import Cause, DuplicatePiece, Order
@@ -42,6 +41,7 @@ from dfs.protocol.errors import DFSError, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import HeldReplica, QuarantineVerdict, RemovalKind, SetAside
 from dfs.protocol.values import ChunkRef, FileId, Generation, may_delete
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.periodic import Rounds
 
 _log = Logger()
 
@@ -105,7 +105,7 @@ class QuarantineReview:
         self._staying: set[Entry] = set()  # were offered early, and had to stay
         self._ask_at = 0.0
         self._ask_again = FIRST_RETRY_DELAY
-        self._rounds = Rounds(runtime, self._interval, self.round, "quarantine")
+        self._rounds = Rounds(runtime.reactor, self._interval, self.round, "quarantine", expected=(DFSError,))
 
     def start(self) -> None:
         self._rounds.start()

@@ -39,10 +39,10 @@ from dfs.runtime.daemon import settle
 from dfs.runtime.errors import ThreadsStopped
 from dfs.runtime.local_cluster import disk_of
 from dfs.runtime.logging import format_json
+from dfs.runtime.periodic import Ticker
 from dfs.runtime.reactors import Loop, SharedReactor
 from dfs.runtime.real import serving_runtime
 from dfs.runtime.threads import PoolThreads, owner_of
-from dfs.runtime.ticker import Ticker
 from dfs.serve.launching import MIRROR, STOP_TIMEOUT
 
 _log = Logger()

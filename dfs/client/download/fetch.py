@@ -32,7 +32,8 @@ from dfs.protocol.errors import (
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.protocol.messages import LocateChunk, Replica, ReplicaPlace, ReportCorrupt
 from dfs.protocol.values import NodeState
-from dfs.runtime.concurrency import cancellable, every
+from dfs.runtime.concurrency import cancellable
+from dfs.runtime.periodic import call_every
 from dfs.runtime.timeout import result_within
 
 MAX_LOCAL_ROUND_TRIP = 0.002  # seconds of a round trip, up to which a server is asked whether it is on this machine
@@ -140,7 +141,7 @@ class Fetch:
         reactor = self._context.runtime.reactor
         began = reactor.seconds()
         try:
-            with every(reactor, RATE_CHECK_INTERVAL, partial(self._leave_if_slow, opened, began, remaining)):
+            with call_every(reactor, RATE_CHECK_INTERVAL, partial(self._leave_if_slow, opened, began, remaining)):
                 await opened.sink.finished()
         except Exception as error:
             if isinstance(error, DeadlinePassed):

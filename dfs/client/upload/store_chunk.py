@@ -56,8 +56,9 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.redundancy import Scheme, can_be_coded
 from dfs.protocol.values import Description, Label
-from dfs.runtime.concurrency import every, locked
+from dfs.runtime.concurrency import locked
 from dfs.runtime.locks import Semaphore
+from dfs.runtime.periodic import call_every
 
 _log = Logger()
 
@@ -288,7 +289,7 @@ class ChunkUploader:
                 connection.abort(Disconnected(f"the link to {primary.name} is slow"))
 
         async def put(connection: IConnection) -> ChunkWritten:
-            with every(context.runtime.reactor, TICK, partial(leave_if_slow, connection)):
+            with call_every(context.runtime.reactor, TICK, partial(leave_if_slow, connection)):
                 sending = await locked(self._senders, partial(self._send, connection, request, body))
                 return await sending.answer()
 

@@ -28,7 +28,7 @@ from dfs.protocol.messages.metrics import IDLE_REPORT_INTERVAL, REPORT_INTERVAL
 from dfs.runtime.address import Address
 from dfs.runtime.container import platform
 from dfs.runtime.ledger import Column
-from dfs.runtime.ticker import Ticker
+from dfs.runtime.periodic import Ticker
 
 IDLE_TICKS = round(IDLE_REPORT_INTERVAL / REPORT_INTERVAL)
 SPACE_INTERVAL = 60.0  # seconds between two looks whether this hour has its sample

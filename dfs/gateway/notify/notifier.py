@@ -25,7 +25,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.messages.audit import cut
 from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import SettingError
-from dfs.runtime.ticker import IDLE_TEMPO, until_next
+from dfs.runtime.periodic import IDLE_TEMPO, until_next
 
 POLL_INTERVAL = 2.0
 IDLE_AFTER = 30.0  # seconds without any target, after which the leader is asked only each IDLE_INTERVAL

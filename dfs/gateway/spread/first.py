@@ -33,7 +33,7 @@ from dfs.gateway.spread.link import (
     send_sockets,
     serve_queue,
 )
-from dfs.runtime.ticker import Ticker
+from dfs.runtime.periodic import Ticker
 
 LATE_TICKS = (
     4  # ticks without a report after which a further gateway gets no connections, and holds nothing in the ledger

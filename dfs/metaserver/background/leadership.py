@@ -46,13 +46,12 @@ from dfs.metaserver.cluster import disk_space
 from dfs.metaserver.cluster.identity import members as pinned_members
 from dfs.metaserver.leader import read_only
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.leader.periodic import Periodic
 from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.services import Services
 from dfs.protocol.errors import DFSError
 from dfs.protocol.messages import ProblemKind
 from dfs.raft.errors import RaftError
-from dfs.runtime.ticker import IDLE_TEMPO
+from dfs.runtime.periodic import IDLE_TEMPO, Periodic
 
 _log = Logger()
 
@@ -152,7 +151,13 @@ class Leadership:
         self.leader = Leader(services, term)
         for name, usual in JOBS.items():
             spec = _when_read_only(usual) if services.config.is_read_only else usual
-            job = Periodic(services.runtime.reactor, str(name), spec.interval, partial(spec.round, self.leader))
+            job = Periodic(
+                services.runtime.reactor,
+                str(name),
+                spec.interval,
+                partial(spec.round, self.leader),
+                expected=(DFSError, RaftError),
+            )
             self.leader.periodic[name] = job
         self.leader.pace.jobs = {
             self.leader.periodic[name]: spec.max_interval for name, spec in JOBS.items() if not spec.detects_failures

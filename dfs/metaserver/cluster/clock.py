@@ -21,7 +21,7 @@ from dfs.metaserver.cluster.peers import Peers
 from dfs.protocol.errors import DFSError
 from dfs.protocol.messages import ListNodes, NodePage
 from dfs.raft.interfaces import RaftStatus
-from dfs.runtime.ticker import Ticker
+from dfs.runtime.periodic import Ticker
 
 INTERVAL = 1.0
 MAX_LAG_MS = 2_000

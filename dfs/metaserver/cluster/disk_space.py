@@ -29,7 +29,7 @@ from dfs.protocol.errors import DFSError, Unavailable
 from dfs.protocol.messages import DiskInfo, GetRoom, ProblemKind, RoomFound
 from dfs.raft.node import RaftNode
 from dfs.runtime.interfaces import ISerialExecutor, Runtime
-from dfs.runtime.ticker import Ticker
+from dfs.runtime.periodic import Ticker
 
 _log = Logger()
 

@@ -16,7 +16,7 @@ from dfs.metaserver.config import MetaConfig
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.messages.health import DiskInfo, disk_info
 from dfs.runtime.interfaces import ISerialExecutor, Runtime
-from dfs.runtime.ticker import Ticker
+from dfs.runtime.periodic import Ticker
 
 REQUIRED_FILES = ("raft/identity", "raft/term-and-vote")
 AWAKE_SECONDS = 5.0  # seconds after a probe

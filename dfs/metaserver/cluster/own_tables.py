@@ -31,8 +31,8 @@ from dfs.raft.node import RaftNode
 from dfs.runtime.concurrency import when
 from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.options import SCRUB_PERIOD
+from dfs.runtime.periodic import Ticker
 from dfs.runtime.rest import rest_after
-from dfs.runtime.ticker import Ticker
 
 _log = Logger()
 

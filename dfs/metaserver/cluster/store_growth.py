@@ -24,7 +24,7 @@ from dfs.metaserver.config import MetaConfig
 from dfs.protocol.messages import GetRoom, ProblemKind, RoomFound
 from dfs.runtime.concurrency import when
 from dfs.runtime.interfaces import ISerialExecutor, Runtime
-from dfs.runtime.ticker import Ticker
+from dfs.runtime.periodic import Ticker
 
 _log = Logger()
 

@@ -17,7 +17,6 @@
     trash.py          why the trash ends early, and what the owner is told
     activity.py       what healing did, for the log of events
     read_only.py      what differs under `dfs serve --read-only`
-    periodic.py       how a periodic job runs
     periodic_job.py   the names of the periodic jobs
     pace.py           the jobs slow down while the leader is idle
 """

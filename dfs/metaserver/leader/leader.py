@@ -44,7 +44,6 @@ from dfs.metaserver.leader.jobs import Jobs, first_job
 from dfs.metaserver.leader.leases import LeaseTable
 from dfs.metaserver.leader.liveness import Liveness
 from dfs.metaserver.leader.pace import Pace
-from dfs.metaserver.leader.periodic import Periodic
 from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.leader.reserved_ids import ReservedIds
 from dfs.metaserver.leader.space import ReturningSpace
@@ -63,6 +62,7 @@ from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.redundancy import chunk_of, is_shard
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.values import GrantKind, NodeState
+from dfs.runtime.periodic import Periodic
 from dfs.runtime.rest import Rest
 
 _log = Logger()

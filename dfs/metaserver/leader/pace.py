@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from dfs.metaserver.leader.periodic import Periodic
-from dfs.runtime.ticker import IDLE_TEMPO
+from dfs.runtime.periodic import IDLE_TEMPO, Periodic
 
 IDLE_AFTER = 5.0
 """Seconds without activity after which the jobs slow down to IDLE_TEMPO."""

@@ -11,15 +11,16 @@ from collections.abc import Callable
 
 from dfs.metaserver.cluster.refusals import Refusals
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.leader.periodic import Periodic
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
-from dfs.protocol.errors import Forbidden, PermissionDenied
+from dfs.protocol.errors import DFSError, Forbidden, PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.messages.keys import Claim, ClaimKind, RingHolder
 from dfs.protocol.security.credentials import TICKET_LIFETIME, session_of
 from dfs.protocol.security.ring_store import RingStore
+from dfs.raft.errors import RaftError
+from dfs.runtime.periodic import Periodic
 
 INTERVAL = 10.0
 """Seconds between a member's questions to the others."""
@@ -40,7 +41,9 @@ class KeyRequests:
         self._leading = leading
         self._keys = rings.keys
         self._refusals = refusals
-        self.exchange = Periodic(services.runtime.reactor, "key ring", INTERVAL, self._round)
+        self.exchange = Periodic(
+            services.runtime.reactor, "key ring", INTERVAL, self._round, expected=(DFSError, RaftError)
+        )
 
     async def ticket(self, peer: PeerInfo, request: m.GetTicket) -> m.Ticket:
         if not peer.user:

@@ -47,7 +47,7 @@ from dfs.protocol.rights.evaluation import Principal
 from dfs.raft.errors import RaftError
 from dfs.raft.interfaces import RaftStatus
 from dfs.runtime.cleanup import Afterwards
-from dfs.runtime.ticker import Ticker
+from dfs.runtime.periodic import Ticker
 
 REFRESH_INTERVAL = 1.0
 FRESH_SECONDS = 0.2

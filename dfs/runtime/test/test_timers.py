@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.runtime.backoff import Backoff, full_jitter
 from dfs.runtime.errors import DeadlineExceeded
-from dfs.runtime.ticker import Ticker
+from dfs.runtime.periodic import Ticker
 from dfs.runtime.timeout import deadline
 
 

@@ -1,4 +1,4 @@
-"""A leader's periodic jobs."""
+"""Periodic jobs that are coroutines."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.leader.periodic import Periodic
 from dfs.protocol.errors import Unavailable
+from dfs.runtime.periodic import Periodic, Rounds
 
 
 class PeriodicTests(SynchronousTestCase):
@@ -19,7 +19,7 @@ class PeriodicTests(SynchronousTestCase):
         self.clock = Clock()
         self.events: list[object] = []
         self.then: Callable[[], Deferred[bool] | bool] = lambda: False
-        self.job = Periodic(self.clock, "job", 1.0, self.round)
+        self.job = Periodic(self.clock, "job", 1.0, self.round, expected=(Unavailable,))
         self.addCleanup(self.job.stop)
 
     async def round(self) -> bool:
@@ -100,3 +100,19 @@ class PeriodicTests(SynchronousTestCase):
         waiting.callback(False)
         self.assertTrue(self.successResultOf(asked))
         self.assertEqual(len(self.events), 2)
+
+
+class RoundsTests(SynchronousTestCase):
+    def test_stop_gives_up(self) -> None:
+        """A round that hangs is cancelled with the stop that waits for it, and that is no defect."""
+
+        async def hang() -> None:
+            await Deferred()
+
+        rounds = Rounds(Clock(), 1.0, hang, "scrub")
+        rounds.extra(hang)
+        stopping = Deferred.fromCoroutine(rounds.stop())
+        self.assertNoResult(stopping)
+        stopping.cancel()
+        self.successResultOf(stopping)
+        self.assertEqual(self.flushLoggedErrors(), [])
