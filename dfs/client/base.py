@@ -85,7 +85,7 @@ from dfs.protocol.messages.history import Moment
 from dfs.protocol.security.logins import ANONYMOUS, Login, access_key_id
 from dfs.protocol.values import APPEND, FileId, FileSpec, Lock, Properties, Provenance, Role, When
 from dfs.runtime.address import parse_addresses
-from dfs.runtime.concurrency import ByteSemaphore
+from dfs.runtime.byte_semaphore import ByteSemaphore
 from dfs.runtime.interfaces import IThreads, Runtime
 from dfs.runtime.local_cluster import DEFAULT_FOLDER, meta_addresses, read_cluster_file
 from dfs.runtime.options import META
@@ -109,7 +109,7 @@ class ClientOptions:
     :ivar any_member: let every metadata server answer lookups, not only the leader.  Answers are still up to date.
     :ivar short_circuit: use the files of chunk servers on this machine, and shared memory, instead of sockets.
     :ivar login: a login, its text, or the path of a file that holds it.  The default is DFS_LOGIN or the saved login.
-    :ivar upload_memory: a ``ByteSemaphore`` of :mod:`dfs.runtime.concurrency` for the chunks in flight of all uploads.
+    :ivar upload_memory: a :class:`dfs.runtime.byte_semaphore.ByteSemaphore` for the chunks in flight of all uploads.
         By default the clients of a reactor share one of 128 MiB.
     """
 

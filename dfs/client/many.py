@@ -45,8 +45,8 @@ from dfs.protocol.errors import DFSError, FileExists, FileNotFound, Unavailable
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL, MAX_TOGETHER
 from dfs.protocol.messages import FileInfo, GetFile, OpenedFile
 from dfs.protocol.values import NOTHING, Properties, file_digest
-from dfs.runtime.concurrency import gather, locked
-from dfs.runtime.locks import Lock
+from dfs.runtime.concurrency import gather
+from dfs.runtime.locks import Lock, locked
 
 READ_AHEAD = 16
 """Local files read by one call on a thread."""

@@ -29,7 +29,7 @@ from dfs.client import api
 from dfs.client.errors import FileNotStored
 from dfs.client.reactor_thread import ThreadClient, wait
 from dfs.client.results import UploadResult
-from dfs.runtime.concurrency import FlowSwitch
+from dfs.runtime.flow_switch import FlowSwitch
 
 PIECE_LENGTH = 1 << 20
 """Bytes of a piece."""

@@ -21,7 +21,8 @@ from dfs.protocol.errors import DFSError, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import GetRecipe, Recipe
 from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.values import MIN_CHUNK_SIZE, PartKey
-from dfs.runtime.concurrency import FlowSwitch, gather
+from dfs.runtime.concurrency import gather
+from dfs.runtime.flow_switch import FlowSwitch
 from dfs.runtime.timeout import wait_at_most
 
 _log = Logger()

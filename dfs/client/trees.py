@@ -25,9 +25,9 @@ from dfs.protocol.errors import (
 )
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import ANYTHING, NOTHING
-from dfs.runtime.concurrency import gather, locked
+from dfs.runtime.concurrency import gather
 from dfs.runtime.interfaces import IThreads
-from dfs.runtime.locks import Lock
+from dfs.runtime.locks import Lock, locked
 
 PARALLEL_FILES = 16
 """Small files in flight."""

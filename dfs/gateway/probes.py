@@ -10,8 +10,7 @@ from dfs.client.errors import DFSError
 from dfs.gateway.console.call import within
 from dfs.gateway.http import Request, Response
 from dfs.gateway.services import Services
-from dfs.runtime.concurrency import locked
-from dfs.runtime.locks import Lock
+from dfs.runtime.locks import Lock, locked
 
 STARTED = "/minio/health/live"  # compose files start their applications by it, so it waits for the first key
 LIVE = ("/health/live", STARTED)

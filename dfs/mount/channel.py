@@ -21,7 +21,8 @@ from dfs.mount.callers import has_signal
 from dfs.mount.files import PASSED_ON
 from dfs.mount.inodes import Holding, Inode
 from dfs.mount.operations import AT_ONCE, BLOCK, MAX_WRITE, OPERATIONS, RENAME, RENAME2, WRITE, Operations, Request
-from dfs.runtime.concurrency import ByteSemaphore, gather, pause
+from dfs.runtime.byte_semaphore import ByteSemaphore
+from dfs.runtime.concurrency import gather, pause
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
 

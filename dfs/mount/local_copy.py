@@ -20,7 +20,7 @@ from dfs.client.upload.sources import FileBody, IResizableSource
 from dfs.disk.real import RealDisk, RealFile
 from dfs.disk.sparse import BLOCK, write_sparse
 from dfs.protocol.values import CHUNK_SIZE
-from dfs.runtime.concurrency import FlowSwitch
+from dfs.runtime.flow_switch import FlowSwitch
 from dfs.runtime.interfaces import IThreads
 
 T = TypeVar("T")

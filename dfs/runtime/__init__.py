@@ -1,21 +1,42 @@
-"""Time, threads, addresses, settings and logs: what every package uses and gets as an argument.
+"""Time, threads, concurrency, addresses, settings and logs: the services that every other package builds on.
 
 ::
 
-    interfaces.py      IThreads, ISerialExecutor, and Runtime: what a server is given to run on
-    real.py            the Runtime of production; threads.py: real threads; clock.py: a monotonic reactor
-    reactors.py        several reactors that share one event loop, for servers that share a process
-    periodic.py        calls at fixed intervals; timeout.py: deadlines; backoff.py: waiting before the next try
-    rest.py            how long a routine job rests
-    locks.py           a lock and a semaphore for long queues
+    interfaces.py      Runtime, IThreads and ISerialExecutor: the clock, threads and randomness that a server is given
+    real.py            the Runtime of production
+    threads.py         real thread pools and serial executors
+    clock.py           a monotonic clock for Twisted's reactor
+    reactors.py        several reactors on one event loop, for servers that share a process
+
+    concurrency.py     running several coroutines at once, and cancelling them
+    timeout.py         timeouts for Deferreds
+    periodic.py        periodic timers and background jobs
+    rest.py            how long a routine job rests between two runs
+    backoff.py         exponential backoff with jitter between retries
+    locks.py           a lock and a semaphore that bear long queues
+    byte_semaphore.py  a semaphore that counts bytes
+    flow_switch.py     backpressure for coroutines
     cleanup.py         `finally` for coroutines that the garbage collector may close
-    address.py         host and port; how to connect to them; names.py: looking host names up
-    listening.py       where a server listens; tcp.py: what the kernel knows of a connection
-    local_cluster.py   the cluster that `dfs cluster up` has started; paths.py: what is no path of this machine
-    settings.py        settings from flags, environment and a file; options.py: the settings; units.py: sizes and times
-    daemon.py          options, start and end of a daemon's process; logging.py: its log; owners.py: who owns its files
-    supervisor.py      starts a server again when it ends
-    memory.py          how the C library treats freed memory; budget.py: memory that the servers of a process share
-    capacity.py        the cores and memory that a process may use; ledger.py: what gateway processes share
+
+    address.py         host and port, and the endpoints that connect to them
+    names.py           DNS look-ups, with a cache for when the name servers fail
+    listening.py       the endpoints on which servers listen
+    tcp.py             the kernel's statistics of a TCP connection
+
+    settings.py        reading settings from flags, environment and a file
+    options.py         the table of settings
+    units.py           parsing and formatting sizes and durations
+    paths.py           refuses a remote path where a local one is needed
+    local_cluster.py   the file that `dfs cluster up` writes, and the names that `dfs serve` gives to disks
+    errors.py          the exceptions of this package, and those of a failed command
+
+    daemon.py          options, start and end of a daemon's process
+    logging.py         its log, as text or JSON
+    owners.py          checks of the owner and the permissions of its folder and key file
+    supervisor.py      restarts a server when it ends
     container.py       whether a process runs in a container or a pod
+    capacity.py        the cores and memory that a process may use
+    memory.py          tuning of malloc, and garbage collection after failed transfers
+    budget.py          the memory budget that the servers of a process share
+    ledger.py          counters in shared memory for the gateway's processes
 """

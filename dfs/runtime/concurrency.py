@@ -1,16 +1,15 @@
-"""Several coroutines at once, locks, and waiting that can be cancelled."""
+"""Running several coroutines at once, waiting for them, and cancelling them."""
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from typing import Any, TypeVar
 
-from twisted.internet.defer import CancelledError, Deferred, DeferredList, gatherResults
+from twisted.internet.defer import Deferred, DeferredList, gatherResults
 from twisted.python.failure import Failure
 
 from dfs.runtime.cleanup import Afterwards
-from dfs.runtime.locks import Lock, Semaphore
+from dfs.runtime.locks import Lock, locked
 
 T = TypeVar("T")
 
@@ -65,112 +64,6 @@ def cancel_each(works: Iterable[Deferred[Any]]) -> None:
         each.cancel()
 
 
-async def locked(lock: Lock | Semaphore, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
-    """Do this while holding the lock.  A coroutine that is dropped (its program died) passes the lock to nobody."""
-    await lock.acquire()
-    try:
-        result = await work()
-    except Exception:
-        lock.release()
-        raise
-    lock.release()
-    return result
-
-
-class ByteSemaphore:
-    """Bytes that several may hold at once, given in the order of asking.  Who asks for more than there are gets all.
-
-    :ivar waits: how many have had to wait so far.
-    """
-
-    def __init__(self, size: int) -> None:
-        self.size = self._free = size
-        self.waits = 0
-        self._is_giving = False
-        self._waiting: deque[tuple[int, Deferred[None]]] = deque()
-
-    @property
-    def is_wanted(self) -> bool:
-        return bool(self._waiting)
-
-    def acquire(self, count: int) -> Deferred[None]:
-        """Acquire ``count`` bytes.  Cancelling the Deferred withdraws the request."""
-        waiting: Deferred[None] = Deferred(lambda _: self._forget(waiting))
-        self._waiting.append((min(count, self.size), waiting))
-        self._give()
-        self.waits += not waiting.called
-        return waiting
-
-    def release(self, count: int) -> None:
-        """Give back what :meth:`acquire` gave for the same number."""
-        self._free += min(count, self.size)
-        self._give()
-
-    async def holding(self, count: int, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
-        """Run ``work`` while holding ``count`` bytes of the semaphore."""
-        await self.acquire(count)
-        try:
-            result = await work()
-        except Exception:
-            self.release(count)
-            raise
-        self.release(count)
-        return result
-
-    def _forget(self, waiting: Deferred[None]) -> None:
-        self._waiting = deque(each for each in self._waiting if each[1] is not waiting)
-        self._give()  # those behind it may ask for less
-
-    def _give(self) -> None:
-        if self._is_giving:  # by a caller further up, whose loop goes on; see dfs.runtime.locks
-            return
-        self._is_giving = True
-        while self._waiting and self._waiting[0][0] <= self._free:
-            count, waiting = self._waiting.popleft()
-            self._free -= count
-            waiting.callback(None)
-        self._is_giving = False
-
-
-async def holding_any(
-    semaphores: Sequence[ByteSemaphore], count: int, work: Callable[[], Coroutine[Deferred[Any], Any, T]]
-) -> T:
-    """Run ``work`` while holding ``count`` bytes of the semaphore that gives them first."""
-    requests: dict[ByteSemaphore, Deferred[None]] = {}
-    for semaphore in semaphores:
-        requests[semaphore] = semaphore.acquire(count)
-        if requests[semaphore].called:
-            break
-
-    if not any(request.called for request in requests.values()):
-        try:
-            await cancellable(DeferredList(map(after, requests.values()), fireOnOneCallback=True, consumeErrors=True))
-        except Exception:  # not `finally`: the garbage collector would resume the work of a process that has ended
-            _withdraw(requests, count)
-            raise
-
-    chosen = next(semaphore for semaphore, request in requests.items() if request.called)
-    del requests[chosen]
-    _withdraw(requests, count)
-
-    try:
-        result = await work()
-    except Exception:
-        chosen.release(count)
-        raise
-    chosen.release(count)
-    return result
-
-
-def _withdraw(requests: dict[ByteSemaphore, Deferred[None]], count: int) -> None:
-    """Cancel the requests for ``count`` bytes that still wait, and give back what the others got."""
-    for semaphore, request in requests.items():
-        if request.called:
-            semaphore.release(count)
-        else:
-            request.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
-
-
 def cancellable(inner: Deferred[T], unwanted: Callable[[T], object] = lambda _: None) -> Deferred[T]:
     """``inner``, to be awaited: who cancels the waiting sees CancelledError at once, whatever ``inner`` makes of it.
 
@@ -217,28 +110,3 @@ def after(work: Deferred[Any]) -> Deferred[None]:
 def when(done: Deferred[Any], then: Callable[[Any], object], failed: Callable[[Failure], object]) -> None:
     """Call ``then`` with the result; ``failed`` with the failure of ``done`` or of ``then``."""
     _ = done.addCallback(then).addErrback(failed)
-
-
-class FlowSwitch:
-    """Open or closed: coroutines wait until it is open.  The producer side of a transport's flow control."""
-
-    def __init__(self) -> None:
-        self._waiting: list[Deferred[None]] = []
-        self.is_open = True
-
-    def shut(self) -> None:
-        self.is_open = False
-
-    def open(self) -> None:
-        self.is_open = True
-        waiting = self._waiting
-        self._waiting = []
-        for each in waiting:
-            each.callback(None)
-
-    async def passed(self) -> None:
-        """Wait until the gate is open."""
-        while not self.is_open:
-            waiter: Deferred[None] = Deferred(self._waiting.remove)
-            self._waiting.append(waiter)
-            await waiter

@@ -7,10 +7,12 @@ in a callback, and the rest wait for ever.  Here a release that happens inside a
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred, DeferredLock, DeferredSemaphore, succeed  # noqa: TID251
+
+T = TypeVar("T")
 
 
 class _Releases:
@@ -41,3 +43,15 @@ class Lock(_Releases, DeferredLock):
 class Semaphore(_Releases, DeferredSemaphore):
     def release(self) -> None:
         self._in_turn(super().release)
+
+
+async def locked(lock: Lock | Semaphore, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
+    """Do this while holding the lock.  A coroutine that is dropped (its program died) passes the lock to nobody."""
+    await lock.acquire()
+    try:
+        result = await work()
+    except Exception:
+        lock.release()
+        raise
+    lock.release()
+    return result

@@ -46,7 +46,8 @@ from dfs.protocol.messages import (
 from dfs.protocol.messages.files import OpenRange
 from dfs.protocol.messages.table import rights_of
 from dfs.protocol.values import FileId, NodeState, ReadGrant, Target, When
-from dfs.runtime.concurrency import ByteSemaphore, after, cancellable
+from dfs.runtime.byte_semaphore import ByteSemaphore
+from dfs.runtime.concurrency import after, cancellable
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.locks import Semaphore
 from dfs.runtime.timeout import wait_at_most

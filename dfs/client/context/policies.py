@@ -8,8 +8,7 @@ from dfs.protocol.messages import FolderPolicy, GetPolicy
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, follows_policy
 from dfs.protocol.values import CopiesChosenBy, FileSpec
-from dfs.runtime.concurrency import locked
-from dfs.runtime.locks import Lock
+from dfs.runtime.locks import Lock, locked
 
 POLICY_TTL = 10.0  # seconds for which a policy is trusted; the cluster converts what was written under a former one
 MAX_CACHED_FOLDERS = 1024  # folders that are remembered

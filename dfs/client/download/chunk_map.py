@@ -30,8 +30,7 @@ from dfs.protocol.messages import (
     ShownBy,
 )
 from dfs.protocol.values import NO_DIGEST, FileId, extended_digest
-from dfs.runtime.concurrency import locked
-from dfs.runtime.locks import Lock
+from dfs.runtime.locks import Lock, locked
 
 CHUNKS_PER_PAGE = 64  # chunks that are listed at once; as many such pages are kept
 EXTENTS_PER_PAGE = 256  # extents that are listed at once

@@ -38,7 +38,8 @@ from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile, IDiskLock
 from dfs.protocol.messages import ChunkInfo, FileInfo
 from dfs.protocol.values import CHUNK_SIZE, Properties
-from dfs.runtime.concurrency import ByteSemaphore, gather
+from dfs.runtime.byte_semaphore import ByteSemaphore
+from dfs.runtime.concurrency import gather
 from dfs.runtime.interfaces import IThreads
 
 InMemory = TypeVar("InMemory", MemoryDestination, PieceDestination)

@@ -52,7 +52,8 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import FileSpec, file_digest
-from dfs.runtime.concurrency import gather, holding_any
+from dfs.runtime.byte_semaphore import holding_any
+from dfs.runtime.concurrency import gather
 from dfs.runtime.timeout import result_within
 
 _log = Logger()

@@ -16,9 +16,10 @@ from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
 from dfs.client.sync.compare import Change, Entry
 from dfs.client.sync.options import TransferOptions
-from dfs.runtime.concurrency import ByteSemaphore, for_each, locked, pause
+from dfs.runtime.byte_semaphore import ByteSemaphore
+from dfs.runtime.concurrency import for_each, pause
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.locks import Semaphore
+from dfs.runtime.locks import Semaphore, locked
 
 READ_LENGTH = 4 << 20
 """Bytes that are read at a time.  A file up to this size is held in memory whole."""

@@ -28,7 +28,8 @@ from dfs.protocol.digests import fast_hash_of
 from dfs.protocol.errors import Cancelled, DFSError, ReplicaCorrupt
 from dfs.protocol.interfaces import IBlockSink
 from dfs.protocol.values import FileId, Generation, Grant, GrantKind, NodeNumber, Target
-from dfs.runtime.concurrency import ByteSemaphore, cancel_all, cancellable, gather, holding_any
+from dfs.runtime.byte_semaphore import ByteSemaphore, holding_any
+from dfs.runtime.concurrency import cancel_all, cancellable, gather
 from dfs.runtime.timeout import wait_at_most
 
 

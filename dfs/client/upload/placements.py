@@ -8,8 +8,7 @@ from dfs.client.context import Context
 from dfs.protocol.errors import InternalError
 from dfs.protocol.messages import AllocateChunks, Placement, Placements, Preference, ReplaceChunk, UploadGranted
 from dfs.protocol.redundancy import Scheme
-from dfs.runtime.concurrency import locked
-from dfs.runtime.locks import Lock
+from dfs.runtime.locks import Lock, locked
 
 MAX_AHEAD = 16  # indexes asked for at once
 MAX_AHEAD_BYTES = 256 << 20  # of their chunks; the leader promises that room to nobody else

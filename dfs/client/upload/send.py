@@ -23,7 +23,8 @@ from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.errors import Cancelled, ReplicaCorrupt
 from dfs.protocol.interfaces import Block, IConnection, IPut
 from dfs.protocol.messages import ChunkWritten, PutChunk
-from dfs.runtime.concurrency import FlowSwitch, cancellable
+from dfs.runtime.concurrency import cancellable
+from dfs.runtime.flow_switch import FlowSwitch
 from dfs.runtime.interfaces import IThreads
 
 R = TypeVar("R")

@@ -56,8 +56,7 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.redundancy import Scheme, can_be_coded
 from dfs.protocol.values import Description, Label
-from dfs.runtime.concurrency import locked
-from dfs.runtime.locks import Semaphore
+from dfs.runtime.locks import Semaphore, locked
 from dfs.runtime.periodic import call_every
 
 _log = Logger()

@@ -45,8 +45,9 @@ from dfs.protocol.errors import ClusterFull, DFSError, StaleEpoch, UploadGone
 from dfs.protocol.messages import CommitFile, CommittedChunk, FileInfo, Lease, RenewLease, UploadGranted
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import MAX_CHUNK_SIZE, file_digest, label_name
-from dfs.runtime.concurrency import ByteSemaphore, gather, locked, pause
-from dfs.runtime.locks import Lock
+from dfs.runtime.byte_semaphore import ByteSemaphore
+from dfs.runtime.concurrency import gather, pause
+from dfs.runtime.locks import Lock, locked
 
 _log = Logger()
 

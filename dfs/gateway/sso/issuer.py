@@ -13,10 +13,10 @@ from dfs.gateway.sso import id_tokens
 from dfs.gateway.sso.id_tokens import PublicKey, UnknownSigner
 from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import Registration
-from dfs.runtime.concurrency import cancellable, locked, pause
+from dfs.runtime.concurrency import cancellable, pause
 from dfs.runtime.errors import DeadlineExceeded, ThreadsStopped
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.locks import Lock
+from dfs.runtime.locks import Lock, locked
 from dfs.runtime.timeout import deadline
 
 MAX_WAITING = 32  # calls

@@ -40,8 +40,8 @@ from dfs.client.sync.s3 import Arrival, FromBucket
 from dfs.protocol.messages import ChunkInfo, Retention, Version
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import CHECKSUM, NOTHING, NodeState, Provenance
-from dfs.runtime.concurrency import for_each, locked
-from dfs.runtime.locks import Semaphore
+from dfs.runtime.concurrency import for_each
+from dfs.runtime.locks import Semaphore, locked
 
 T = TypeVar("T")
 

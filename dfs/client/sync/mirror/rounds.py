@@ -42,8 +42,8 @@ from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.state import DELETE, OWN_FILES, State
 from dfs.client.sync.route import RequestFailed
 from dfs.protocol.messages import ChangeKind, Mirror, Moment
-from dfs.runtime.concurrency import gather, locked
-from dfs.runtime.locks import Semaphore
+from dfs.runtime.concurrency import gather
+from dfs.runtime.locks import Semaphore, locked
 
 MAX_OWED = 1000
 """With more refused names than this something is wrong with the target, and the round does not finish."""

@@ -33,7 +33,8 @@ from dfs.protocol.errors import (
     UploadGone,
 )
 from dfs.protocol.values import Description, Label, file_digest
-from dfs.runtime.concurrency import ByteSemaphore, pause
+from dfs.runtime.byte_semaphore import ByteSemaphore
+from dfs.runtime.concurrency import pause
 
 PATH = "/data.bin"
 

@@ -27,8 +27,8 @@ from dfs.gateway.services import Services
 from dfs.protocol.errors import DFSError, Unavailable
 from dfs.protocol.messages import NodeChange, Overview, Right, Unprotected, mirrored_prefix
 from dfs.protocol.rights.evaluation import Principal
-from dfs.runtime.concurrency import locked, pause
-from dfs.runtime.locks import Lock
+from dfs.runtime.concurrency import pause
+from dfs.runtime.locks import Lock, locked
 from dfs.runtime.units import format_size
 
 MAX_SURVEYED = 200_000  # chunks or files, for "what if"
