@@ -6,7 +6,7 @@ from attrs import frozen
 
 from dfs.disk.keys import DiskKeys
 from dfs.disk.watermarks import WatermarksOf, watermarks_of
-from dfs.protocol.interfaces import SPOKEN
+from dfs.protocol.interfaces import PROTOCOL_VERSIONS
 from dfs.runtime import options
 from dfs.runtime.settings import from_setting, settings_of
 
@@ -43,7 +43,7 @@ class ChunkServerConfig:
     segment_size: int = 64 << 20
     compaction: float = 30.0
     short_circuit: bool = from_setting(options.SHORT_CIRCUIT, true_for="on")
-    versions: tuple[int, int] = SPOKEN
+    versions: tuple[int, int] = PROTOCOL_VERSIONS
     probe_interval: float = from_setting(options.PROBE_INTERVAL)
     disk_keys: DiskKeys | None = None
     is_read_only: bool = False

@@ -186,9 +186,9 @@ class _Field(Construct):  # type: ignore[misc]
         return value
 
 
-def _check(holds: bool, sentence: str, path: str) -> None:
+def _check(holds: bool, message: str, path: str) -> None:
     if not holds:
-        raise ValidationError(sentence, path=path)
+        raise ValidationError(message, path=path)
 
 
 def _text(data: bytes, path: str) -> str:

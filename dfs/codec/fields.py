@@ -182,8 +182,8 @@ def layout_of(cls: type[Any], forms: Forms | None = None) -> Layout:
     fields = []
     for attribute in attrs.fields(cls):
         annotation = annotations[attribute.name]
-        marks = getattr(annotation, "__metadata__", ())
-        since = max((mark.level for mark in marks if isinstance(mark, Since)), default=0)
+        markers = getattr(annotation, "__metadata__", ())
+        since = max((marker.level for marker in markers if isinstance(marker, Since)), default=0)
         if since and (attribute.default is attrs.NOTHING or hasattr(attribute.default, "factory")):
             raise TypeError(f"{cls.__name__}.{attribute.name}: a field that was added needs a plain default")
         try:
@@ -193,16 +193,16 @@ def layout_of(cls: type[Any], forms: Forms | None = None) -> Layout:
     return Layout(cls, tuple(_packed(fields)))
 
 
-def level_of(kind: Any, value: Any, least: int = 0) -> int:
+def level_of(kind: Any, value: Any, minimum: int = 0) -> int:
     """The level that a reader needs for a value: the highest ``Since`` of a field that is not at its default."""
     if isinstance(kind, Maybe) and value is not None:
-        return level_of(kind.kind, value, least)
+        return level_of(kind.kind, value, minimum)
     if isinstance(kind, Items):
-        return max((level_of(kind.kind, each, least) for each in value), default=least)
+        return max((level_of(kind.kind, each, minimum) for each in value), default=minimum)
     for field in kind.fields if isinstance(kind, Layout) else ():
         if (each := getattr(value, field.name)) != field.default:
-            least = level_of(field.kind, each, max(least, field.since))
-    return least
+            minimum = level_of(field.kind, each, max(minimum, field.since))
+    return minimum
 
 
 def at_level(kind: Any, value: Any, level: int) -> Any:

@@ -34,7 +34,7 @@ from dfs.gateway.memory import ALLOWANCE, MAX_WINDOW, MemoryBudget, Share, busy
 from dfs.gateway.origin import Origin, Route, origin_of
 from dfs.gateway.wire import CONTINUE, Head, RequestParser, ResponseFramer
 from dfs.gateway.wire import HttpError as HttpError
-from dfs.protocol.connection.bulk_transport import PIECES
+from dfs.protocol.connection.bulk_transport import MAX_SEND_PIECES
 from dfs.protocol.connection.transport import rest_of
 from dfs.protocol.errors import DFSError
 from dfs.runtime.address import Networks
@@ -523,7 +523,7 @@ class HttpConnection(protocol.Protocol):
             if self._gone:
                 raise ClientGone
             try:
-                sent = self.transport.getHandle().sendmsg(rest[:PIECES])
+                sent = self.transport.getHandle().sendmsg(rest[:MAX_SEND_PIECES])
             except OSError:
                 sent = 1
                 self._writable = False

@@ -11,7 +11,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.disk.watermarks import WatermarksOf, watermarks_of
 from dfs.kv.engines import CACHE
 from dfs.kv.folder import IStoreFolder, StoreFolder
-from dfs.protocol.interfaces import SPOKEN
+from dfs.protocol.interfaces import PROTOCOL_VERSIONS
 from dfs.protocol.redundancy import LARGE_CODED_CHUNK
 from dfs.protocol.values import cluster_id_of
 from dfs.raft.config import NodeConfig
@@ -95,7 +95,7 @@ class MetaConfig:
     marks: WatermarksOf = watermarks_of
     append_length: int = 256 << 10  # these two: of Raft's messages, see NodeConfig
     append_window: int = 8
-    versions: tuple[int, int] = SPOKEN
+    versions: tuple[int, int] = PROTOCOL_VERSIONS
     open_tables: OpenTables = open_tables
 
     @property

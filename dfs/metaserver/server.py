@@ -50,7 +50,7 @@ from dfs.protocol.connecting.listen import ServerFactory, server_factory
 from dfs.protocol.counters import CountedService
 from dfs.protocol.errors import DFSError
 from dfs.protocol.interfaces import Identity
-from dfs.protocol.limits import MAX_SENTENCE
+from dfs.protocol.limits import MAX_MESSAGE_TEXT
 from dfs.protocol.messages import Done, ProblemKind, ReportStop
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import Role
@@ -388,7 +388,9 @@ class MetaServer(Service):
         self._transport.stop()
         if self.ready.called and not failure.check(Removed, OtherFolder):  # the others know of these two
             stop_message = fatal_message(self.config.node, self.config.folder, failure, "has stopped")
-            report = ReportStop(stop_message.encode(errors="backslashreplace")[:MAX_SENTENCE].decode(errors="ignore"))
+            report = ReportStop(
+                stop_message.encode(errors="backslashreplace")[:MAX_MESSAGE_TEXT].decode(errors="ignore")
+            )
             self._stop_report = Deferred.fromCoroutine(self._peers.ask_all(report, Done))
         if self._machine is not None and failure.check(StoreCorrupt):  # what an opening finds, the next one finds again
             self.is_damaged, self.hangs = True, bool(failure.check(TablesHang))

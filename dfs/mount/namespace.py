@@ -22,7 +22,7 @@ from dfs.mount.inodes import Dentry, Inode, Inodes, refusal, serial_of, with_mod
 from dfs.mount.listing import Listing
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, room_now
+from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, current_capacity
 from dfs.protocol.values import LINK, NodeState, Properties
 
 LOOKUP_NAMES = 4  # names asked for in a look-up: "a.txt" lies between "a" and "a/"
@@ -265,5 +265,5 @@ class Namespace:
         policy = (await self._client.folders.redundancy(top_folder(self._inodes.root.name))).policy
         scheme = policy.scheme if policy and self._files.options.replication is None else scheme
         disks = [(s.address.rpartition(":")[0], s.disk.device if s.disk else s.name, s.free) for s in servers]
-        free = room_now(scheme, disks)
+        free = current_capacity(scheme, disks)
         return int(sum(each.used for each in servers) / scheme.overhead) + free, free

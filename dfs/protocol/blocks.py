@@ -52,21 +52,21 @@ def first_unsound(block: Block) -> int | None:
 def _first_unsound_of_many(block: Block) -> int | None:
     position = 0
     crc = 0
-    room = PIECE
+    missing = PIECE
     seen = 0
     for view in block.pieces:
         while view:
-            run = view[:room]
+            run = view[:missing]
             crc = piece_crc(run, crc)
-            room -= len(run)
+            missing -= len(run)
             seen += len(run)
             view = view[len(run) :]
-            if room == 0 or seen == block.length:
+            if missing == 0 or seen == block.length:
                 if position >= len(block.crcs) or crc != block.crcs[position]:
                     return position
                 position = position + 1
                 crc = 0
-                room = PIECE
+                missing = PIECE
     return None if seen == block.length and position == len(block.crcs) else position
 
 

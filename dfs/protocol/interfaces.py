@@ -27,7 +27,7 @@ from dfs.protocol.security.keys import KeyRing
 from dfs.protocol.values import ChunkRef, Description, Purpose, Role
 from dfs.runtime.tcp import TcpInfo
 
-SPOKEN = (1, 1)
+PROTOCOL_VERSIONS = (1, 1)
 """The lowest and the highest version of the protocol that this program speaks."""
 
 
@@ -65,7 +65,7 @@ class Identity:
     incarnation: bytes
     key: KeyRing | bytes = field(repr=False)
     founding: bytes = b""
-    versions: tuple[int, int] = SPOKEN
+    versions: tuple[int, int] = PROTOCOL_VERSIONS
     credential: Credential | None = None
     level: int = LEVEL
 

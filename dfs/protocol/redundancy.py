@@ -45,8 +45,8 @@ MAX_CODED_CHUNKS = 1 << 23  # the chunks of a file from this index on keep copie
 MAX_DATA = 12
 MAX_PARITY = 4
 DEFAULT_COPIES = 3
-LABEL_ROOM = 1024  # bytes that the label of a shard may need besides the file's name
-PACKING = 0.95  # placement is a draw, and reaches from 86 to 100 % of what perfect packing would
+SHARD_LABEL_OVERHEAD = 1024  # bytes that the label of a shard may need besides the file's name
+PACKING_EFFICIENCY = 0.95  # placement is a draw, and reaches from 86 to 100 % of what perfect packing would
 LARGE_CODED_CHUNK = 32 << 20  # see doc/adr/large-chunks.md
 
 
@@ -178,7 +178,7 @@ def piece_name(index: int) -> str:
 
 def can_be_coded(index: int, length: int, name: str) -> bool:
     """Small chunks keep their copies, because shards would save little and cost many records."""
-    return length > PIECE and index < MAX_CODED_CHUNKS and len(name.encode()) + LABEL_ROOM <= MAX_NAME
+    return length > PIECE and index < MAX_CODED_CHUNKS and len(name.encode()) + SHARD_LABEL_OVERHEAD <= MAX_NAME
 
 
 @record
@@ -218,7 +218,10 @@ class ShardLabel:
 def crowding(scheme: Scheme, machines: Sequence[int]) -> int | None:
     """The most pieces on one machine if they are spread evenly.  None if there are too few disks."""
     limits = range(1, scheme.pieces + 1)
-    return next((most for most in limits if sum(min(most, disks) for disks in machines) >= scheme.pieces), None)
+    return next(
+        (per_machine for per_machine in limits if sum(min(per_machine, disks) for disks in machines) >= scheme.pieces),
+        None,
+    )
 
 
 def losses_survived(scheme: Scheme, pieces: Collection[int]) -> int:
@@ -233,10 +236,10 @@ def losses_survived(scheme: Scheme, pieces: Collection[int]) -> int:
 
 def machines_survived(scheme: Scheme, machines: Sequence[int]) -> int:
     """How many machines may be lost, whichever they are, if the pieces are spread evenly."""
-    most = crowding(scheme, machines) or scheme.pieces
+    per_machine = crowding(scheme, machines) or scheme.pieces
     lost = 0
     for count, disks in enumerate(sorted(machines, reverse=True)):
-        lost += min(most, disks)
+        lost += min(per_machine, disks)
         if lost > scheme.parity:
             return count
     return 0
@@ -246,10 +249,10 @@ def drives_survived(scheme: Scheme, machines: Sequence[int], drives: Sequence[in
     """How many physical disks may be lost, whichever they are.  ``drives`` is the number of chunk servers on each.
 
     Placement does not know that servers share a disk, so each of them may hold a piece of the same chunk."""
-    most = crowding(scheme, machines) or scheme.pieces
+    per_machine = crowding(scheme, machines) or scheme.pieces
     lost = 0
     for count, servers in enumerate(sorted(drives, reverse=True)):
-        lost += min(most, servers)
+        lost += min(per_machine, servers)
         if lost > scheme.parity:
             return count
     return max(0, len(drives) - 1)
@@ -258,8 +261,8 @@ def drives_survived(scheme: Scheme, machines: Sequence[int], drives: Sequence[in
 def best_scheme(machines: Sequence[int]) -> Scheme:
     """What ``auto`` chooses: the cheapest of the usual schemes that survives a machine, if there are several."""
     for scheme in (Scheme(4, 2), Scheme(3, 2), Scheme(2, 2), Scheme(2, 1)):
-        most = crowding(scheme, machines)
-        if most is not None and (len(machines) == 1 or most <= scheme.parity):
+        per_machine = crowding(scheme, machines)
+        if per_machine is not None and (len(machines) == 1 or per_machine <= scheme.parity):
             return scheme
     return Scheme.copies(max(1, min(DEFAULT_COPIES, sum(machines))))
 
@@ -281,24 +284,24 @@ def policy_for(scheme: Scheme, machines: Sequence[int], automatic: bool = False)
     The policy for a scheme on these machines.  Raises BadRequest if the cluster is too small, and names schemes that
     fit.
     """
-    most = crowding(scheme, machines)
+    per_machine = crowding(scheme, machines)
     disks = sum(machines)
-    if most is None:
+    if per_machine is None:
         coded = [f"{min(disks - m, MAX_DATA)}+{m}" for m in (2, 1) if disks - m >= 2]
         fitting = ", ".join([*coded, f"up to {Scheme.copies(min(disks, MAX_REPLICATION))}"])
         hint = f"these fit: {fitting}" if disks else "start chunk servers first"
         raise BadRequest(f"{scheme} would need {scheme.pieces} disks, and the cluster has {disks} in service", hint)
-    return Policy(scheme, max(most, scheme.parity), automatic)
+    return Policy(scheme, max(per_machine, scheme.parity), automatic)
 
 
-def room(scheme: Scheme, free: Sequence[Sequence[int]]) -> int:
+def capacity_for(scheme: Scheme, free: Sequence[Sequence[int]]) -> int:
     """The bytes of large files that fit, given the free bytes of each disk of each machine.
 
     No disk takes two pieces of a chunk, and no machine more shards than :func:`policy_for` allows.  So a disk that is
     much larger than the others cannot be filled."""
-    if (most := crowding(scheme, [len(disks) for disks in free])) is None:
+    if (per_machine := crowding(scheme, [len(disks) for disks in free])) is None:
         return 0
-    most = max(most, scheme.parity) if scheme.is_coded else scheme.pieces
+    per_machine = max(per_machine, scheme.parity) if scheme.is_coded else scheme.pieces
     machines = [(disks, [0, *accumulate(disks)]) for disks in map(sorted, free)]
 
     def is_too_much(each: int) -> bool:
@@ -306,14 +309,14 @@ def room(scheme: Scheme, free: Sequence[Sequence[int]]) -> int:
         taken = 0
         for disks, sums in machines:
             smaller = bisect_left(disks, each)
-            taken += min(most * each, sums[smaller] + each * (len(disks) - smaller))
+            taken += min(per_machine * each, sums[smaller] + each * (len(disks) - smaller))
         return taken < scheme.pieces * each
 
     best = bisect_left(range(sum(map(sum, free)) // scheme.pieces + 1), True, key=is_too_much) - 1
-    return int(PACKING * scheme.data * best)
+    return int(PACKING_EFFICIENCY * scheme.data * best)
 
 
-def room_now(scheme: Scheme, disks: Collection[tuple[str, Hashable, int]]) -> int:
+def current_capacity(scheme: Scheme, disks: Collection[tuple[str, Hashable, int]]) -> int:
     """The room that users are told of.  New files get copies while the disks are too few for the scheme.
 
     :param disks: machine, device and free bytes of each working disk.  Disks on one device share their free bytes.
@@ -324,7 +327,7 @@ def room_now(scheme: Scheme, disks: Collection[tuple[str, Hashable, int]]) -> in
         machines.setdefault(machine, []).append(free // sharing[machine, device])
     if len(disks) < scheme.pieces:
         scheme = Scheme.copies(max(1, min(scheme.written_copies, len(disks))))
-    return room(scheme, list(machines.values()))
+    return capacity_for(scheme, list(machines.values()))
 
 
 def does_not_fit(scheme: Scheme, excess: int) -> BadRequest:

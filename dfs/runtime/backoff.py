@@ -10,13 +10,13 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 
-FIRST = 0.1
-LIMIT = 10.0
-SOONEST = 0.05
+FIRST_DELAY = 0.1
+MAX_DELAY = 10.0
+MIN_STARTING_DELAY = 0.05
 
 
 def full_jitter(
-    random: random.Random, first: float = FIRST, limit: float = LIMIT, factor: float = 2.0
+    random: random.Random, first: float = FIRST_DELAY, limit: float = MAX_DELAY, factor: float = 2.0
 ) -> Callable[[int], float]:
     """A policy: the seconds to wait after ``attempt`` failures (an int from 0 on).
 
@@ -41,7 +41,7 @@ def while_starting(delay: float, age: float) -> float:
     Its peer is probably starting too.  The caller notices that at most a fifth of the time late, for some twenty
     further tries in all.
     """
-    return min(delay, max(SOONEST, age / 5))
+    return min(delay, max(MIN_STARTING_DELAY, age / 5))
 
 
 class Backoff:

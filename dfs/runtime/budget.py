@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 CODING_MEMORY = 128 << 20  # three repairs of large chunks at 4+2
-LOOK = 0.025  # seconds between two looks of a claim that waits
+POLL_INTERVAL = 0.025  # seconds between two looks of a claim that waits
 
 
 @define(eq=False)
@@ -49,4 +49,4 @@ class Budget:
                 self._claims.append(claim)
             if before + claim.count <= self.size:
                 return claim
-            await deferLater(clock, LOOK)
+            await deferLater(clock, POLL_INTERVAL)

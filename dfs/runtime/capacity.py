@@ -35,9 +35,9 @@ def _total_memory(root: Path) -> int:
     return min(physical, int(found[1]) << 10) if found else physical
 
 
-def memory_share(most: int, part: int) -> int:
-    """Bytes for a cache or a budget: ``most``, but at most one in ``part`` of the usable memory.  Blocks."""
-    return min(most, usable_memory() // part)
+def memory_share(limit: int, part: int) -> int:
+    """Bytes for a cache or a budget: ``limit``, but at most one in ``part`` of the usable memory.  Blocks."""
+    return min(limit, usable_memory() // part)
 
 
 def memory_kills(root: Path = Path("/")) -> int:

@@ -27,7 +27,7 @@ from dfs.runtime.settings import Setting, Settings, resolve, text_of
 
 _log = Logger()
 
-YOUNG = 10_000
+GC_THRESHOLD = 10_000
 """How many more objects there must be than at the last look; some megabytes of cycles at most wait for it."""
 
 
@@ -44,14 +44,14 @@ def settle() -> None:
     """Freeze the existing objects and make garbage collection rarer, at once.  This needs no reactor."""
     gc.collect()
     gc.freeze()
-    gc.set_threshold(YOUNG, 10, 10)
+    gc.set_threshold(GC_THRESHOLD, 10, 10)
 
 
-GRACE = 10.0
+SHUTDOWN_TIMEOUT = 10.0
 """Seconds that an orderly shutdown may take."""
 
 
-def end_process(reactor: Any, grace: float = GRACE, last_act: Callable[[], None] | None = None) -> None:
+def end_process(reactor: Any, grace: float = SHUTDOWN_TIMEOUT, last_act: Callable[[], None] | None = None) -> None:
     """Stop the reactor (a real one); the process exits with 1, after ``grace`` seconds at the latest.
 
     twistd exits with 0 whenever its reactor stops, a SystemExit in a reactor's call is logged and swallowed, and

@@ -22,10 +22,10 @@ MALLOC = {
 }
 M_TRIM_THRESHOLD = -1
 M_PERTURB = -6
-KEPT = 128 << 20  # free bytes at most
-LOOK_EVERY = 5.0  # seconds
+MAX_FREE_BYTES = 128 << 20  # free bytes at most
+IDLE_CHECK_INTERVAL = 5.0  # seconds
 COLLECT_AFTER = 0.25  # seconds in which a failed transfer winds up
-IDLE = 0.1  # a process that uses a smaller share of one core is idle
+IDLE_CPU_SHARE = 0.1  # a process that uses a smaller share of one core is idle
 
 
 def _call(name: str, *arguments: int) -> None:
@@ -37,7 +37,7 @@ def _call(name: str, *arguments: int) -> None:
 
 def keep_freed_memory() -> None:
     """Have glibc use freed memory again.  A server also calls :func:`release_when_idle`."""
-    for parameter, value in (*MALLOC.items(), (M_TRIM_THRESHOLD, memory_share(KEPT, 16))):
+    for parameter, value in (*MALLOC.items(), (M_TRIM_THRESHOLD, memory_share(MAX_FREE_BYTES, 16))):
         _call("mallopt", parameter, value)
 
 
@@ -61,12 +61,12 @@ def release_when_idle(
 ) -> None:
     """Give freed memory back to the kernel whenever the process is idle, for as long as the clock runs."""
 
-    def look(before: float) -> None:
-        if (now := cpu_seconds()) - before < IDLE * LOOK_EVERY:
+    def check(before: float) -> None:
+        if (now := cpu_seconds()) - before < IDLE_CPU_SHARE * IDLE_CHECK_INTERVAL:
             release()
-        clock.callLater(until_next(clock.seconds(), LOOK_EVERY), look, now)
+        clock.callLater(until_next(clock.seconds(), IDLE_CHECK_INTERVAL), check, now)
 
-    clock.callLater(LOOK_EVERY, look, cpu_seconds())
+    clock.callLater(IDLE_CHECK_INTERVAL, check, cpu_seconds())
 
 
 class Collector:

@@ -21,7 +21,7 @@ from dfs.runtime.errors import NameNotFound
 LOOKUP_TIMEOUT = 20.0
 """Seconds until whoever waits for a look-up is told that it takes too long."""
 
-GRACE = 0.5
+USE_CACHED_AFTER = 0.5
 """Seconds that a look-up may take before the addresses found the last time serve."""
 
 MAX_NAMES = 4096
@@ -52,7 +52,7 @@ class Names:
         self._running: dict[str, tuple[float, Deferred[None]]] = {}
         self._waiting: dict[str, list[Deferred[Hosts]]] = {}
 
-    def is_looking(self, host: str) -> bool:
+    def is_resolving(self, host: str) -> bool:
         """Whether the name servers have not answered yet."""
         return host in self._running
 
@@ -62,15 +62,15 @@ class Names:
         waiter: Deferred[Hosts] = Deferred(lambda cancelled: waiting.remove(cancelled))
         waiting.append(waiter)
         if host not in self._running:
-            looking = self._run(look_up, host).addCallbacks(
+            resolving = self._run(look_up, host).addCallbacks(
                 self._found, self._not_found, callbackArgs=(host,), errbackArgs=(host,)
             )
             if waiter.called:
                 return waiter
-            self._running[host] = (self._clock.seconds(), looking)
+            self._running[host] = (self._clock.seconds(), resolving)
         began, _ = self._running[host]
-        patience = GRACE if host in self._known else LOOKUP_TIMEOUT
-        timer = self._clock.callLater(max(0.0, began + patience - self._clock.seconds()), self._slow, host, waiter)
+        timeout = USE_CACHED_AFTER if host in self._known else LOOKUP_TIMEOUT
+        timer = self._clock.callLater(max(0.0, began + timeout - self._clock.seconds()), self._slow, host, waiter)
 
         def ended(result: Any) -> Any:
             if timer.active():

@@ -61,24 +61,24 @@ def positive_duration(text: str) -> float:
     return seconds
 
 
-def count(least: int, most: int) -> Callable[[str], int]:
+def count(minimum: int, maximum: int) -> Callable[[str], int]:
     """A parser of whole numbers within bounds, both included."""
 
     def parse(text: str) -> int:
-        if text.isascii() and text.isdigit() and least <= int(text) <= most:
+        if text.isascii() and text.isdigit() and minimum <= int(text) <= maximum:
             return int(text)
-        raise SettingError(f"{text!r} must be a whole number from {least} to {most}")
+        raise SettingError(f"{text!r} must be a whole number from {minimum} to {maximum}")
 
     return parse
 
 
-def size(least: int, most: int, step: int = 1) -> Callable[[str], int]:
+def size(minimum: int, maximum: int, step: int = 1) -> Callable[[str], int]:
     """A parser of sizes within bounds, both included, that are multiples of ``step``."""
 
     def parse(text: str) -> int:
         found = parse_size(text)
-        if not least <= found <= most:
-            raise SettingError(f"{text!r} must be from {format_size(least)} to {format_size(most)}")
+        if not minimum <= found <= maximum:
+            raise SettingError(f"{text!r} must be from {format_size(minimum)} to {format_size(maximum)}")
         if found % step:
             raise SettingError(f"{text!r} is not a multiple of {format_size(step)}; did you mean MiB instead of MB?")
         return found

@@ -27,7 +27,7 @@ from twisted.logger import Logger
 
 _log = Logger()
 
-LONGEST_WAIT = 3600.0  # seconds; epoll refuses a wait of weeks
+MAX_WAIT = 3600.0  # seconds; epoll refuses a wait of weeks
 FEW_CANCELLED = 100  # timers that are not worth a pass over the heap
 
 _eventfd_write = ctypes.PyDLL(None).eventfd_write
@@ -89,8 +89,8 @@ class Loop:
         calls = self._calls
         self._is_waiting = True  # set before the look at the calls, so that a later call wakes us
         began = monotonic()
-        wait = 0.0 if calls else timers[0][0] - began if timers else LONGEST_WAIT
-        events = self.poller.poll(min(max(0.0, wait), LONGEST_WAIT))
+        wait = 0.0 if calls else timers[0][0] - began if timers else MAX_WAIT
+        events = self.poller.poll(min(max(0.0, wait), MAX_WAIT))
         if wait > 0.0:
             self.waited += monotonic() - began
         self._is_waiting = False

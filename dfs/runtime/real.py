@@ -19,7 +19,7 @@ from dfs.runtime.options import one_of
 from dfs.runtime.settings import Setting, resolve
 from dfs.runtime.threads import PoolThreads
 
-LOOKUPS = 16
+MAX_LOOKUPS = 16
 """Host names looked up at once."""
 
 ENCRYPT = Setting("DFS_ENCRYPT", one_of("auto", "always"), "auto", "always: encrypt loopback connections too.")
@@ -45,11 +45,11 @@ def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
         random=random.Random(os.urandom(32)),
         wall_time=time.time,
         entropy=os.urandom,
-        names=Names(reactor, threads.workers("names", LOOKUPS).run),  # slow ones keep no disk waiting
+        names=Names(reactor, threads.workers("names", MAX_LOOKUPS).run),  # slow ones keep no disk waiting
         seals_loopback=encrypt == "always",
         cores=os.cpu_count() or 1,
         budget=_BUDGET,
-        neighbours=_LOCAL_SERVERS,
+        local_members=_LOCAL_SERVERS,
         chunk_servers=_CHUNK_SERVERS,
     )
 

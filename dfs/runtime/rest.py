@@ -7,7 +7,7 @@ then never end.  So each job has a usual period, and this rule stretches it.  Pu
 from __future__ import annotations
 
 REST_RATIO = 20
-CREDIT = 60.0
+MAX_CREDIT = 60.0
 """Seconds of rest that can be saved up, so that a few short runs may follow each other at once."""
 
 
@@ -27,7 +27,7 @@ class Rest:
 
     def add(self, worked: float, now: float) -> None:
         """The job has worked for so many seconds."""
-        self.until = max(self.until, now - CREDIT) + rest_after(worked)
+        self.until = max(self.until, now - MAX_CREDIT) + rest_after(worked)
 
     def left(self, now: float) -> float:
         """The seconds that are still owed; 0 once the rest is over."""

@@ -12,7 +12,7 @@ REMOVED = ("it was removed from the cluster", "belongs to a node that was remove
 """In the last words of a metadata server after `dfs meta remove`, and of a chunk server after `dfs node remove`."""
 
 FIRST_DELAY = 1.0
-LONGEST_DELAY = 30.0
+MAX_DELAY = 30.0
 STEADY_AFTER = 10.0
 """Seconds that a server must run until its next end counts as a first one."""
 
@@ -21,7 +21,7 @@ STEADY_AFTER = 10.0
 class Ending:
     """Why a server does not run. ``is_final``: it is not to be started again."""
 
-    words: str
+    message: str
     is_final: bool = False
 
 
@@ -40,18 +40,18 @@ class Server(Protocol):
 class _History:
     started: float
     delay: float = 0.0
-    told: str = ""
+    logged: str = ""
 
 
 class Supervisor:
     """Starts a server again when it ends: at once the first time, then after ever longer delays.
 
-    :param tell: gets one sentence for each end, unless the reason is that of the time before.
+    :param log: gets one sentence for each end, unless the reason is that of the time before.
     """
 
-    def __init__(self, seconds: Callable[[], float], tell: Callable[[str], None]) -> None:
+    def __init__(self, seconds: Callable[[], float], log: Callable[[str], None]) -> None:
         self._seconds = seconds
-        self._tell = tell
+        self._log = log
         self._histories: dict[str, _History] = {}
 
     def keep(self, servers: Iterable[Server]) -> None:
@@ -65,13 +65,13 @@ class Supervisor:
             if ending is None:
                 if now - history.started > STEADY_AFTER:
                     history.delay = 0.0
-                    history.told = ""
+                    history.logged = ""
                 continue
-            if ending.words != history.told:
-                history.told = ending.words
-                self._tell(f"{server.name} {'stopped' if ending.is_final else 'is started again'}: {ending.words}")
+            if ending.message != history.logged:
+                history.logged = ending.message
+                self._log(f"{server.name} {'stopped' if ending.is_final else 'is started again'}: {ending.message}")
             if not ending.is_final and now >= history.started + history.delay:
-                history.started, history.delay = now, min(LONGEST_DELAY, max(FIRST_DELAY, 2 * history.delay))
+                history.started, history.delay = now, min(MAX_DELAY, max(FIRST_DELAY, 2 * history.delay))
                 server.start()
 
 

@@ -117,7 +117,7 @@ class Workers:
                 self._calls.put(None)
         waiter: Deferred[None] = Deferred()
         self._waiters.append(waiter)
-        self._tell_ended()
+        self._notify_ended()
         return waiter
 
     def join(self) -> None:
@@ -154,9 +154,9 @@ class Workers:
     def _thread_ended(self, thread: threading.Thread) -> None:
         thread.join()
         self._ended += 1
-        self._tell_ended()
+        self._notify_ended()
 
-    def _tell_ended(self) -> None:
+    def _notify_ended(self) -> None:
         if self.ended:
             waiters = self._waiters
             self._waiters = []

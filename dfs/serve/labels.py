@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from types import MappingProxyType
 
 from dfs.disk.file_systems import is_within
-from dfs.protocol.limits import MAX_SENTENCE
+from dfs.protocol.limits import MAX_MESSAGE_TEXT
 from dfs.protocol.messages.outages import MAX_PLACES, OutageCause, ServeLine, ServeOutage
 from dfs.protocol.messages.safety import (
     MAX_LABEL,
@@ -94,7 +94,7 @@ def texts(places: Iterable[str]) -> tuple[str, ...]:
 
 def messages(notes: Iterable[str]) -> tuple[str, ...]:
     """Cut to fit a ServeOutage."""
-    return tuple(text(note, MAX_SENTENCE) for note in notes)[:MAX_PLACES]
+    return tuple(text(note, MAX_MESSAGE_TEXT) for note in notes)[:MAX_PLACES]
 
 
 def unsafe(machine: Machine) -> tuple[UnusedFolder, ...]:
@@ -108,7 +108,7 @@ def unsafe(machine: Machine) -> tuple[UnusedFolder, ...]:
 
 
 def _folder(path: str, message: str, is_set_aside: bool = False, is_exposed: bool = False) -> UnusedFolder:
-    return UnusedFolder(text(path), text(message, MAX_SENTENCE), is_set_aside, is_exposed)
+    return UnusedFolder(text(path), text(message, MAX_MESSAGE_TEXT), is_set_aside, is_exposed)
 
 
 def _unused_folders(machine: Machine, kept: Collection[KeptFolder]) -> Iterator[UnusedFolder]:

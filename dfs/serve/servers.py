@@ -192,7 +192,7 @@ class Servers:
     def exit_message(self, name: str) -> str:
         """Why a server does not run, or "" if it does."""
         ending = self._running[name].ending() if name in self._running else None
-        return ending.words if ending else ""
+        return ending.message if ending else ""
 
     @property
     def ended(self) -> list[str]:

@@ -133,7 +133,7 @@ async def _ask_each(runtime: Runtime, addresses: list[str], problems: dict[str, 
             await wait_at_most(runtime.reactor, 2 * STATUS_TIMEOUT, after(asking[addresses.index(leader)]))
         for address, each in zip(addresses, asking, strict=True):
             if not each.called:
-                looking = runtime.names.is_looking(parse_address(address).host)
+                looking = runtime.names.is_resolving(parse_address(address).host)
                 problems[address] = f"{address}: {'its name is still being looked up' if looking else 'no answer yet'}"
     if refusals and not views:
         raise refusals[0]

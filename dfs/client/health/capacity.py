@@ -10,7 +10,7 @@ from dfs.client.health.answer import Capacity
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Layout
 from dfs.protocol.messages import ProblemKind, SpaceSample
-from dfs.protocol.redundancy import Scheme, room_now
+from dfs.protocol.redundancy import Scheme, current_capacity
 from dfs.protocol.values import NodeState
 
 RATE_HOURS = 7 * 24
@@ -57,7 +57,7 @@ def uploads_with(disks: int, scheme: Scheme, quorum: int) -> Literal["whole", "d
 
 def fitting(scheme: Scheme, disks: Sequence[Disk]) -> int:
     """Bytes of large files."""
-    return room_now(scheme, [(disk.host, disk.drive, disk.free) for disk in disks])
+    return current_capacity(scheme, [(disk.host, disk.drive, disk.free) for disk in disks])
 
 
 def has_too_few_disks(facts: Facts) -> bool:

@@ -15,7 +15,7 @@ from twisted.logger import Logger
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.gateway.notify.notices import OUTAGE, Notice
-from dfs.protocol.limits import MAX_SENTENCE
+from dfs.protocol.limits import MAX_MESSAGE_TEXT
 from dfs.protocol.messages.notify import MAX_OWED, AllClear
 from dfs.protocol.security.keys import replace_file
 from dfs.runtime.interfaces import IThreads
@@ -34,7 +34,7 @@ def from_shared(owed: Iterable[AllClear]) -> list[Notice]:
 
 
 def _cut(text: str) -> str:
-    return text.encode(errors="replace")[:MAX_SENTENCE].decode(errors="ignore")
+    return text.encode(errors="replace")[:MAX_MESSAGE_TEXT].decode(errors="ignore")
 
 
 class AllClearFile:

@@ -19,7 +19,7 @@ from dfs.gateway.memory import ALLOWANCE, QUEUE_TIMEOUT, TURN_TIMEOUT, Share
 from dfs.gateway.spool import DISK_TIMEOUT, LEFT_FREE, MIN_FREE_SPACE, RETRY_AFTER
 from dfs.gateway.test.simulated import BOX, MIN_MEMORY, GatewayCase, outcome
 from dfs.gateway.upload_waits import MIN_WAIT_SECONDS
-from dfs.protocol.connection.buffers import KEPT, LONGEST
+from dfs.protocol.connection.buffers import BUFFER_LENGTH, MAX_KEPT
 from dfs.protocol.errors import Busy
 from dfs.protocol.messages import ProblemKind
 from dfs.runtime.ledger import Column
@@ -50,7 +50,7 @@ class MemoryTests(MemoryCase):
         self.addCleanup(tracemalloc.stop)
         stalled = [self.begin("GET", "/box/large", b"", headers, room=1000) for _ in range(30)]
         self.advance(5)
-        bound = self.memory.size // 2 + ALLOWANCE * len(stalled) + KEPT * LONGEST
+        bound = self.memory.size // 2 + ALLOWANCE * len(stalled) + MAX_KEPT * BUFFER_LENGTH
         self.assertLess(tracemalloc.get_traced_memory()[0], bound)
         tracemalloc.stop()
         self.assertTrue(self.get("large", Range="bytes=77-") == LARGE[77:])

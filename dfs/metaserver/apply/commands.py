@@ -19,7 +19,7 @@ from dfs.codec.record import record
 from dfs.metaserver.tables.records import Check, KeyRecord, Short, Walker, WalkRecord
 from dfs.protocol import messages
 from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7
-from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, Sentence
+from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, MessageText
 from dfs.protocol.messages import ChunkCommit, FinishedUpload, NewUpload, Operation
 from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS
 from dfs.protocol.messages.chunks import DurableReplicas
@@ -603,7 +603,7 @@ class NoteEvent:
     node: U32
     count: U64
     bytes: U64
-    detail: Sentence
+    detail: MessageText
 
 
 @frozen

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dfs.disk.probe import Condition, DiskState, describe
-from dfs.protocol.limits import MAX_SENTENCE
+from dfs.protocol.limits import MAX_MESSAGE_TEXT
 from dfs.protocol.messages import ReportHealth
 
 AVOIDED = "It gets no new chunks"
@@ -23,4 +23,4 @@ def disk_alarm(name: str, report: ReportHealth, dead_after: float) -> str:
     else:
         effect = FAILED.format(seconds=dead_after) if disk.state is DiskState.FAILED else READ_ONLY
         message = f"{name}: the disk of {disk.folder} {describe(Condition(disk.state, disk.reason))}. {effect}"
-    return message.encode()[:MAX_SENTENCE].decode(errors="ignore")
+    return message.encode()[:MAX_MESSAGE_TEXT].decode(errors="ignore")

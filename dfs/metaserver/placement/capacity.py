@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from dfs.protocol.redundancy import PACKING, Scheme, room
+from dfs.protocol.redundancy import PACKING_EFFICIENCY, Scheme, capacity_for
 
 
 def max_file_size(scheme: Scheme, quorum: int, free: Sequence[int]) -> int:
     """The bytes of one file that disks with so much room take at best.  What the scheme cannot use is left to chunks
     with as few copies as the write quorum allows."""
-    whole = int(room(scheme, [[each] for each in free]) / PACKING) if len(free) >= scheme.pieces else 0
+    whole = (
+        int(capacity_for(scheme, [[each] for each in free]) / PACKING_EFFICIENCY) if len(free) >= scheme.pieces else 0
+    )
     return whole + max(0, sum(free) - int(whole * scheme.overhead)) // quorum
 
 

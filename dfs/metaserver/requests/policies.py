@@ -19,7 +19,7 @@ from dfs.protocol.digests import is_fast
 from dfs.protocol.errors import BadRequest, NotReady, VersionMismatch
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.levels import LARGE_CHUNKS_LEVEL, SHARDS_LEVEL
-from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, does_not_fit, policy_for, room
+from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, capacity_for, does_not_fit, policy_for
 from dfs.protocol.values import BLOCK, NodeState
 
 MAX_BACKLOG = 1000  # chunks that wait for their conversion before writers are asked to help
@@ -152,7 +152,7 @@ def _excess(leader: Leader, former: Scheme, size: int, scheme: Scheme, usable: f
     for view in views:
         if view.state not in (NodeState.DEAD, *LEAVING) and (entry := roster.entry(view.number)):
             free.setdefault(entry.record.machine, []).append(int(usable * (view.free_for_uploads + share * view.held)))
-    excess = max(0, size - room(scheme, list(free.values())))
+    excess = max(0, size - capacity_for(scheme, list(free.values())))
     if excess and any(view.state is NodeState.ALIVE and not view.total for view in views):
         raise NotReady("some disks have not reported their free space yet")
     return excess

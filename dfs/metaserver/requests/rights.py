@@ -14,7 +14,7 @@ from dfs.protocol.errors import FileNotFound, PermissionDenied
 from dfs.protocol.messages.audit import MAX_REASON_TEXT, cut
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.permits import ALL_ACTIONS, LISTINGS
-from dfs.protocol.messages.rights import ANY, FEED, Below, Listing, Need, every
+from dfs.protocol.messages.rights import ANY, FEED, Below, Listing, Need, each_of
 from dfs.protocol.rights.evaluation import Principal
 
 
@@ -37,7 +37,7 @@ class RightsRequests:
             return m.Decision(True, f"{principal.name} is an admin")
         actions = request.actions & ALL_ACTIONS
         services = self._services
-        asked: list[Need] = every(actions, request.name)
+        asked: list[Need] = each_of(actions, request.name)
         if actions & LISTINGS or not asked:
             asked = [(actions & LISTINGS, Listing(request.name, request.delimiter))]
         elif actions == m.Action.LISTEN:

@@ -15,7 +15,7 @@ from attrs import define, fields, frozen
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8
-from dfs.protocol.limits import MAX_CHUNK_SERVERS, Sentence
+from dfs.protocol.limits import MAX_CHUNK_SERVERS, MessageText
 from dfs.protocol.lineage import MAX_RUNS, Run
 from dfs.protocol.messages import Expiry, FolderRename, FolderSettings, KeepBackup
 from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS, GapCause
@@ -747,7 +747,7 @@ class EventRecord:
     node: Short
     count: U64
     bytes: U64
-    detail: Sentence
+    detail: MessageText
 
 
 @frozen

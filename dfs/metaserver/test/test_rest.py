@@ -18,7 +18,7 @@ from dfs.metaserver.test.test_walks import WalkCase
 from dfs.protocol import messages as m
 from dfs.protocol.levels import LEVEL
 from dfs.runtime import rest
-from dfs.runtime.rest import CREDIT, Rest
+from dfs.runtime.rest import MAX_CREDIT, Rest
 
 DAY = 86_400.0
 
@@ -27,7 +27,7 @@ class RuleTests(SynchronousTestCase):
     def test_rest(self):
         """Short runs are free until they have used up the credit."""
         job = Rest()
-        job.add(CREDIT / 20, 1000.0)
+        job.add(MAX_CREDIT / 20, 1000.0)
         self.assertEqual(job.left(1000.0), 0.0)
         job.add(5.0, 1000.0)
         self.assertEqual([job.left(1000.0), job.left(1100.0)], [100.0, 0.0])

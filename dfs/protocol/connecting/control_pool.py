@@ -77,7 +77,7 @@ class ControlConnections:
         return waiter
 
     def _no_answer(self, address: str, _: object, wait: float) -> IConnection:
-        if self._runtime.names.is_looking(parse_address(address).host):
+        if self._runtime.names.is_resolving(parse_address(address).host):
             raise DeadlinePassed(
                 f"{address} cannot be reached yet: the DNS servers have not answered", nodes=(address,)
             )

@@ -36,7 +36,7 @@ class _Dial:
         self._make = make
         self._timeout = timeout
         self._timer: IDelayedCall | None = None
-        self._looking: Deferred[None] | None = None
+        self._resolving: Deferred[None] | None = None
         self._connecting: Deferred[object] | None = None
         self._connection: Connection | None = None
         self._over = False
@@ -48,8 +48,8 @@ class _Dial:
         if address.is_ip:
             self._connect((), address)
         else:
-            looking = self._runtime.names.addresses(address.host)
-            self._looking = looking.addCallbacks(self._connect, self._not_found, callbackArgs=(address,))
+            resolving = self._runtime.names.addresses(address.host)
+            self._resolving = resolving.addCallbacks(self._connect, self._not_found, callbackArgs=(address,))
 
     def _connect(self, hosts: Sequence[str], address: Address) -> None:
         target = endpoint(self._runtime.reactor, address, self._timeout, hosts)
@@ -82,8 +82,8 @@ class _Dial:
         if failure.check(ConnectTimeout):
             self._fail(Disconnected(f"{self._address} did not answer", nodes=(self._address,)))
         elif failure.check(ConnectionRefusedError):
-            sentence = f"{self._address} refuses connections: no server runs there"
-            self._fail(Disconnected(sentence, nodes=(self._address,)))
+            message = f"{self._address} refuses connections: no server runs there"
+            self._fail(Disconnected(message, nodes=(self._address,)))
         elif failure.check(NoRouteError) or getattr(failure.value, "osError", 0) == errno.EHOSTUNREACH:
             self._fail(NoRoute(f"{self._address} cannot be reached: no route leads there", nodes=(self._address,)))
         elif failure.check(ConnectError) and _wraps_failure(failure.value):
@@ -95,8 +95,8 @@ class _Dial:
             self._fail(Disconnected(f"{self._address} cannot be reached: {failure.getErrorMessage()}"))
 
     def _expired(self) -> None:
-        sentence = f"{self._address} did not answer within {self._timeout:g} s"
-        self._fail(DeadlinePassed(sentence, nodes=(self._address,)))
+        message = f"{self._address} did not answer within {self._timeout:g} s"
+        self._fail(DeadlinePassed(message, nodes=(self._address,)))
 
     def _fail(self, error: DFSError) -> None:
         if self._over:
@@ -106,8 +106,8 @@ class _Dial:
             self._connection.abort()
         elif self._connecting is not None:
             self._connecting.cancel()
-        elif self._looking is not None:
-            self._looking.cancel()
+        elif self._resolving is not None:
+            self._resolving.cancel()
         self.result.errback(error)
 
     def _finish(self) -> None:

@@ -29,7 +29,7 @@ from dfs.runtime.errors import CommandFailed
 
 FILE = "floor"
 CONTENT = b"%d\n" % OLDEST_LEVEL
-TIMEOUT = 3.0  # seconds for a connection, and for its answer
+HELLO_PROBE_TIMEOUT = 3.0  # seconds for a connection, and for its answer
 
 
 def check_upgrade(disk: IDisk, folders: Collection[str], cluster: bytes, members: Collection[str]) -> None:
@@ -51,9 +51,9 @@ def check_upgrade(disk: IDisk, folders: Collection[str], cluster: bytes, members
 def check_members(cluster: bytes, members: Collection[str]) -> None:
     """Raises CommandFailed if a metadata server of this cluster runs at one of these addresses, and is too old."""
     for address in members:
-        if sentence := _why_too_old(cluster, address):
+        if message := _why_too_old(cluster, address):
             raise CommandFailed(
-                f"nothing was changed, because this version cannot run beside {address}: {sentence}",
+                f"nothing was changed, because this version cannot run beside {address}: {message}",
                 "stop the servers on all machines, and then start them with this version; or first install "
                 f"{RELEASE_OF_LEVEL[OLDEST_LEVEL]} on one machine at a time",
                 2,
@@ -73,7 +73,7 @@ def _why_too_old(cluster: bytes, address: str) -> str:
     where = parse_address(address)
     decoder = FrameDecoder()
     try:
-        with socket.create_connection((where.host, where.port), TIMEOUT) as connection:
+        with socket.create_connection((where.host, where.port), HELLO_PROBE_TIMEOUT) as connection:
             connection.sendall(handshake.start())
             while (frame := decoder.next_frame()) is None:
                 if not (received := connection.recv(4096)):

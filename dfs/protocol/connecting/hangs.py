@@ -2,8 +2,8 @@
 
 The kernel of a stopped process still accepts connections and acknowledges bytes, so its path looks sound
 (dfs.protocol.connecting.paths).  And the answer to a put may rightly take half a minute.  But Hello needs no disk.  So
-a server that is waited for and has sent nothing for QUIET seconds is greeted on a new connection.  It hangs if it does
-not answer that either, within the time that its path may be silent.  Its transfers are then cut, and go elsewhere.
+a server that is waited for and has sent nothing for GREET_AFTER seconds is greeted on a new connection.  It hangs if it
+does not answer that either, within the time that its path may be silent.  Its transfers are then cut, and go elsewhere.
 
 Time is counted in ticks, so a pause of our own process counts against nobody.  Neither does a tick in which the
 server's kernel took data, because Hello may be queued behind that data on a slow link.  If a server is back soon after
@@ -24,14 +24,14 @@ from attrs import Factory, define
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from dfs.protocol.connecting.paths import CHATTER, TICK, Paths
-from dfs.protocol.connecting.probes import MEMORY
+from dfs.protocol.connecting.paths import MAX_IDLE_BYTES, TICK, Paths
+from dfs.protocol.connecting.probes import REMEMBER_SECONDS
 from dfs.protocol.errors import Cancelled, DeadlinePassed, DFSError
 from dfs.protocol.interfaces import IConnection
 
-QUIET = 0.75
-BRIEF = 0.25  # the share of the time for Hello that is left on a machine that hangs
-SOON = 10.0  # seconds within which an overloaded server is back
+GREET_AFTER = 0.75
+SUSPECT_TIMEOUT_SHARE = 0.25  # the share of the time for Hello that is left on a machine that hangs
+MAX_DROPOUT_SECONDS = 10.0  # seconds within which an overloaded server is back
 
 Server = tuple[str, str]  # address and name
 
@@ -95,7 +95,7 @@ class HangDetector:
     def greeted(self, server: Server) -> None:
         """A server has finished Hello."""
         if (since := self._hanging.pop(server, None)) is not None:
-            self._paths.resumed(server[0], was_dropout=self._clock.seconds() - since < SOON)
+            self._paths.resumed(server[0], was_dropout=self._clock.seconds() - since < MAX_DROPOUT_SECONDS)
 
     def _tick(self) -> None:
         awaited = self._awaited()
@@ -103,7 +103,7 @@ class HangDetector:
         self._timer = self._clock.callLater(TICK, self._tick) if awaited else None
         self._waits = {server: self._waits.get(server) or _Wait() for server in awaited}
         self._greetings = {server: each for server, each in self._greetings.items() if not each.called}
-        self._hanging = {server: since for server, since in self._hanging.items() if now - since < MEMORY}
+        self._hanging = {server: since for server, since in self._hanging.items() if now - since < REMEMBER_SECONDS}
         for server, connections in awaited.items():
             self._check(server, self._waits[server], connections)
 
@@ -116,16 +116,16 @@ class HangDetector:
         infos = {each: info for each in connections if (info := each.tcp_info())}
         before = wait.acked
         wait.acked = {each: info.bytes_acked for each, info in infos.items()}
-        if sum(count - before.get(each, count) for each, count in wait.acked.items()) > CHATTER:
+        if sum(count - before.get(each, count) for each, count in wait.acked.items()) > MAX_IDLE_BYTES:
             return
         if not self._can_dial(address):
             return
         wait.quiet += TICK
         is_suspect = any(since > heard and _host(other) == _host(server) for other, since in self._hanging.items())
-        if wait.quiet < QUIET and not is_suspect:
+        if wait.quiet < GREET_AFTER and not is_suspect:
             return
         wait.greeted_at = wait.greeted_at or wait.quiet
-        allowed = self._paths.silence(address) * (BRIEF if is_suspect else 1)
+        allowed = self._paths.silence(address) * (SUSPECT_TIMEOUT_SHARE if is_suspect else 1)
         round_trip = max((info.rtt / 1e6 for info in infos.values()), default=0.0)
         if wait.quiet >= wait.greeted_at + allowed + 4 * round_trip:
             self._hanging.setdefault(server, self._clock.seconds())

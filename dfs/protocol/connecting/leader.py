@@ -19,7 +19,7 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.python.failure import Failure
 
 from dfs.protocol.connecting.control_pool import ControlConnections
-from dfs.protocol.connecting.paths import NEAR
+from dfs.protocol.connecting.paths import NEAR_ROUND_TRIP
 from dfs.protocol.connecting.probes import large_messages_lost
 from dfs.protocol.connecting.successor import SuccessorSearch
 from dfs.protocol.errors import (
@@ -311,7 +311,7 @@ class LeaderCaller:
         if self._stopped:
             return fail(Disconnected("the connection to the metadata servers was stopped"))
         if self._fan_out is None and not any(each.startswith(LOOPBACK) for each in self._addresses):
-            self._fan_out = self._runtime.reactor.callLater(2 * NEAR, self._connect_to_all)
+            self._fan_out = self._runtime.reactor.callLater(2 * NEAR_ROUND_TRIP, self._connect_to_all)
         attempts = Attempts(self._route, self._addresses, self._connections.probes.loses_large)
         self._waiting[attempts] = self._runtime.reactor.seconds()
         running = Deferred.fromCoroutine(self._try(attempts, request, timeout, patience, anyone))
@@ -364,7 +364,7 @@ class LeaderCaller:
             else:
                 if self.is_far is None:
                     info = connection.tcp_info()
-                    self.is_far = info is not None and info.min_rtt / 1e6 > NEAR
+                    self.is_far = info is not None and info.min_rtt / 1e6 > NEAR_ROUND_TRIP
                 try:
                     if anyone:
                         answer = await connection.call(request, each)

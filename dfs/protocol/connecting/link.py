@@ -23,7 +23,7 @@ MAX_DELAY = 3.0
 REFUSED_DELAY = 10.0
 """Between tries while the other side refuses us: it will not change its mind soon."""
 
-TELL_AFTER = 15.0
+WARN_AFTER = 15.0
 """Seconds without a connection until the log says so: to restart a node takes less."""
 
 _REFUSALS = (Forbidden, WrongCluster, VersionMismatch)
@@ -69,7 +69,7 @@ class Link(Service):
         self._refused = refused
         self._cluster_time = cluster_time
         self._lost_at: float | None = None
-        self._told = self._was_reached = False
+        self._has_warned = self._was_reached = False
         self._backoff = Backoff(full_jitter(runtime.random, FIRST_DELAY, MAX_DELAY))
         self._waiting: list[Deferred[IConnection]] = []
         self._loop: Deferred[None] | None = None
@@ -140,18 +140,18 @@ class Link(Service):
                 await self._wait(self._failed(reason))
 
     def _reached(self) -> None:
-        if self._told:
+        if self._has_warned:
             _log.info("{address} is reachable again", address=self.address)
         self._lost_at = None
-        self._told = False
+        self._has_warned = False
         self._was_reached = True
 
     def _failed(self, error: DFSError) -> float:
         """Tell of a failed try or a lost connection; return how long to wait."""
         now = self._runtime.reactor.seconds()
         self._lost_at = now if self._lost_at is None else self._lost_at
-        if not self._told and now - self._lost_at >= TELL_AFTER:
-            self._told = True
+        if not self._has_warned and now - self._lost_at >= WARN_AFTER:
+            self._has_warned = True
             seconds = round(now - self._lost_at)
             _log.warn("not connected for {seconds} s: {reason}", seconds=seconds, reason=error.message)
         if isinstance(error, _REFUSALS):

@@ -50,7 +50,7 @@ class ServerFactory(Factory):
         self.secret_of: Callable[[Claim, bytes], bytes] = no_logins
         self.refused: Callable[[Claim, str], None] = lambda claim, address: None
         self.refused_node: Callable[[str, int], None] = lambda name, key: None
-        self.refused_old: Callable[[str, str], None] = lambda name, sentence: None
+        self.refused_old: Callable[[str, str], None] = lambda name, message: None
         self._runtime = runtime
         self._service = service
         self._cluster_time = cluster_time
@@ -60,7 +60,7 @@ class ServerFactory(Factory):
         self._logged_at = -_LOG_INTERVAL
 
     def buildProtocol(self, addr: IAddress | None) -> Any:
-        if self._stopped or not self._has_room():
+        if self._stopped or not self._make_space():
             self._note_refusal()
             return None
         # The dialer names the purpose; ours is repeated after it.
@@ -93,7 +93,7 @@ class ServerFactory(Factory):
         self.connections[connection] = handshake
         return connection
 
-    def _has_room(self) -> bool:
+    def _make_space(self) -> bool:
         if len(self.connections) < self._max_connections:
             return True
         stranger = next((connection for connection in self.connections if connection.expendable), None)

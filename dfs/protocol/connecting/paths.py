@@ -5,9 +5,9 @@ by what the peer's kernel acknowledges (dfs.runtime.tcp).  A path within this ma
 any where the system does not tell: there only timeouts and dfs.protocol.connecting.hangs apply.
 
 - **Far**: its shortest round trip is much longer than another path's.
-- **Slow**: it carries less than SLOW bytes/s over all its connections, and another path carries RATIO times as much.
-  Where all paths are slow none is: the narrow place is our own link.
-- **Silent**: it acknowledges nothing for SILENCE seconds.  Its connections are cut, and it counts as silent until a
+- **Slow**: it carries less than SLOW_RATE bytes/s over all its connections, and another path carries SLOW_RATIO times
+  as much.  Where all paths are slow none is: the narrow place is our own link.
+- **Silent**: it acknowledges nothing for MAX_SILENCE seconds.  Its connections are cut, and it counts as silent until a
   probe passes.  A connection that only waits is pinged, so that there is something to acknowledge.
 
 Rejected: TCP_USER_TIMEOUT, which also cuts off a healthy peer that does not read while its disk is behind.
@@ -22,25 +22,26 @@ from attrs import Factory, define
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from dfs.protocol.connecting.probes import MEMORY, Probes
+from dfs.protocol.connecting.probes import REMEMBER_SECONDS, Probes
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_NODES
 from dfs.protocol.messages import BadPath
 from dfs.runtime.tcp import TcpInfo
 
 TICK = 0.25
-NEAR = 0.005  # seconds of a round trip that make no difference
-SLOW = 4 << 20
-RATIO = 10
-DOUBT = 4  # windows until RATIO is enough; the first needs DOUBT times as much, since TCP shares a full link unfairly
-SILENCE = 2.0  # and four round trips; it doubles with each cut, so that a link with dropouts is endured
-REDIAL = 10.0
-CHATTER = 1024  # bytes in a tick that pings and short answers may account for
+NEAR_ROUND_TRIP = 0.005  # seconds of a round trip that make no difference
+SLOW_RATE = 4 << 20
+SLOW_RATIO = 10
+# windows until SLOW_RATIO is enough; the first needs DOUBT_WINDOWS times as much, since TCP shares a full link unfairly
+DOUBT_WINDOWS = 4
+MAX_SILENCE = 2.0  # and four round trips; it doubles with each cut, so that a link with dropouts is endured
+REDIAL_AFTER = 10.0
+MAX_IDLE_BYTES = 1024  # bytes in a tick that pings and short answers may account for
 
 
 @define
 class Rate:
-    """Bytes over seconds of sending, in windows.  A window ends after SLOW bytes or when its time is up.  Pure."""
+    """Bytes over seconds of sending, in windows.  A window ends after SLOW_RATE bytes or when its time is up.  Pure."""
 
     _count: int = 0
     _seconds: float = 0.0
@@ -52,8 +53,8 @@ class Rate:
         self._latest = count / seconds if seconds > TICK / 2 else math.inf
         self._count += count
         self._seconds += seconds
-        if self._count >= SLOW or self._seconds >= window:
-            self._low_windows = self._low_windows + 1 if self._count < SLOW else 0
+        if self._count >= SLOW_RATE or self._seconds >= window:
+            self._low_windows = self._low_windows + 1 if self._count < SLOW_RATE else 0
             self._last = (self._count, self._seconds)
             self._count = 0
             self._seconds = 0.0
@@ -65,12 +66,12 @@ class Rate:
 
     @property
     def is_low(self) -> bool:
-        """Whether the rate has been below SLOW for a whole window, and still is."""
-        return self._low_windows > 0 and self.value < SLOW
+        """Whether the rate has been below SLOW_RATE for a whole window, and still is."""
+        return self._low_windows > 0 and self.value < SLOW_RATE
 
-    def is_slow_beside(self, other: Rate) -> bool:
+    def is_far_slower_than(self, other: Rate) -> bool:
         """Whether this rate is low, and ``other`` is far higher even by its latest sample."""
-        ratio = RATIO * max(1, DOUBT + 1 - self._low_windows)
+        ratio = SLOW_RATIO * max(1, DOUBT_WINDOWS + 1 - self._low_windows)
         return self.is_low and ratio * self.value < min(other.value, other._latest)
 
 
@@ -91,14 +92,15 @@ class _Path:
     found_slow: float = -math.inf
     faster: Rate = Factory(Rate)  # beside which it was found slow
     is_silent: bool = False
-    silence: float = SILENCE
+    silence: float = MAX_SILENCE
     cut_at: float = -math.inf
     samples: dict[IConnection, _Sample] = Factory(dict)
 
 
 class Paths:
     """
-    The measured quality of network paths, by address.  A path that was not used for MEMORY seconds is forgotten.
+    The measured quality of network paths, by address.  A path that was not used for REMEMBER_SECONDS seconds is
+    forgotten.
 
     :param dial: opens a connection to an address and a name.
     :param cut: ends all connections to an address, with a sentence that says why.
@@ -115,7 +117,7 @@ class Paths:
 
     def _get(self, address: str) -> _Path:
         path = self._paths.get(address)
-        return path if path is not None and self._clock.seconds() - path.used < MEMORY else _Path("")
+        return path if path is not None and self._clock.seconds() - path.used < REMEMBER_SECONDS else _Path("")
 
     # ---- what is known
 
@@ -126,14 +128,14 @@ class Paths:
     def is_unknown(self, address: str) -> bool:
         """Whether no connection was made, and none was tried lately."""
         path = self._get(address)
-        return path.round_trip == math.inf and self._clock.seconds() - path.used > REDIAL
+        return path.round_trip == math.inf and self._clock.seconds() - path.used > REDIAL_AFTER
 
     def is_far(self, address: str, others: Iterable[str]) -> bool:
         """Whether one of the others is much nearer.  An address that was never dialed is not far."""
         path = self._get(address)
-        if path.round_trip <= NEAR or path.used == -math.inf:
+        if path.round_trip <= NEAR_ROUND_TRIP or path.used == -math.inf:
             return False
-        return any(path.round_trip > 2 * self.round_trip(other) + NEAR for other in others)
+        return any(path.round_trip > 2 * self.round_trip(other) + NEAR_ROUND_TRIP for other in others)
 
     def is_silent(self, address: str) -> bool:
         """Asking about a silent path has it probed."""
@@ -145,13 +147,13 @@ class Paths:
     def silence(self, address: str) -> float:
         """The seconds for which it may be silent."""
         path = self._get(address)
-        return path.silence if self._clock.seconds() - path.cut_at <= MEMORY else SILENCE
+        return path.silence if self._clock.seconds() - path.cut_at <= REMEMBER_SECONDS else MAX_SILENCE
 
     def is_slow(self, address: str, others: Iterable[str]) -> bool:
         """Whether the path to ``address`` is far slower than one of ``others``.  If so, :meth:`bad` lists it."""
         path = self._get(address)
         for other in map(self._get, others) if path.rate.is_low else ():
-            if path.rate.is_slow_beside(other.rate):
+            if path.rate.is_far_slower_than(other.rate):
                 path.found_slow = self._clock.seconds()
                 path.faster = other.rate
                 return True
@@ -164,7 +166,9 @@ class Paths:
             if self.probes.loses_large(address):
                 self.probes.start(address)
                 found.append(BadPath(path.name, 0))
-            elif path.rate.is_slow_beside(path.faster) and self._clock.seconds() - path.found_slow < MEMORY:
+            elif (
+                path.rate.is_far_slower_than(path.faster) and self._clock.seconds() - path.found_slow < REMEMBER_SECONDS
+            ):
                 found.append(BadPath(path.name, math.ceil(path.rate.value)))
         return tuple(found[:MAX_NODES])
 
@@ -246,9 +250,9 @@ class Paths:
             path.round_trip = min(path.round_trip, info.min_rtt / 1e6)
             if info.bytes_acked > before.bytes_acked or not info.is_waiting:
                 sample.owed = 0
-        if sent > CHATTER and (has_backlog or sent > SLOW * seconds):  # little to send proves no slowness
+        if sent > MAX_IDLE_BYTES and (has_backlog or sent > SLOW_RATE * seconds):  # little to send proves no slowness
             path.rate.add(sent, seconds, window=max(1.0, 20 * path.round_trip))  # TCP begins slowly
-        return sent + received > CHATTER
+        return sent + received > MAX_IDLE_BYTES
 
     def _check_silence(self, address: str, path: _Path) -> None:
         path.silence = self.silence(address)
@@ -258,7 +262,7 @@ class Paths:
             elif not sample.info.notsent_bytes:
                 connection.ping()
         if any(each.owed * TICK >= path.silence + 4 * each.info.rtt / 1e6 for each in path.samples.values()):
-            sentence = f"nothing has reached {path.name or address} for {path.silence:g} s"
+            message = f"nothing has reached {path.name or address} for {path.silence:g} s"
             path.is_silent, path.cut_at, path.silence = True, path.used, 2 * path.silence
-            self._cut(address, sentence)
+            self._cut(address, message)
             self.probes.start(address)

@@ -23,7 +23,7 @@ _Key = tuple[str, str]
 
 
 @define(eq=False)
-class _Place:
+class _Slots:
     """What there is for one address and expected name."""
 
     count: int = 0  # open or being opened
@@ -56,7 +56,7 @@ class BulkPool:
         self._runtime = runtime
         self._per_address = per_address
         self._cluster_time = cluster_time
-        self._places: dict[_Key, _Place] = {}
+        self._slots: dict[_Key, _Slots] = {}
         self._keys: dict[IConnection, _Key] = {}
         self._watching: dict[IConnection, Deferred[None]] = {}
         self._early: dict[_Key, _Early] = {}
@@ -103,21 +103,21 @@ class BulkPool:
         if early is not None and early.taker is None:
             early.taker = Deferred()
             return early.taker
-        for connection in list(self._places[key].idle) if key in self._places else ():
+        for connection in list(self._slots[key].idle) if key in self._slots else ():
             if self._is_stale(connection):
                 self.release(connection)
-        place = self._places.setdefault(key, _Place())
-        if place.idle:
-            return succeed(place.idle.pop())
-        if place.count < self._per_address:
-            return self._open(key, place)
+        slots = self._slots.setdefault(key, _Slots())
+        if slots.idle:
+            return succeed(slots.idle.pop())
+        if slots.count < self._per_address:
+            return self._open(key, slots)
 
         def give_up(waiter: Deferred[IConnection]) -> None:
-            if waiter in place.waiting:
-                place.waiting.remove(waiter)
+            if waiter in slots.waiting:
+                slots.waiting.remove(waiter)
 
         waiter: Deferred[IConnection] = Deferred(give_up)
-        place.waiting.append(waiter)
+        slots.waiting.append(waiter)
         return waiter
 
     def release(self, connection: IConnection) -> None:
@@ -133,21 +133,21 @@ class BulkPool:
                 connection.close()
             self._forget(connection)
             return
-        place = self._places[key]
-        if place.waiting:
-            place.waiting.popleft().callback(connection)
-        elif connection not in place.idle:
-            place.idle.append(connection)
+        slots = self._slots[key]
+        if slots.waiting:
+            slots.waiting.popleft().callback(connection)
+        elif connection not in slots.idle:
+            slots.idle.append(connection)
 
-    def _open(self, key: _Key, place: _Place) -> Deferred[IConnection]:
-        place.count += 1
+    def _open(self, key: _Key, slots: _Slots) -> Deferred[IConnection]:
+        slots.count += 1
         address, expect = key
         began = self._runtime.reactor.seconds()
         dial = self._dial(address, expect)
-        place.dials[dial] = None
+        slots.dials[dial] = None
 
         def opened(connection: IConnection) -> IConnection:
-            del place.dials[dial]
+            del slots.dials[dial]
             self._hangs.greeted(key)
             self.paths.connected(address, connection, self._runtime.reactor.seconds() - began)
             self._keys[connection] = key
@@ -158,11 +158,11 @@ class BulkPool:
             return connection
 
         def failed(failure: Failure) -> Failure:
-            if (reason := place.dials.pop(dial)) is not None:
+            if (reason := slots.dials.pop(dial)) is not None:
                 failure = Failure(reason)
             if failure.check(DeadlinePassed):
                 self.paths.unanswered(address)
-            self._gone(key, place)
+            self._gone(key, slots)
             return failure
 
         return dial.addCallbacks(opened, failed)
@@ -178,37 +178,37 @@ class BulkPool:
         return False
 
     def _can_dial(self, address: str) -> bool:
-        return not self._runtime.names.is_looking(parse_address(address).host)
+        return not self._runtime.names.is_resolving(parse_address(address).host)
 
     def _awaited(self) -> dict[_Key, list[IConnection]]:
         """The servers with a connection that is in use or being opened, and all their connections."""
         found: dict[_Key, list[IConnection]] = {
-            key: [] for key, place in self._places.items() if place.count > len(place.idle)
+            key: [] for key, slots in self._slots.items() if slots.count > len(slots.idle)
         }
         for connection, key in self._keys.items():
             if key in found:
                 found[key].append(connection)
         return found
 
-    def _leave(self, key: _Key, sentence: str) -> None:
+    def _leave(self, key: _Key, message: str) -> None:
         """Fail all that waits for a server that hangs."""
-        place = self._places.get(key, _Place())
-        error = DeadlinePassed(sentence, nodes=(key[0],))
-        dials = list(place.dials)
-        waiting = place.waiting
-        place.waiting = deque()
-        self._cut(key[0], sentence)
+        slots = self._slots.get(key, _Slots())
+        error = DeadlinePassed(message, nodes=(key[0],))
+        dials = list(slots.dials)
+        waiting = slots.waiting
+        slots.waiting = deque()
+        self._cut(key[0], message)
         for waiter in waiting:
             if not waiter.called:  # the failure of one may cancel another
                 waiter.errback(error)
         for dial in dials:
-            if dial in place.dials:
-                place.dials[dial] = error
+            if dial in slots.dials:
+                slots.dials[dial] = error
                 dial.cancel()
 
-    def _cut(self, address: str, sentence: str) -> None:
+    def _cut(self, address: str, message: str) -> None:
         for connection in [each for each, key in self._keys.items() if key[0] == address]:
-            connection.abort(Disconnected(sentence))
+            connection.abort(Disconnected(message))
 
     def _ended(self, connection: IConnection) -> None:
         self._watching.pop(connection, None)
@@ -218,17 +218,17 @@ class BulkPool:
         key = self._keys.pop(connection, None)
         if key is None:
             return
-        place = self._places[key]
+        slots = self._slots[key]
         self.paths.unwatch(key[0], connection)
-        if connection in place.idle:
-            place.idle.remove(connection)
-        self._gone(key, place)
+        if connection in slots.idle:
+            slots.idle.remove(connection)
+        self._gone(key, slots)
 
-    def _gone(self, key: _Key, place: _Place) -> None:
+    def _gone(self, key: _Key, slots: _Slots) -> None:
         """Free the slot of a closed or failed connection, and open a new one for the next waiter."""
-        place.count -= 1
-        if place.waiting and not self._stopped:
-            waiter = place.waiting.popleft()
+        slots.count -= 1
+        if slots.waiting and not self._stopped:
+            waiter = slots.waiting.popleft()
 
             def opened(connection: IConnection) -> None:
                 if waiter.called:  # cancelled meanwhile
@@ -240,9 +240,9 @@ class BulkPool:
                 if not waiter.called:
                     waiter.errback(failure)
 
-            self._opening = self._open(key, place).addCallbacks(opened, failed)
-        elif place.count == 0 and not place.waiting:
-            self._places.pop(key, None)
+            self._opening = self._open(key, slots).addCallbacks(opened, failed)
+        elif slots.count == 0 and not slots.waiting:
+            self._slots.pop(key, None)
 
     def stop(self) -> Deferred[None]:
         """Close all connections, and fail the waiters.  Fires when all are closed."""
@@ -251,9 +251,9 @@ class BulkPool:
         self._hangs.stop()
         for early in list(self._early.values()):
             early.ended.cancel()
-        for place in list(self._places.values()):
-            while place.waiting:
-                place.waiting.popleft().errback(Disconnected("the pool of connections was stopped"))
+        for slots in list(self._slots.values()):
+            while slots.waiting:
+                slots.waiting.popleft().errback(Disconnected("the pool of connections was stopped"))
         closing = [connection.when_closed() for connection in self._watching]
         for connection in list(self._watching):
             connection.close()

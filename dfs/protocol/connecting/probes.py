@@ -18,8 +18,8 @@ from dfs.protocol.limits import ECHO_LENGTH
 from dfs.protocol.messages import Echo
 
 ECHO_TIMEOUT = 3.0  # and ten times what Hello took
-INTERVAL = 1.0  # between two probes of one address, at least
-MEMORY = 300.0  # seconds that a finding is believed
+MIN_PROBE_INTERVAL = 1.0  # between two probes of one address, at least
+REMEMBER_SECONDS = 300.0  # seconds that a finding is believed
 
 
 def large_messages_lost(address: str) -> Unavailable:
@@ -50,13 +50,13 @@ class Probes:
     def loses_large(self, address: str) -> bool:
         """Whether small messages passed lately and large ones did not."""
         found, is_lost = self._findings.get(address, (0.0, False))
-        return is_lost and self._clock.seconds() - found < MEMORY
+        return is_lost and self._clock.seconds() - found < REMEMBER_SECONDS
 
     def start(self, address: str) -> None:
         """Probe an address, unless a probe is running or has just finished."""
         now = self._clock.seconds()
-        self._findings = {each: found for each, found in self._findings.items() if now - found[0] < MEMORY}
-        is_fresh = address in self._findings and now - self._findings[address][0] < INTERVAL
+        self._findings = {each: found for each, found in self._findings.items() if now - found[0] < REMEMBER_SECONDS}
+        is_fresh = address in self._findings and now - self._findings[address][0] < MIN_PROBE_INTERVAL
         if not (self._stopped or is_fresh or address in self._running):
             probe = self._running[address] = Deferred.fromCoroutine(self._probe(address))
             probe.addCallback(lambda _: self._forget(address))  # type: ignore[unused-awaitable]

@@ -17,8 +17,8 @@ from dfs.protocol.errors import Cancelled, DFSError, NotLeader
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import GetMembers, Members
 
-LATE = 0.5  # seconds after which a call is late, and between two questions to a member
-TIMEOUT = 2.0
+LATE_AFTER = 0.5  # seconds after which a call is late, and between two questions to a member
+QUESTION_TIMEOUT = 2.0
 
 
 class SuccessorSearch:
@@ -47,7 +47,7 @@ class SuccessorSearch:
         """Like ``connection.call``, but raises NotLeader if the answer is late and another member leads."""
         calling = connection.call(request, timeout)
         self._calls[calling] = connection, address, self._clock.seconds()
-        self._timer = self._timer or self._clock.callLater(LATE, self._tick)
+        self._timer = self._timer or self._clock.callLater(LATE_AFTER, self._tick)
         try:
             return await calling
         except Cancelled:
@@ -65,9 +65,9 @@ class SuccessorSearch:
             question.cancel()
 
     def _tick(self) -> None:
-        self._timer = self._clock.callLater(LATE, self._tick) if self._calls else None
+        self._timer = self._clock.callLater(LATE_AFTER, self._tick) if self._calls else None
         now = self._clock.seconds()
-        late = {calling: address for calling, (_, address, began) in self._calls.items() if began + LATE <= now}
+        late = {calling: address for calling, (_, address, began) in self._calls.items() if began + LATE_AFTER <= now}
         self._questions = {address: each for address, each in self._questions.items() if not each.called}
         for address in self._members() if late else ():
             if address not in self._questions and set(late.values()) != {address}:
@@ -75,7 +75,7 @@ class SuccessorSearch:
 
     async def _redirect_if_leader(self, address: str, late: Iterable[Deferred[object]]) -> None:
         try:
-            answer = await self._ask(address, GetMembers(True), TIMEOUT)
+            answer = await self._ask(address, GetMembers(True), QUESTION_TIMEOUT)
         except (DFSError, CancelledError):  # it does not lead, or is away too
             return
         assert isinstance(answer, Members)

@@ -15,13 +15,13 @@ from collections import deque
 
 from dfs.protocol.values import BLOCK
 
-KEPT = 16
+MAX_KEPT = 16
 """Buffers kept for the next block; what is wanted beyond them is made and given back each time."""
 
-LONGEST = BLOCK + 256
+BUFFER_LENGTH = BLOCK + 256
 """A block with all that a sealed frame has around it."""
 
-SMALL = 64 << 10
+MAX_UNPOOLED_LENGTH = 64 << 10
 """Blocks up to this length get a buffer of their own: to clear it costs less than to look for one."""
 
 
@@ -35,7 +35,7 @@ def is_free(buffer: bytearray) -> bool:
     return True
 
 
-def can_tell() -> bool:
+def can_detect_views() -> bool:
     """Whether this interpreter refuses at all: PyPy does not, and a view of ours would see the next block's bytes."""
     buffer = bytearray(2)
     with memoryview(buffer):
@@ -45,8 +45,8 @@ def can_tell() -> bool:
 class Buffers:
     """Gives buffers; used on the reactor thread only, though views of them may end on any."""
 
-    def __init__(self, kept: int = KEPT) -> None:
-        self._most = kept if can_tell() else 0
+    def __init__(self, kept: int = MAX_KEPT) -> None:
+        self._limit = kept if can_detect_views() else 0
         self._kept: deque[bytearray] = deque()
 
     def __len__(self) -> int:
@@ -54,15 +54,16 @@ class Buffers:
         return len(self._kept)
 
     def take(self, length: int) -> memoryview:
-        """Room for ``length`` bytes (at most LONGEST), whatever is in it; free again when no view of it is left."""
-        if length <= SMALL:
+        """Room for ``length`` bytes (at most BUFFER_LENGTH), whatever is in it; free again when no view of it is
+        left."""
+        if length <= MAX_UNPOOLED_LENGTH:
             return memoryview(bytearray(length))
         for _ in range(len(self._kept)):
             self._kept.rotate(-1)  # the one that was looked at longest ago is most likely free
             if is_free(buffer := self._kept[-1]):
                 return memoryview(buffer)[:length]
-        buffer = bytearray(LONGEST)
-        if len(self._kept) < self._most:
+        buffer = bytearray(BUFFER_LENGTH)
+        if len(self._kept) < self._limit:
             self._kept.append(buffer)
         return memoryview(buffer)[:length]
 

@@ -12,7 +12,7 @@ closing, stays the transport's, and the simulated sockets carry it like real one
 - **Sending**: ``sendmsg`` of the blocks' own pieces; what the kernel has no room for waits as
   views, not as a copy.  At HIGH_WATER bytes the producer is paused, and it goes on when all went.
 - **Waking**: while a block is being filled nothing can be done with a part of it, so the kernel
-  is asked to wake us for WAKE bytes at once (SO_RCVLOWAT), or for what is missing.
+  is asked to wake us for WAKE_BYTES bytes at once (SO_RCVLOWAT), or for what is missing.
 
 Rejected: a thread for each connection that blocks in the kernel (no twin in the simulation, and
 the number of threads would be the bound of connections).
@@ -36,13 +36,13 @@ from dfs.protocol.limits import BULK_BUFFER
 
 HIGH_WATER = BULK_BUFFER
 
-WAKE = 256 << 10
+WAKE_BYTES = 256 << 10
 """Bytes that a wake-up is worth.  The slowest peer that is not taken for a silent one sends so many in 30 s."""
 
-READS = 4
+MAX_READS_PER_TURN = 4
 """Receives in one turn of the reactor, so that one connection does not keep out the others."""
 
-PIECES = 64
+MAX_SEND_PIECES = 64
 """Pieces for one sendmsg."""
 
 _BUSY = (EAGAIN, EWOULDBLOCK, ENOBUFS)
@@ -84,10 +84,10 @@ class BulkTransport:
     def _read(self) -> Exception | None:
         transport = self._transport
         decoder = self._decoder
-        for _ in range(READS):
-            room = decoder.room()
+        for _ in range(MAX_READS_PER_TURN):
+            buffers = decoder.receive_buffers()
             try:
-                count = transport.socket.recvmsg_into(room)[0]
+                count = transport.socket.recvmsg_into(buffers)[0]
             except OSError as error:
                 if error.errno in _BUSY:
                     break
@@ -95,13 +95,13 @@ class BulkTransport:
             if not count:
                 return CONNECTION_DONE
             decoder.filled(count)
-            if not self._received() or count < len(room[0]):  # all that was there was taken, or nobody reads on
+            if not self._received() or count < len(buffers[0]):  # all that was there was taken, or nobody reads on
                 break
         self._set_wake()
         return None
 
     def _set_wake(self) -> None:
-        wanted = max(1, min(WAKE, self._decoder.missing))
+        wanted = max(1, min(WAKE_BYTES, self._decoder.missing))
         if wanted != self._wake and self._transport.connected:
             self._wake = wanted
             self._transport.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, wanted)
@@ -149,7 +149,7 @@ class BulkTransport:
     def _write(self) -> Any:
         if not self._waiting:
             return type(self._transport).doWrite(self._transport)
-        sent = self._send(list(islice(self._waiting, PIECES)))
+        sent = self._send(list(islice(self._waiting, MAX_SEND_PIECES)))
         if sent < 0:
             return CONNECTION_LOST
         self._forget(sent)

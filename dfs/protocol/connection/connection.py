@@ -202,8 +202,10 @@ class Connection(Protocol):
         """The peer broke a rule, or told us that we did: end this connection."""
         self._reason = error
         if not self._port.closing:
-            told = self._handshake.established is None or isinstance(error, Forbidden)  # who refuses says so itself
-            level = LogLevel.debug if told else LogLevel.info
+            is_logged_elsewhere = self._handshake.established is None or isinstance(
+                error, Forbidden
+            )  # who refuses says so itself
+            level = LogLevel.debug if is_logged_elsewhere else LogLevel.info
             _log.emit(level, "connection with {address} ends: {reason}", address=self._address(), reason=error.message)
             self._port.write(encode_failure(0, error))
             self._port.close()
@@ -260,8 +262,8 @@ class Connection(Protocol):
             self._reason = error
             self._port.close()
         elif isinstance(error, UnknownRequest) and self.peer.level < LEVEL:  # its own sentence names only a code
-            sentence = f"this feature needs a newer version of dfs on all servers, and {self.peer.name} is not upgraded"
-            self._asked.failed(frame.request, UnknownRequest(sentence, "`dfs status` shows the versions"))
+            message = f"this feature needs a newer version of dfs on all servers, and {self.peer.name} is not upgraded"
+            self._asked.failed(frame.request, UnknownRequest(message, "`dfs status` shows the versions"))
         else:
             self._asked.failed(frame.request, error)
 

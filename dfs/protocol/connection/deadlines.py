@@ -39,7 +39,7 @@ class Deadlines:
         """Look at ``due``, which is in ``seconds``, at the latest."""
         if self._timer is None:
             self._set_for = due
-            self._timer = self._reactor.callLater(seconds, self._look)
+            self._timer = self._reactor.callLater(seconds, self._expire_due)
         elif due < self._set_for:
             self._set_for = due
             self._timer.reset(seconds)
@@ -55,7 +55,7 @@ class Deadlines:
             self._timer.cancel()
             self._timer = None
 
-    def _look(self) -> None:
+    def _expire_due(self) -> None:
         self._timer = None
         now = self._reactor.seconds()
         late = [(request_id, seconds) for request_id, (due, seconds) in self._due.items() if due <= now]

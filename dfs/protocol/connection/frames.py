@@ -25,7 +25,7 @@ A sealed frame is the next Noise message of its direction, behind its length::
 Problem: at 250 MiB/s a copy of the data is a tenth of a core, and joining what
 is there with what arrives is quadratic.  Design: as soon as the head of a BLOCK is there
 and sound, a buffer of its length is taken, and whoever has the socket receives straight
-into it (:meth:`FrameDecoder.room`); so the data of a block leave as one memoryview that
+into it (:meth:`FrameDecoder.receive_buffers`); so the data of a block leave as one memoryview that
 nobody copied.  Behind the block lies a little more room, so that the next head comes along.
 Heads and small bodies are joined.  Receives of a few bytes are merged in powers of two, so
 that a peer that drips bytes costs no more memory than one that does not.
@@ -152,11 +152,11 @@ def decode_end(body: bytes) -> tuple[int, bytes]:
 
 @define
 class _Filling:
-    """A sealed frame or the data of a BLOCK, while they come: ``room`` is what of ``data`` is still empty.  The rest is
-    a BLOCK's; one that is not ``wanted`` is received into WASTE."""
+    """A sealed frame or the data of a BLOCK, while they come: ``unfilled`` is what of ``data`` is still empty.  The
+    rest is a BLOCK's; one that is not ``wanted`` is received into WASTE."""
 
     data: memoryview
-    room: memoryview
+    unfilled: memoryview
     request: int = 0
     offset: int = 0
     crcs: tuple[int, ...] = ()
@@ -164,7 +164,7 @@ class _Filling:
 
 
 class FrameDecoder:
-    """Bytes in by :meth:`receive`, or by :meth:`room` and :meth:`filled`; frames out by :meth:`next_frame`.
+    """Bytes in by :meth:`receive`, or by :meth:`receive_buffers` and :meth:`filled`; frames out by :meth:`next_frame`.
 
     :ivar limit: the longest body of a frame that is no BLOCK; raised when Hello is finished.
     :ivar blocks: whether BLOCK frames may come at all.
@@ -191,20 +191,20 @@ class FrameDecoder:
     def buffered(self) -> int:
         """Bytes received and not yet handed out as frames."""
         filling = self._filling
-        held = 0 if filling is None else HEADER_LENGTH + len(filling.data) - len(filling.room)
+        held = 0 if filling is None else HEADER_LENGTH + len(filling.data) - len(filling.unfilled)
         return self.unread + held + (HEADER_LENGTH if self._header is not None else 0)
 
-    def room(self) -> list[memoryview]:
+    def receive_buffers(self) -> list[memoryview]:
         """Where the next bytes may be received, in order: what is missing of a block, and a little behind it."""
         if not self._behind:
             self._behind = memoryview(bytearray(_BEHIND))
-        return [self._behind] if self._filling is None else [self._filling.room, self._behind]
+        return [self._behind] if self._filling is None else [self._filling.unfilled, self._behind]
 
     def filled(self, count: int) -> None:
-        """Record that ``count`` bytes were received into :meth:`room`."""
+        """Record that ``count`` bytes were received into :meth:`receive_buffers`."""
         if self._filling is not None:
             within = min(count, self.missing)
-            self._filling.room = self._filling.room[within:]
+            self._filling.unfilled = self._filling.unfilled[within:]
             self.missing -= within
             count -= within
         if count:
@@ -213,10 +213,10 @@ class FrameDecoder:
     def receive(self, data: bytes) -> None:
         """Take what arrived; a block's data are copied to where they belong, all else is kept as it is."""
         if self._filling is not None:
-            room = self._filling.room
+            unfilled = self._filling.unfilled
             within = min(len(data), self.missing)
-            room[:within] = data[:within]
-            self._filling.room = room[within:]
+            unfilled[:within] = data[:within]
+            self._filling.unfilled = unfilled[within:]
             self.missing -= within
             data = data[within:]
         if not data:
@@ -302,8 +302,8 @@ class FrameDecoder:
             if length <= min(self.unread - _PREFIX, _COPY_BELOW):
                 message = self._take(_PREFIX + length)[_PREFIX:]
             else:
-                room = BUFFERS.take(_PREFIX + length)
-                self._fill(_Filling(room, room))
+                unfilled = BUFFERS.take(_PREFIX + length)
+                self._fill(_Filling(unfilled, unfilled))
         if self.missing:
             return None
         if self._filling is not None:
@@ -368,15 +368,15 @@ class FrameDecoder:
     def _fill(self, filling: _Filling) -> _Filling:
         """Start filling a buffer with the bytes that have already arrived."""
         self._filling = filling
-        while filling.room and self.unread:
-            view = self._view(len(filling.room))
-            filling.room[: len(view)] = view
-            filling.room = filling.room[len(view) :]
-        self.missing = len(filling.room)
+        while filling.unfilled and self.unread:
+            view = self._view(len(filling.unfilled))
+            filling.unfilled[: len(view)] = view
+            filling.unfilled = filling.unfilled[len(view) :]
+        self.missing = len(filling.unfilled)
         return filling
 
     def _filled_block(self, filling: _Filling) -> Frame | None:
-        if filling.room:
+        if filling.unfilled:
             return None
         self._filling = None
         data = filling.data

@@ -405,8 +405,8 @@ class Handshake:
 
     def _wrong_secret(self) -> DFSError:
         if self.claim is None or self.claim.kind is ClaimKind.NODE:
-            sentence = f"{self._theirs.name or 'the peer'} holds another cluster key"
-            return Forbidden(sentence, hint="every node of a cluster needs the same key file")
+            message = f"{self._theirs.name or 'the peer'} holds another cluster key"
+            return Forbidden(message, hint="every node of a cluster needs the same key file")
         if self._dialer or self.claim.kind is ClaimKind.TICKET:
             return Forbidden(
                 f"{self._theirs.name} did not prove that it holds the login's key", hint="check the addresses"

@@ -57,9 +57,9 @@ class KeepAlive:
     def _tick(self) -> None:
         now = self._port.reactor.seconds()
         self._note(now)
-        sentence = self._complaint(now)
-        if sentence:
-            self._give_up(Disconnected(sentence))
+        message = self._reason_to_close(now)
+        if message:
+            self._give_up(Disconnected(message))
         elif self._closes_idle and now - self._used >= IDLE_BULK_TIMEOUT:
             self._port.close()
         else:
@@ -80,7 +80,7 @@ class KeepAlive:
             self._taken = taken
             self._taken_since = now
 
-    def _complaint(self, now: float) -> str:
+    def _reason_to_close(self, now: float) -> str:
         if self._port.reading:
             if now - max(self._port.last_received, self._port.reading_since) >= SILENCE_TIMEOUT:
                 return f"the peer sent nothing for {SILENCE_TIMEOUT:g} s"

@@ -395,8 +395,8 @@ class StreamSlot:
             self._served.cancel(refused_id)
             return encode_failure(refused_id, error)
 
-        patience = min(timeout, STREAM_TIMEOUT)
-        stream = IncomingStream(self._port, request_id, patience, refusal, self._over, self._missing)
+        block_timeout = min(timeout, STREAM_TIMEOUT)
+        stream = IncomingStream(self._port, request_id, block_timeout, refusal, self._over, self._missing)
         self._incoming = stream
         try:
             sink, answer = service.put_opened(connection, request, stream)

@@ -24,7 +24,7 @@ from twisted.internet.interfaces import IDelayedCall, IPushProducer, IReactorTim
 from twisted.internet.tcp import Connection
 from zope.interface import implementer
 
-from dfs.protocol.connection.bulk_transport import PIECES, BulkTransport
+from dfs.protocol.connection.bulk_transport import MAX_SEND_PIECES, BulkTransport
 from dfs.protocol.connection.frames import FrameDecoder, seal
 from dfs.protocol.limits import CLOSE_TIMEOUT, MAX_UNSENT
 from dfs.protocol.security.noise import CipherState
@@ -199,7 +199,7 @@ class Port:
             pieces = self._gathered
             self._gathered = []
             self._gathered_length = 0
-            self._send(pieces if len(pieces) <= PIECES else [b"".join(pieces)])
+            self._send(pieces if len(pieces) <= MAX_SEND_PIECES else [b"".join(pieces)])
 
     def _send(self, pieces: list[bytes | memoryview]) -> None:
         """What the kernel has room for goes at once and uncopied, without a turn of the reactor; only the rest is
@@ -306,9 +306,9 @@ class Watch:
         self._expired = expired
         self._last = mark()
         self._since = reactor.seconds()
-        self._timer = reactor.callLater(timeout / 4, self._look)
+        self._timer = reactor.callLater(timeout / 4, self._check_progress)
 
-    def _look(self) -> None:
+    def _check_progress(self) -> None:
         now = self._reactor.seconds()
         mark = self._mark()
         if mark is None or mark != self._last:
@@ -317,7 +317,7 @@ class Watch:
         if now - self._since >= self._timeout:
             self._expired()
         else:
-            self._timer = self._reactor.callLater(self._timeout / 4, self._look)
+            self._timer = self._reactor.callLater(self._timeout / 4, self._check_progress)
 
     def stop(self) -> None:
         """

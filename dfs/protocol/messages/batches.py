@@ -17,7 +17,7 @@ from typing import Annotated
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes32, Since
 from dfs.codec.record import record
 from dfs.protocol.levels import LEVEL_3, LEVEL_5, MEDIUM_LEVEL, SHARD_BATCH_LEVEL, SHARED_LEVEL, SHORT_CIRCUIT_LEVEL
-from dfs.protocol.limits import MAX_MEDIUM, MAX_TOGETHER, Hint, Sentence
+from dfs.protocol.limits import MAX_MEDIUM, MAX_TOGETHER, Hint, MessageText
 from dfs.protocol.messages.chunks import ChunkCommit, CommitShards, DurableReplicas
 from dfs.protocol.messages.files import ChunkInfo, FileInfo, GetFile, Operation
 from dfs.protocol.redundancy import Scheme
@@ -43,7 +43,7 @@ class Refusal:
     """Why one item of a batch failed: a code of dfs.protocol.errors, a message and a hint."""
 
     code: U16
-    message: Sentence
+    message: MessageText
     hint: Hint
 
 

@@ -8,7 +8,7 @@ from typing import Annotated
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Since
 from dfs.codec.record import record
 from dfs.protocol.levels import ERASING_LEVEL, FAST_HASH_LEVEL, FAST_SHARDS_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7
-from dfs.protocol.limits import MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, Sentence
+from dfs.protocol.limits import MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, MessageText
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages.keys import Protection
 from dfs.protocol.messages.removal import Removal
@@ -180,7 +180,7 @@ class JobResult:
     node: NodeNumber
     number: U64
     code: U16
-    message: Sentence
+    message: MessageText
     recoded: Annotated[Recoded | None, Since(LEVEL_5)] = None
 
 

@@ -8,7 +8,7 @@ from typing import Annotated
 from dfs.codec.fields import U8, U32, U64, AtMost, Bytes32, Since
 from dfs.codec.record import record
 from dfs.protocol.levels import LEVEL_5
-from dfs.protocol.limits import MAX_VERDICTS, Sentence
+from dfs.protocol.limits import MAX_VERDICTS, MessageText
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import FileId, Name, NodeName, NodeState
 
@@ -40,7 +40,7 @@ class Verdict:
     state: NodeState
     rack: NodeName
     holds: bool
-    sentence: Sentence
+    sentence: MessageText
 
 
 @record
@@ -56,9 +56,9 @@ class Explanation:
     length: U32
     wanted: U8
     counting: U8
-    need: Sentence
+    need: MessageText
     healing: Healing
-    sentence: Sentence
+    sentence: MessageText
     next_ms: U32
     verdicts: Annotated[tuple[Verdict, ...], AtMost(MAX_VERDICTS)]
     others: U32

@@ -11,7 +11,7 @@ from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import AtMost
 from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest, DFSError, error_of
-from dfs.protocol.limits import MAX_HINT, MAX_NODES, MAX_SENTENCE, Hint, Sentence
+from dfs.protocol.limits import MAX_HINT, MAX_MESSAGE_TEXT, MAX_NODES, Hint, MessageText
 from dfs.protocol.values import MAX_ADDRESS, MAX_NODE_NAME, Address, NodeName
 
 
@@ -19,7 +19,7 @@ from dfs.protocol.values import MAX_ADDRESS, MAX_NODE_NAME, Address, NodeName
 class Failure:
     """The body of a FAILURE or ABORT frame."""
 
-    message: Sentence
+    message: MessageText
     hint: Hint
     nodes: Annotated[tuple[NodeName, ...], AtMost(MAX_NODES)]
     leader: Address
@@ -37,7 +37,7 @@ def encode_error(error: DFSError) -> bytes:
     """The body that tells the error."""
     return _CODEC.encode(
         Failure(
-            _cut(error.message, MAX_SENTENCE),
+            _cut(error.message, MAX_MESSAGE_TEXT),
             _cut(error.hint, MAX_HINT),
             tuple(_cut(node, MAX_NODE_NAME) for node in error.nodes[:MAX_NODES]),
             _cut(error.leader, MAX_ADDRESS),

@@ -74,10 +74,10 @@ def with_evidence(forks: tuple[Fork, ...], served: Lineage, witness: Fork) -> tu
     for at, fork in enumerate(forks):
         if not fork.is_given_up and compare(fork.lineage, witness.lineage) is not Order.FORKED:
             return (*forks[:at], max(fork, witness, key=lambda each: each.weight), *forks[at + 1 :])
-    return with_room_for(forks, witness)
+    return with_fork(forks, witness)
 
 
-def with_room_for(forks: tuple[Fork, ...], new: Fork) -> tuple[Fork, ...]:
+def with_fork(forks: tuple[Fork, ...], new: Fork) -> tuple[Fork, ...]:
     """The oldest one that was given up makes room.  If all are open, the new one is left out."""
     oldest = next((fork for fork in forks if fork.is_given_up), None) if len(forks) == MAX_FORKS else None
     return (*(fork for fork in forks if fork is not oldest), new)[:MAX_FORKS]

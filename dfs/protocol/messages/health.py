@@ -9,7 +9,7 @@ from dfs.codec.fields import U16, U32, U64, AtMost, Blob, Bytes16, Since, Text
 from dfs.codec.record import record
 from dfs.disk.probe import Condition, DiskState, Probe
 from dfs.protocol.levels import LEVEL_4, LEVEL_5, LEVEL_6
-from dfs.protocol.limits import ECHO_LENGTH, MAX_COMMITS, MAX_NODES, MAX_RANGES, Sentence
+from dfs.protocol.limits import ECHO_LENGTH, MAX_COMMITS, MAX_NODES, MAX_RANGES, MessageText
 from dfs.protocol.values import FileId, Generation, NodeName, NodeNumber, Position, Sha256
 
 MAX_FOLDER = 1024
@@ -71,7 +71,7 @@ class DiskInfo:
     folder: Annotated[str, Text(MAX_FOLDER)]
     device: U64
     state: DiskState
-    reason: Sentence
+    reason: MessageText
     encrypted: bool = False
     key: Annotated[bytes, Blob(8)] = b""
 
@@ -99,7 +99,7 @@ class ReportHealth:
 
     node: NodeNumber
     incarnation: Bytes16
-    trouble: Sentence
+    trouble: MessageText
     unreadable: U32
     rotten: U32
     scrubbed: U64

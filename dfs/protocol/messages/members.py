@@ -9,7 +9,7 @@ from dfs.codec.fields import U16, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
 from dfs.disk.watermarks import Fullness
 from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_7, OUTAGE_LEVEL
-from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, Sentence
+from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, MessageText
 from dfs.protocol.messages.health import DiskInfo, ProgramVersion
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
 from dfs.protocol.messages.outages import MAX_OUTAGES, ServeOutage
@@ -38,7 +38,7 @@ class Understood:
 class ReportStop:
     """A member tells the others why it stops on an error.  It is their alarm until it connects again."""
 
-    sentence: Sentence
+    sentence: MessageText
 
 
 @record
@@ -199,7 +199,7 @@ class Status:
     debt_chunks: U64
     debt_bytes: U64
     debt_single_copy: U64
-    alarms: Annotated[tuple[Sentence, ...], AtMost(MAX_ALARMS)]
+    alarms: Annotated[tuple[MessageText, ...], AtMost(MAX_ALARMS)]
     gateways: Annotated[tuple[GatewayInfo, ...], AtMost(MAX_GATEWAYS), Since(LEVEL_5)] = ()
     typed_alarms: Annotated[tuple[Alarm, ...], AtMost(MAX_ALARMS), Since(LEVEL_6)] = ()
     labels: Annotated[tuple[DiskLabel, ...], AtMost(MAX_CHUNK_SERVERS), Since(LEVEL_6)] = ()

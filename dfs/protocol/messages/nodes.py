@@ -9,7 +9,7 @@ from dfs.codec.fields import U16, U32, U64, AtMost, Since
 from dfs.codec.record import record
 from dfs.disk.watermarks import Fullness
 from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_8
-from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_NODES, MAX_PAGE, MAX_PAUSED, Sentence
+from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_NODES, MAX_PAGE, MAX_PAUSED, MessageText
 from dfs.protocol.messages.health import DiskInfo
 from dfs.protocol.values import Address, NodeName, NodeNumber, NodeState
 
@@ -88,7 +88,7 @@ class NodeAnswer:
     """The node as it is (or would be) and what that means, a sentence each."""
 
     node: NodeInfo
-    sentences: Annotated[tuple[Sentence, ...], AtMost(MAX_NODES)]
+    sentences: Annotated[tuple[MessageText, ...], AtMost(MAX_NODES)]
 
 
 class RebalanceAction(enum.IntEnum):
@@ -172,7 +172,7 @@ class Event:
     node: NodeName
     count: U64
     bytes: U64
-    detail: Sentence
+    detail: MessageText
     wall_ms: Annotated[U64, Since(LEVEL_8)] = 0
 
 
@@ -224,7 +224,7 @@ class Redundancy:
     rate: U64
     usual: U64
     allowed: U64
-    limit: Sentence
+    limit: MessageText
     left_ms: U64 | None
-    paused: Annotated[tuple[Sentence, ...], AtMost(MAX_PAUSED)]
+    paused: Annotated[tuple[MessageText, ...], AtMost(MAX_PAUSED)]
     obstacle: Annotated[RepairObstacle, Since(LEVEL_8)] = RepairObstacle.OTHER

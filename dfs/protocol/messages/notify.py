@@ -7,7 +7,7 @@ from typing import Annotated
 from dfs.codec.fields import U32, U64, AtMost, Blob, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.levels import LEVEL_6, LEVEL_7, LEVEL_8
-from dfs.protocol.limits import Sentence
+from dfs.protocol.limits import MessageText
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.values import NodeName
 
@@ -80,8 +80,8 @@ class AllClear:
     """What is to be sent when a problem that was told has ended."""
 
     kind: NodeName
-    subject: Sentence
-    message: Sentence
+    subject: MessageText
+    message: MessageText
 
 
 @record

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, AtMost, Text
 from dfs.codec.record import record
-from dfs.protocol.limits import Sentence
+from dfs.protocol.limits import MessageText
 from dfs.protocol.messages.safety import MAX_LABEL, MAX_LABELS
 from dfs.protocol.values import Address, NodeName
 
@@ -69,7 +69,7 @@ class ServeOutage:
     line: ServeLine
     places: _Places = ()
     missing: _Places = ()
-    notes: Annotated[tuple[Sentence, ...], AtMost(MAX_PLACES)] = ()
+    notes: Annotated[tuple[MessageText, ...], AtMost(MAX_PLACES)] = ()
     base: _Text = ""
     answering: U8 = 0
     members: U8 = 0

@@ -7,7 +7,7 @@ from typing import Annotated
 from dfs.codec.fields import U16, U32, U64, AtMost, Since
 from dfs.codec.record import record
 from dfs.protocol.levels import FAST_SHARDS_LEVEL, LEVEL_5, LEVEL_6
-from dfs.protocol.limits import MAX_CHUNK_SERVERS, Sentence
+from dfs.protocol.limits import MAX_CHUNK_SERVERS, MessageText
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.redundancy import Policy, Scheme
 from dfs.protocol.values import FileId, Name
@@ -72,7 +72,7 @@ class HealingLeft:
 
     chunks: U64 = 0
     is_counting: bool = False
-    obstacle: Sentence = ""
+    obstacle: MessageText = ""
 
 
 @record
@@ -91,11 +91,11 @@ class Coding:
     machines: Annotated[tuple[U16, ...], AtMost(MAX_CHUNK_SERVERS)]
     waiting_bytes: U64
     is_counting: bool
-    obstacle: Sentence
+    obstacle: MessageText
     policies: Annotated[tuple[FolderPolicy, ...], AtMost(MAX_POLICIES)]
     exposed_bytes: U64 = 0
     excess_bytes: U64 = 0
-    advice: Sentence = ""
+    advice: MessageText = ""
     healing: HealingLeft = HealingLeft()
     offers_fast_shards: Annotated[bool, Since(FAST_SHARDS_LEVEL)] = False
 

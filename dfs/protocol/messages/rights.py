@@ -128,7 +128,7 @@ class Rights(NamedTuple):
     for_own_keys: bool = False
 
 
-def every(actions: int, subject: Subject) -> list[Need]:
+def each_of(actions: int, subject: Subject) -> list[Need]:
     return [(action.value, subject) for action in Action(actions)]
 
 
@@ -165,7 +165,7 @@ def to_write(name: str, spec: FileSpec | None) -> list[Need]:
     """Only an admin sets the time of a file."""
     found: list[Need] = [(ONLY_ADMIN if spec is not None and spec.provenance else PUT, name)]
     if spec is not None and spec.lock:
-        found += every(Action.PUT_RETENTION * bool(spec.lock.mode) | Action.SET_HOLD * spec.lock.legal_hold, name)
+        found += each_of(Action.PUT_RETENTION * bool(spec.lock.mode) | Action.SET_HOLD * spec.lock.legal_hold, name)
     return found
 
 
@@ -182,29 +182,29 @@ def to_rename_folder(request: m.RenameFolder) -> Iterator[Need]:
     """A top folder takes its settings along, so on one a rename needs all that the right of that name gives."""
     for actions, subject in to_move(Throughout(request.folder), Throughout(request.target), request.replace):
         assert isinstance(subject, Throughout)
-        yield from every(actions_of(actions) if subject.prefix == top_folder(subject.prefix) else actions, subject)
+        yield from each_of(actions_of(actions) if subject.prefix == top_folder(subject.prefix) else actions, subject)
 
 
 def to_restore(request: m.RestoreFile) -> list[Need]:
     if not request.name:
-        return every(PUT | Action.RESTORE, request.file_id)
+        return each_of(PUT | Action.RESTORE, request.file_id)
     return [*to_move(request.file_id, request.name, False), (Action.HISTORY.value, request.file_id)]
 
 
 def to_erase(subject: str | int, bypass: bool = False) -> list[Need]:
-    return every(DELETE | Action.ERASE | Action.BYPASS * bypass, subject)
+    return each_of(DELETE | Action.ERASE | Action.BYPASS * bypass, subject)
 
 
 def to_lock(request: m.SetLock) -> list[Need]:
     hold = {None: 0, True: Action.SET_HOLD, False: Action.SET_HOLD | Action.PUT_HOLD}[request.legal_hold]
     retention = Action.PUT_RETENTION * (request.retention is not None or request.legal_hold is None)
-    return every(hold | retention | Action.BYPASS * request.bypass, version_of(request.name, request.version_id))
+    return each_of(hold | retention | Action.BYPASS * request.bypass, version_of(request.name, request.version_id))
 
 
 def to_describe(request: m.SetProperties) -> Iterator[Need]:
     """Tags have actions of their own."""
     if request.name == top_folder(request.name):
-        yield from every(actions_of(PUT) & ~Action.PUT_RETENTION.value, request.name)
+        yield from each_of(actions_of(PUT) & ~Action.PUT_RETENTION.value, request.name)
         return
     changed = changed_keys(request)
     file = version_of(request.name, request.version_id)
@@ -248,7 +248,7 @@ def to_publish(request: m.SetPublic) -> list[Need]:
     if request.block is not None:  # it may bring any stored rule into force
         rules = (m.Rule(request.folder, m.Right.ALL),)
     is_removal = request.policy == m.PublicPolicy() and request.acl is None and request.block is None
-    given = [need for rule in rules for need in every(rule.rights & ANY, Throughout(rule.prefix))]
+    given = [need for rule in rules for need in each_of(rule.rights & ANY, Throughout(rule.prefix))]
     return [((Action.DELETE_PUBLIC if is_removal else Action.PUT_PUBLIC).value, request.folder), *given]
 
 

@@ -8,7 +8,7 @@ from typing import Annotated
 from dfs.codec.fields import U8, U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.levels import LEVEL_6, LEVEL_7, SUPERSEDED_LEVEL, UNSAFE_LEVEL
-from dfs.protocol.limits import Sentence
+from dfs.protocol.limits import MessageText
 from dfs.protocol.messages.health import DiskInfo
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import Address, NodeName
@@ -80,8 +80,8 @@ class Alarm:
     lasts.  ``kind`` is a ProblemKind, sent as text so that a client can show the alarms of a newer server."""
 
     kind: NodeName
-    subject: Sentence
-    sentence: Sentence
+    subject: MessageText
+    sentence: MessageText
 
 
 @record
@@ -110,7 +110,7 @@ class UnusedFolder:
     says why.  A folder that ``is_exposed`` is used, but MinIO could erase it."""
 
     path: Annotated[str, Text(MAX_LABEL)]
-    sentence: Sentence
+    sentence: MessageText
     is_set_aside: bool = False
     is_exposed: Annotated[bool, Since(LEVEL_7)] = False
 
@@ -147,7 +147,7 @@ class ReportDisks:
     present: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
     absent: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
     unused: Annotated[tuple[UnusedFolder, ...], AtMost(MAX_LABELS)]
-    shortage: Annotated[Sentence, Since(LEVEL_7)] = ""
+    shortage: Annotated[MessageText, Since(LEVEL_7)] = ""
     stray: Annotated[Address, Since(LEVEL_7)] = ""
     superseded: SupersededFolders = ()
     unsafe: Annotated[tuple[UnusedFolder, ...], AtMost(MAX_LABELS), Since(UNSAFE_LEVEL)] = ()

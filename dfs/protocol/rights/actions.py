@@ -76,7 +76,7 @@ _MEANINGS = {
     "HeadBucket": Action.SEE_BUCKET.value,
 }
 _BY_NAME = {f"s3:{name.lower()}": actions for name, actions in _MEANINGS.items()} | {HISTORY.lower(): PAST}
-_BESIDE = {PAST: Action.GET.value, Action.ERASE.value: Action.DELETE.value}
+_ALSO_NEEDED = {PAST: Action.GET.value, Action.ERASE.value: Action.DELETE.value}
 _NAMED = STORED_ACTIONS & sum(NAMES)
 
 
@@ -98,7 +98,7 @@ def one_action(name: str) -> int:
     word = name.lower() if ":" in name else HISTORY.lower() if name.lower() == "gethistory" else f"s3:{name.lower()}"
     if not (actions := _BY_NAME.get(word)):
         raise BadRequest(f"{name[:100]!r} is not an action that dfs judges", "name one such as s3:GetObject")
-    return actions | _BESIDE.get(actions, 0)
+    return actions | _ALSO_NEEDED.get(actions, 0)
 
 
 def action_names(actions: int) -> list[str]:

@@ -18,7 +18,7 @@ TAG = "s3:ExistingObjectTag/"
 ADDRESS = "aws:SourceIp"
 SECURE = "aws:SecureTransport"
 TIME = "aws:CurrentTime"
-SECONDS = "aws:EpochTime"
+EPOCH_TIME = "aws:EpochTime"
 REFERER = "aws:Referer"
 USER_AGENT = "aws:UserAgent"
 USER = "aws:username"
@@ -29,7 +29,7 @@ KEYS = {
     ADDRESS: ("IpAddress",),
     SECURE: ("Bool", "String"),
     TIME: ("Date",),
-    SECONDS: ("Numeric",),
+    EPOCH_TIME: ("Numeric",),
 }
 """Each key with the families of operators that take it.  ``Null`` takes all."""
 
@@ -55,7 +55,7 @@ _address = lru_cache(1024)(ip_address)
 
 def values_of(facts: Facts | None, user: str, wall_ms: int) -> Values:
     """What is known of a request.  An older gateway sends no facts.  As at MinIO, a missing header is empty."""
-    found: dict[str, str | None] = {TIME: str(wall_ms / 1000), SECONDS: str(wall_ms // 1000), USER: user}
+    found: dict[str, str | None] = {TIME: str(wall_ms / 1000), EPOCH_TIME: str(wall_ms // 1000), USER: user}
     if facts is None:
         return found | dict.fromkeys((ADDRESS, SECURE, REFERER, USER_AGENT))
     found[ADDRESS] = facts.address or None

@@ -127,7 +127,7 @@ class Rules:
         rules.active = [rule.settled() for rule in self.all if rule.holds_for_request(values)]
         return rules
 
-    def judge(self, name: str, scope: _Scope, values: Values) -> tuple[int, int]:
+    def evaluate(self, name: str, scope: _Scope, values: Values) -> tuple[int, int]:
         """The actions that it allows, and those that it denies."""
         allowed = denied = 0
         for rule in self.active:
@@ -254,7 +254,7 @@ class Principal:
 
     def denies(self, actions: int, name: str, values: Values = _NO_TAGS) -> bool:
         """Whether a statement denies one of these actions on a name."""
-        return any(layer.judge(name, _Scope.ITSELF, values)[1] & actions for layer in self.layers)
+        return any(layer.evaluate(name, _Scope.ITSELF, values)[1] & actions for layer in self.layers)
 
     def forbids(self, actions: int, subject: str | Tagged) -> bool:
         """Whether a statement denies one of these actions on a file with these tags, or on a bucket by its marker."""
@@ -265,15 +265,15 @@ class Principal:
         return self.denies(actions & ON_OBJECTS, name, values)
 
     def _held(self, name: str, scope: _Scope, values: Values, with_public: bool = True) -> int:
-        judged = [layer.judge(name, scope, values) for layer in self.layers]
+        outcomes = [layer.evaluate(name, scope, values) for layer in self.layers]
         held = ALL_ACTIONS
         denied = 0
-        for _, actions in judged:
+        for _, actions in outcomes:
             denied |= actions
-        for actions, _ in judged:
+        for actions, _ in outcomes:
             held &= actions | (PAST if actions & ~denied & _USUAL == _USUAL else 0)
         if self._public and with_public and (public := self._public.get(folder := top_folder(name))):
-            given, withheld = public.judge(name, scope, values)
+            given, withheld = public.evaluate(name, scope, values)
             held |= given & ~withheld & (_LIST if name == folder else ALL_ACTIONS)  # never the bucket's marker
         return held & ~denied
 
@@ -316,7 +316,7 @@ class Principal:
         def is_covered(prefix: str) -> bool:
             held = ALL_ACTIONS
             for layer in self.layers:
-                held &= layer.judge(prefix, _Scope.ALL_BELOW, _ROOT)[0]
+                held &= layer.evaluate(prefix, _Scope.ALL_BELOW, _ROOT)[0]
             return bool(held & actions) and not any(rule.names(prefix, _Scope.ALL_BELOW) for rule in inexact)
 
         rules = self._rules(actions)

@@ -109,9 +109,11 @@ def of_policy(policy: NamedPolicy, label: str = "") -> Iterator[Statement]:
 def of_public(public: Public, folder: str) -> Iterator[Statement]:
     """What a bucket's policy and ACL give to everyone, as far as they are in force."""
     label = f"the bucket policy of {folder[:-1][:100]}"
-    most = public_actions(Right.ALL)
+    publishable = public_actions(Right.ALL)
     for each in of_policy(NamedPolicy("", statements=public.statements), label):
-        yield Statement(each.denies, each.actions & most, each.patterns, each.is_negated, each.conditions, each.label)
+        yield Statement(
+            each.denies, each.actions & publishable, each.patterns, each.is_negated, each.conditions, each.label
+        )
     for rule in public.plain_rules(folder):
         yield from _by_prefix(False, public_actions(rule.rights), escaped(rule.prefix), label)
 

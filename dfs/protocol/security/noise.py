@@ -79,18 +79,18 @@ class CipherState:
         encryptor.finalize()
         message[:] = encryptor.tag
 
-    def decrypt_into(self, message: memoryview, room: memoryview) -> memoryview:
-        """:meth:`decrypt` without copies; ``room`` is as long as the message."""
+    def decrypt_into(self, message: memoryview, output: memoryview) -> memoryview:
+        """:meth:`decrypt` without copies; ``output`` is as long as the message."""
         nonce = next(self._nonces, None) or self._rekey()
         text = message[:-TAG_LENGTH]
         tag = bytes(message[-TAG_LENGTH:])
         decryptor = Cipher(algorithms.AES(self._key), modes.GCM(nonce, tag)).decryptor()
-        decryptor.update_into(text, room)
+        decryptor.update_into(text, output)
         try:
             decryptor.finalize()
         except InvalidTag:
             raise NotAuthentic from None
-        return room[: len(text)]
+        return output[: len(text)]
 
 
 class HandshakeState:

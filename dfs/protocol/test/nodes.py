@@ -160,7 +160,7 @@ class Source:
         self.stopped = True
 
 
-class Room:
+class Testbed:
     """A metadata node and, at ``bulk_address``, a chunk server on one host, with one service; who dials on another."""
 
     def __init__(self, listener: Identity | None = None, seed: int = 1) -> None:

@@ -24,7 +24,7 @@ from dfs.protocol.errors import DFSError, Forbidden
 from dfs.protocol.limits import FRAME_TIMEOUT, HELLO_TIMEOUT, MAX_STRANGER_BODY, PING_INTERVAL
 from dfs.protocol.messages import GetRing, Lease
 from dfs.protocol.messages.failures import decode_error
-from dfs.protocol.test.nodes import ASK, Room, blocks, identity, put_request
+from dfs.protocol.test.nodes import ASK, Testbed, blocks, identity, put_request
 from dfs.protocol.values import BLOCK, Purpose, Role
 
 
@@ -44,12 +44,12 @@ class Stranger(Protocol):
 
 class HostileCase(SynchronousTestCase):
     def setUp(self) -> None:
-        self.room = Room()
-        self.good = self.room.dial()
+        self.bed = Testbed()
+        self.good = self.bed.dial()
 
     def stranger(self) -> Stranger:
         """A bare connection to the node."""
-        found: Stranger = self.room.raw(Stranger())
+        found: Stranger = self.bed.raw(Stranger())
         return found
 
     def greeted(self, purpose: Purpose = Purpose.CONTROL) -> Stranger:
@@ -57,7 +57,7 @@ class HostileCase(SynchronousTestCase):
         stranger = self.stranger()
         shake = Handshake(identity(Role.CLIENT, "evil", key=b""), purpose, b"n" * 32, 0, "", dialer=True)
         self.write(stranger, shake.start())
-        self.room.until(lambda: self.is_frame(stranger.received))
+        self.bed.until(lambda: self.is_frame(stranger.received))
         stranger.received = b""
         return stranger
 
@@ -84,7 +84,7 @@ class HostileCase(SynchronousTestCase):
         return decode_error(frame.code, frame.body)
 
     def assert_others_are_served(self) -> None:
-        self.assertEqual(self.room.until(self.good.call(ASK, 5)), Lease(7))
+        self.assertEqual(self.bed.until(self.good.call(ASK, 5)), Lease(7))
 
 
 class BeforeHelloTests(HostileCase):
@@ -95,16 +95,16 @@ class BeforeHelloTests(HostileCase):
         for length in (1, 15, 16, 17, 100, 5000, 100_000):
             strangers.append(self.stranger())
             self.write(strangers[-1], bytes(noise.getrandbits(8) for _ in range(length)))
-        self.room.run(HELLO_TIMEOUT + 5)
+        self.bed.run(HELLO_TIMEOUT + 5)
         self.assertTrue(all(stranger.closed for stranger in strangers))
-        self.assertEqual(len(self.room.factory.connections), 1)
+        self.assertEqual(len(self.bed.factory.connections), 1)
         self.assert_others_are_served()
 
     def test_other_protocols(self) -> None:
         """A browser that strays here is told so at once."""
         stranger = self.stranger()
         self.write(stranger, b"GET / HTTP/1.1\r\nHost: meta-1\r\n\r\n")
-        self.room.run()
+        self.bed.run()
         self.assertTrue(stranger.closed)
         self.assertTrue(self.reason(stranger).message)
 
@@ -112,9 +112,9 @@ class BeforeHelloTests(HostileCase):
         """Nobody is served before Hello."""
         stranger = self.stranger()
         self.write(stranger, encode_request(1, ASK, 5))
-        self.room.run()
+        self.bed.run()
         self.assertTrue(stranger.closed)
-        self.assertEqual([event for event in self.room.service.events if event[0] == "request"], [])
+        self.assertEqual([event for event in self.bed.service.events if event[0] == "request"], [])
 
     def test_slow_drip(self) -> None:
         """Whoever drips Hello byte by byte is closed after its time."""
@@ -122,26 +122,26 @@ class BeforeHelloTests(HostileCase):
         hello = encode_frame(FrameType.HELLO, 0, 0, bytes(4000))
         for second in range(int(HELLO_TIMEOUT) + 2):
             self.write(stranger, hello[second : second + 1])
-            self.room.run(1)
+            self.bed.run(1)
         self.assertTrue(stranger.closed)
         self.assert_others_are_served()
 
     def test_half_open_by_the_thousand(self) -> None:
         """Thousands that connect and say nothing hold few resources, for a short time, and shut nobody out for long."""
-        self.room.factory._max_connections = 500
+        self.bed.factory._max_connections = 500
         strangers = [self.stranger() for _ in range(1500)]
-        self.room.run(0.5)
-        self.assertLessEqual(len(self.room.factory.connections), 500)
+        self.bed.run(0.5)
+        self.assertLessEqual(len(self.bed.factory.connections), 500)
         self.assertGreaterEqual(sum(stranger.closed for stranger in strangers), 1000)
         self.assert_others_are_served()
-        self.room.run(HELLO_TIMEOUT + 1)
-        self.assertEqual(len(self.room.factory.connections), 1)
-        self.assertEqual(self.room.until(self.room.dial().call(ASK, 5)), Lease(7))
+        self.bed.run(HELLO_TIMEOUT + 1)
+        self.assertEqual(len(self.bed.factory.connections), 1)
+        self.assertEqual(self.bed.until(self.bed.dial().call(ASK, 5)), Lease(7))
 
     def test_files_are_left(self) -> None:
         """However few file descriptors a node has, connections leave half of them for its files."""
-        runtime = evolve(self.room.there.runtime, descriptors=20)
-        factory = ServerFactory(runtime, identity(Role.CHUNK, "chunk-8"), self.room.service)
+        runtime = evolve(self.bed.there.runtime, descriptors=20)
+        factory = ServerFactory(runtime, identity(Role.CHUNK, "chunk-8"), self.bed.service)
         for _ in range(30):
             connection = factory.buildProtocol(None)
             if connection is not None:
@@ -151,14 +151,14 @@ class BeforeHelloTests(HostileCase):
     def test_idle_strangers_make_room(self) -> None:
         """Strangers that finished Hello and ask nothing keep no node out: the oldest of them goes, never a node that
         proved the key (S43)."""
-        self.room.factory._max_connections = 20
-        strangers = [self.room.dial(identity(Role.CLIENT, "", key=b"", cluster=b"")) for _ in range(19)]
+        self.bed.factory._max_connections = 20
+        strangers = [self.bed.dial(identity(Role.CLIENT, "", key=b"", cluster=b"")) for _ in range(19)]
         gone: list[object] = []
         for stranger in strangers:
             stranger.when_closed().addCallback(lambda _, which=stranger: gone.append(which))
-        self.room.run(3600)
-        self.assertEqual(self.room.until(self.room.dial().call(ASK, 5)), Lease(7))
-        self.room.run()
+        self.bed.run(3600)
+        self.assertEqual(self.bed.until(self.bed.dial().call(ASK, 5)), Lease(7))
+        self.bed.run()
         self.assertEqual(gone, strangers[:1])
         self.assert_others_are_served()
 
@@ -168,7 +168,7 @@ class AfterHelloTests(HostileCase):
         """Such bytes end the connection with a sentence."""
         stranger = self.greeted(purpose)
         self.write(stranger, data)
-        self.room.run()
+        self.bed.run()
         self.assertTrue(stranger.closed)
         self.assertTrue(self.reason(stranger).message)
 
@@ -223,16 +223,16 @@ class AfterHelloTests(HostileCase):
         def refuse(*arguments: object) -> Any:
             raise Forbidden("no grant")
 
-        self.patch(self.room.service, "put_opened", refuse)
+        self.patch(self.bed.service, "put_opened", refuse)
         strangers = [self.greeted(Purpose.BULK) for _ in range(5)]
         for stranger in strangers:
             self.write(stranger, encode_request(1, put_request(), 30) + block[:-1])
-        self.room.run()
+        self.bed.run()
         self.assertEqual((taken, [stranger.closed for stranger in strangers]), ([], [False] * 5))
         for stranger in strangers:
             stranger.received = b""
             self.write(stranger, block[-1:] + encode_request(3, ASK, 5))
-        self.room.run()
+        self.bed.run()
         self.assertEqual([self.is_frame(stranger.received) for stranger in strangers], [True] * 5)
 
     def test_put_that_never_goes_on(self) -> None:
@@ -242,9 +242,9 @@ class AfterHelloTests(HostileCase):
         self.write(stranger, encode_request(1, put_request(), 30 * 86400.0))
         for _ in range(20):
             self.write(stranger, encode_frame(FrameType.PING, 0, 0))
-            self.room.run(10)
+            self.bed.run(10)
         self.assertFalse(stranger.closed)
-        self.assertIn(("stream failed", "DeadlinePassed"), self.room.service.events)
+        self.assertIn(("stream failed", "DeadlinePassed"), self.bed.service.events)
         self.assertTrue(self.is_frame(stranger.received))
 
     def test_malformed_requests_are_answered(self) -> None:
@@ -254,7 +254,7 @@ class AfterHelloTests(HostileCase):
         for place, (code, body) in enumerate(bodies):
             self.write(stranger, encode_frame(FrameType.REQUEST, code, 2 * place + 1, body))
         self.write(stranger, encode_request(99, ASK, 5))
-        self.room.run()
+        self.bed.run()
         self.assertFalse(stranger.closed)
         decoder = FrameDecoder()
         decoder.receive(stranger.received)
@@ -266,8 +266,8 @@ class AfterHelloTests(HostileCase):
         """A stranger's request for what only nodes may do never reaches the service."""
         stranger = self.greeted()
         self.write(stranger, encode_request(1, GetRing(0), 5))
-        self.room.run()
-        self.assertEqual([event for event in self.room.service.events if event[0] == "request"], [])
+        self.bed.run()
+        self.assertEqual([event for event in self.bed.service.events if event[0] == "request"], [])
 
     def test_any_bit_flipped(self) -> None:
         """A conversation with any bit flipped is served, refused or ended, and nothing is logged as a bug."""
@@ -276,9 +276,9 @@ class AfterHelloTests(HostileCase):
             flipped = bytearray(conversation)
             flipped[bit // 8] ^= 1 << bit % 8
             self.write(self.greeted(), bytes(flipped))
-        self.room.run(100)
+        self.bed.run(100)
         self.assertEqual(self.flushLoggedErrors(), [])
-        self.assertEqual(len(self.room.factory.connections), 1)
+        self.assertEqual(len(self.bed.factory.connections), 1)
         self.assert_others_are_served()
 
     def test_dripped_frame(self) -> None:
@@ -294,7 +294,7 @@ class AfterHelloTests(HostileCase):
             if enough():
                 return
             self.write(stranger, data[place : place + 1])
-            self.room.run(2)
+            self.bed.run(2)
 
     def test_checksum_of_the_sender(self) -> None:
         """A frame with a true checksum and a lying length of its message is refused without harm."""
@@ -302,6 +302,6 @@ class AfterHelloTests(HostileCase):
         covered = struct.pack(">BBHI", 1, FrameType.REQUEST, 0x08, 1)
         stranger = self.greeted()
         self.write(stranger, struct.pack(">II", len(body), crc32c(body, crc32c(covered))) + covered + body)
-        self.room.run()
+        self.bed.run()
         self.assertFalse(stranger.closed)
         self.assert_others_are_served()

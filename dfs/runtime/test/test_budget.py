@@ -4,7 +4,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.runtime.budget import LOOK, Budget
+from dfs.runtime.budget import POLL_INTERVAL, Budget
 
 
 class BudgetTests(SynchronousTestCase):
@@ -18,13 +18,13 @@ class BudgetTests(SynchronousTestCase):
         """A small claim does not overtake a large one, and one beyond the size gets all."""
         first, large, small = self.successResultOf(self.claim(6)), self.claim(99), self.claim(1)
         first.keep(1)
-        self.clock.advance(LOOK)
+        self.clock.advance(POLL_INTERVAL)
         self.assertEqual((large.called, small.called), (False, False))
         first.keep(0)
-        self.clock.advance(LOOK)
+        self.clock.advance(POLL_INTERVAL)
         self.assertNoResult(small)
         self.successResultOf(large).keep(9)
-        self.clock.advance(LOOK)
+        self.clock.advance(POLL_INTERVAL)
         self.successResultOf(small)
 
     def test_server_that_ended(self):

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.runtime.daemon import YOUNG, spare_garbage_collector
+from dfs.runtime.daemon import GC_THRESHOLD, spare_garbage_collector
 
 
 class Reactor:
@@ -42,7 +42,7 @@ class GarbageTests(SynchronousTestCase):
         for call in reactor.calls:
             call()
         self.assertGreater(gc.get_freeze_count(), before)
-        self.assertEqual(gc.get_threshold()[0], YOUNG)
+        self.assertEqual(gc.get_threshold()[0], GC_THRESHOLD)
         node = Node()
         node.other = node
         del node

@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.runtime.errors import NameNotFound
-from dfs.runtime.names import GRACE, LOOKUP_TIMEOUT, MAX_NAMES, Names, look_up
+from dfs.runtime.names import LOOKUP_TIMEOUT, MAX_NAMES, USE_CACHED_AFTER, Names, look_up
 
 
 class NamesTests(SynchronousTestCase):
@@ -28,12 +28,12 @@ class NamesTests(SynchronousTestCase):
         first, second, third = (self.names.addresses("a") for _ in range(3))
         second.cancel()
         self.failureResultOf(second, CancelledError)
-        self.assertTrue(self.names.is_looking("a"))
+        self.assertTrue(self.names.is_resolving("a"))
         self.looking[0].callback(("10.0.0.1",))
         self.assertEqual(self.successResultOf(first), ("10.0.0.1",))
         self.assertEqual(self.successResultOf(third), ("10.0.0.1",))
         self.assertEqual(len(self.looking), 1)
-        self.assertFalse(self.names.is_looking("a"))
+        self.assertFalse(self.names.is_resolving("a"))
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_last_good(self) -> None:
@@ -42,7 +42,7 @@ class NamesTests(SynchronousTestCase):
         self.looking.pop().callback(("10.0.0.1",))
         slow = self.names.addresses("a")
         self.assertNoResult(slow)
-        self.clock.advance(GRACE)
+        self.clock.advance(USE_CACHED_AFTER)
         self.assertEqual(self.successResultOf(slow), ("10.0.0.1",))
         failing = self.names.addresses("a")
         self.looking.pop().errback(NameNotFound("a", "no answer"))
@@ -62,7 +62,7 @@ class NamesTests(SynchronousTestCase):
         self.assertIn("a cannot be looked up", str(self.failureResultOf(asked, NameNotFound).value))
         self.looking.pop().callback(("10.0.0.1",))
         asked = self.names.addresses("a")
-        self.clock.advance(GRACE)
+        self.clock.advance(USE_CACHED_AFTER)
         self.assertEqual(self.successResultOf(asked), ("10.0.0.1",))
 
     def test_bound(self) -> None:

@@ -27,7 +27,7 @@ from dfs.client.api import Client, ClientOptions, connect, use_disk_keys
 from dfs.disk.interfaces import IDisk
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.server import MetaServer
-from dfs.protocol.interfaces import SPOKEN
+from dfs.protocol.interfaces import PROTOCOL_VERSIONS
 from dfs.protocol.redundancy import LARGE_CODED_CHUNK
 from dfs.protocol.security.keys import new_cluster_key, read_key_file, write_key_file
 from dfs.protocol.security.logins import admin_login
@@ -391,7 +391,7 @@ class SimulatedCluster:
                 segment_length=settings.segment_length,
                 probe_interval=settings.probe_interval,
                 scrub_period=settings.scrub_period / 6 if settings.scrubs_tables else 0.0,
-                versions=self.versions.get(host.name, SPOKEN),
+                versions=self.versions.get(host.name, PROTOCOL_VERSIONS),
             )
             if settings.convert_above:
                 config = growing(config, settings.convert_above)
@@ -423,7 +423,7 @@ class SimulatedCluster:
                 compaction=2.0,
                 disk_keys=DISK_KEYS if self.encrypts.get(host.name, settings.encrypted) else None,
                 probe_interval=settings.probe_interval,
-                versions=self.versions.get(host.name, SPOKEN),
+                versions=self.versions.get(host.name, PROTOCOL_VERSIONS),
             )
             server = ChunkServer(config, self._with_local_servers(runtime), disk, on_fatal)
             server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by on_fatal

@@ -7,7 +7,7 @@ from functools import partial
 
 from twisted.internet.defer import Deferred
 
-from dfs.protocol.interfaces import SPOKEN
+from dfs.protocol.interfaces import PROTOCOL_VERSIONS
 from dfs.simulation.cluster.nodes import SimulatedNode
 from dfs.simulation.faults.context import FaultContext
 
@@ -116,7 +116,7 @@ def rolling_upgrade(context: FaultContext) -> None:
     later one (S39)."""
     highest = context.dice.pick([version for version in RELEASES if version != context.highest])
     context.highest = highest
-    roll(context, "rolling upgrade", (SPOKEN[0], highest))
+    roll(context, "rolling upgrade", (PROTOCOL_VERSIONS[0], highest))
 
 
 def roll(context: FaultContext, kind: str, versions: tuple[int, int] | None) -> None:

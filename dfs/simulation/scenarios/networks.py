@@ -8,7 +8,7 @@ from itertools import product
 from attrs import evolve
 from twisted.internet.defer import Deferred
 
-from dfs.protocol.connecting.probes import MEMORY
+from dfs.protocol.connecting.probes import REMEMBER_SECONDS
 from dfs.protocol.errors import Unavailable
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, refused
@@ -66,7 +66,7 @@ async def a_dripping_server(env: Environment) -> None:
     if len(env.cluster.chunks) > 3:
         check(not (await env.put("after", 6 * MIB)).degraded, "chunks are still placed on the slow server")
         env.heal()
-        await env.sleep(MEMORY)
+        await env.sleep(REMEMBER_SECONDS)
         await env.put("mended", 6 * MIB)
         check("is slow" not in await alarms(env), "the alarm stays")
 

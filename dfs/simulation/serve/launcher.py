@@ -138,7 +138,7 @@ def _member(
         heartbeat_interval=DEAD_AFTER / 4, suspect_after=DEAD_AFTER / 2, dead_after=DEAD_AFTER, lowers_quorum=True,
         is_backed_up=True, upload_ttl=lifetimes.upload,
     )  # fmt: skip
-    server = MetaServer(config, evolve(runtime, neighbours=local_servers), disk, end)
+    server = MetaServer(config, evolve(runtime, local_members=local_servers), disk, end)
     server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`
     return server
 

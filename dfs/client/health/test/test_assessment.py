@@ -12,7 +12,7 @@ from dfs.client.health.survival import limits_of_promise, metadata_fate, metadat
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
 from dfs.protocol.messages import Alarm, Backups, Coding, LostFiles, ProblemKind, SpaceSample
 from dfs.protocol.messages.space import FilledDisk, Remedy, SpaceUse, TrashCause, TrashCut, TrashState
-from dfs.protocol.redundancy import PACKING, Scheme
+from dfs.protocol.redundancy import PACKING_EFFICIENCY, Scheme
 
 NO_LEADER = {"leader": None, "healing": None, "safety": None}
 
@@ -255,7 +255,7 @@ class RoomTests(SynchronousTestCase):
         ):
             disks = facts(hosts=hosts, drives=drives).layout.disks
             disks = [evolve(disk, free=room) for disk, room in zip(disks, rooms, strict=True)]
-            self.assertEqual(fitting(scheme, disks), int(PACKING * expected))
+            self.assertEqual(fitting(scheme, disks), int(PACKING_EFFICIENCY * expected))
 
     def test_no_growth_by_a_loss(self):
         """With a disk too few, new files get two copies, and no room for three is told."""

@@ -28,7 +28,7 @@ from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import ChunkRecord, ReplicaRecord, Standing
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, DFSError
-from dfs.protocol.limits import MAX_HINT, MAX_SENTENCE, MAX_SMALL
+from dfs.protocol.limits import MAX_HINT, MAX_MESSAGE_TEXT, MAX_SMALL
 from dfs.protocol.messages import (
     ChunkCommit,
     CodedCommit,
@@ -133,7 +133,7 @@ def _alone(state: Transaction, rule: Callable[[], Done]) -> tuple[Done | None, R
         return rule(), None
     except DFSError as error:
         state.roll_back()
-        return None, Refusal(error.code, _cut(error.message, MAX_SENTENCE), _cut(error.hint, MAX_HINT))
+        return None, Refusal(error.code, _cut(error.message, MAX_MESSAGE_TEXT), _cut(error.hint, MAX_HINT))
 
 
 def _targets(state: Transaction, command: CreateUploads) -> tuple[Target, ...]:

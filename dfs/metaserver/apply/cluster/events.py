@@ -10,7 +10,7 @@ from dfs.metaserver.apply.commands import NoteEvent, filled
 from dfs.metaserver.tables import clock, schema
 from dfs.metaserver.tables.records import EventRecord, EventsAndBalance
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.limits import MAX_SENTENCE
+from dfs.protocol.limits import MAX_MESSAGE_TEXT
 from dfs.protocol.messages import Event, EventKind, EventPage
 
 MAX_KEPT = 10_000
@@ -21,7 +21,7 @@ def note(
 ) -> None:
     """Append an event; at the bound the oldest one goes.  A detail that is too long is cut: what cannot be written
     would stop every member, and for ever."""
-    detail = detail.encode()[:MAX_SENTENCE].decode(errors="ignore")
+    detail = detail.encode()[:MAX_MESSAGE_TEXT].decode(errors="ignore")
     record = state.node(node) if node else None
     name = record.name if record is not None else ""
     stored = state.events_and_balance()

@@ -13,7 +13,7 @@ from dfs.metaserver.tables.records import Head, LineageRecord, Skip
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.lineage import MAX_RUNS, Lineage, Run, contains, without_runs
 from dfs.protocol.messages import EndForks, ReportWitness
-from dfs.protocol.messages.forks import MAX_FORKS, with_evidence, with_room_for
+from dfs.protocol.messages.forks import MAX_FORKS, with_evidence, with_fork
 from dfs.protocol.tally import Tallies
 from dfs.raft.survivor import epoch_of
 
@@ -91,7 +91,7 @@ def end_forks(state: Transaction, command: EndForks) -> Changed:
     for each in command.forks:
         ended = evolve(each, lineage=each.lineage.tail(), is_given_up=True)
         if not contains(served, each.lineage) and not any(fork.settles(each) for fork in forks):
-            forks = with_room_for(tuple(fork for fork in forks if not ended.settles(fork)), ended)
+            forks = with_fork(tuple(fork for fork in forks if not ended.settles(fork)), ended)
     overruled = record.overruled if command.overruled is None else (*record.overruled, command.overruled)
     state.put(schema.LINEAGE, evolve(record, forks=forks, overruled=overruled[-MAX_FORKS:]))
     return Changed(int(forks != record.forks))

@@ -14,7 +14,7 @@ from dfs.metaserver.tables.schema import pin_of
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol.errors import BadRequest, Forbidden, Unavailable
 from dfs.protocol.levels import LEVEL
-from dfs.protocol.limits import MAX_SENTENCE
+from dfs.protocol.limits import MAX_MESSAGE_TEXT
 from dfs.protocol.messages import ChunkCommit, DurableReplica, EventKind
 from dfs.protocol.messages.chunks import AddReplicas
 from dfs.protocol.messages.files import DeleteFile
@@ -89,7 +89,7 @@ class NodeTests(SynchronousTestCase):
         self.register("a", ONE, rack="\x01" * 255)
         self.register("a", ONE, rack="\x02" * 255)
         (event,) = eventlog.page(self.bench.machine.store, 0, 1).events
-        self.assertEqual((event.kind, len(event.detail)), (EventKind.RELABELLED, MAX_SENTENCE))
+        self.assertEqual((event.kind, len(event.detail)), (EventKind.RELABELLED, MAX_MESSAGE_TEXT))
 
     def test_unknown_node(self) -> None:
         """Death of a node that never was is refused."""

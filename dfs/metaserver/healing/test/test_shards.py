@@ -15,7 +15,7 @@ from dfs.metaserver.placement.racks import place_of
 from dfs.metaserver.placement.replication import surplus
 from dfs.metaserver.tables import conversions
 from dfs.metaserver.test.bench import CHUNK
-from dfs.protocol.redundancy import Policy, Scheme, policy_for, room
+from dfs.protocol.redundancy import Policy, Scheme, capacity_for, policy_for
 from dfs.protocol.values import NodeState
 
 CODE = Scheme(4, 2)
@@ -65,7 +65,7 @@ class PlacementTests(CodingCase):
                 stored += length
                 for node in (each.node for each in chosen):
                     found[node] = evolve(found[node], free=found[node].free - length // scheme.data)
-            promised = room(scheme, [[size << 29 for size in machine] for machine in sizes])
+            promised = capacity_for(scheme, [[size << 29 for size in machine] for machine in sizes])
             self.assertLess(abs(stored / promised - 1), 0.1, sizes)
 
     def test_machine_is_off(self):

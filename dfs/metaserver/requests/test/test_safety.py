@@ -122,7 +122,7 @@ class CensusTests(SafetyCase):
     def test_counts_rest(self):
         """However often clients ask while files change, counting takes a small share of the time."""
         self.slow_pages(0.1)
-        self.patch(rest, "CREDIT", 20.0)
+        self.patch(rest, "MAX_CREDIT", 20.0)
         for number in range(10):
             self.store(f"box/{number}")
         fresh = 0
@@ -205,7 +205,7 @@ class CensusTests(SafetyCase):
         """A count that waited long for a request to the next leader rests only for the work that it has done."""
         for name, value in (("PAGES", 1), ("WAIT", 0.0), ("KEEP_EVERY", 0.5)):
             self.patch(taker, name, value)
-        self.patch(rest, "CREDIT", 0.0)
+        self.patch(rest, "MAX_CREDIT", 0.0)
         self.patch(census, "PAGE_ROWS", 1)
         for number in range(8):
             self.do(self.fs.upload(bytes(1000), f"box/{number}"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.connection import buffers as module
-from dfs.protocol.connection.buffers import SMALL, Buffers, is_free
+from dfs.protocol.connection.buffers import MAX_UNPOOLED_LENGTH, Buffers, is_free
 from dfs.protocol.values import BLOCK
 
 
@@ -57,6 +57,7 @@ class BuffersTests(SynchronousTestCase):
     def test_length(self) -> None:
         """One gets as much room as was asked for; small room is one's own."""
         some = Buffers()
-        self.assertEqual([len(some.take(length)) for length in (1, SMALL, SMALL + 1, BLOCK)],
-                         [1, SMALL, SMALL + 1, BLOCK])  # fmt: skip
+        lengths = (1, MAX_UNPOOLED_LENGTH, MAX_UNPOOLED_LENGTH + 1, BLOCK)
+        self.assertEqual([len(some.take(length)) for length in lengths],
+                         [1, MAX_UNPOOLED_LENGTH, MAX_UNPOOLED_LENGTH + 1, BLOCK])  # fmt: skip
         self.assertEqual(len(some), 1)

@@ -11,7 +11,7 @@ from typing import Any
 from twisted.internet.main import CONNECTION_DONE, CONNECTION_LOST
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.protocol.connection.bulk_transport import HIGH_WATER, WAKE, BulkTransport
+from dfs.protocol.connection.bulk_transport import HIGH_WATER, WAKE_BYTES, BulkTransport
 from dfs.protocol.connection.frames import FrameDecoder, encode_block
 from dfs.protocol.interfaces import Block
 from dfs.protocol.test.nodes import blocks
@@ -22,7 +22,7 @@ class Socket:
     """Takes at most ``room`` bytes, gives what is in ``inbox``."""
 
     def __init__(self) -> None:
-        self.room = 0
+        self.free = 0
         self.sent = b""
         self.inbox = b""
         self.ended = False
@@ -36,9 +36,9 @@ class Socket:
             raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN))
 
     def sendmsg(self, pieces: list[bytes | memoryview]) -> int:
-        self._check(self.room > 0)
-        taken = b"".join(pieces)[: self.room]
-        self.room -= len(taken)
+        self._check(self.free > 0)
+        taken = b"".join(pieces)[: self.free]
+        self.free -= len(taken)
         self.sent += taken
         return len(taken)
 
@@ -110,13 +110,13 @@ class SendingTests(BulkCase):
         """However little the kernel takes at a time, the bytes leave in order, and none twice (S43)."""
         pieces = [bytes([number]) * (100 + number) for number in range(90)]
         whole = b"".join(pieces)
-        self.socket.room = 250
+        self.socket.free = 250
         self.bulk.write(pieces[:4])
         self.assertEqual(self.bulk.unsent, sum(map(len, pieces[:4])) - 250)
         for piece in pieces[4:]:
             self.bulk.write([piece])
         for _ in range(len(whole) // 333 + 1):
-            self.socket.room = 333
+            self.socket.free = 333
             if self.bulk.unsent:
                 self.assertIsNone(self.transport.doWrite())
         self.assertEqual(self.socket.sent, whole)
@@ -129,7 +129,7 @@ class SendingTests(BulkCase):
         self.bulk.write([b"x"])
         self.bulk.write([b"y"])
         self.assertEqual(self.events, ["start writing", "full"])
-        self.socket.room = 2 * HIGH_WATER
+        self.socket.free = 2 * HIGH_WATER
         self.transport.doWrite()
         self.assertEqual(self.events[2:], ["stop writing", "resume"])
         self.assertFalse(self.transport.producerPaused)
@@ -138,9 +138,9 @@ class SendingTests(BulkCase):
         """A connection that closes sends what waits, then the transport closes it."""
         self.bulk.write([b"last words"])
         self.transport.disconnecting = True
-        self.socket.room = 5
+        self.socket.free = 5
         self.assertIsNone(self.transport.doWrite())
-        self.socket.room = 50
+        self.socket.free = 50
         self.assertIs(self.transport.doWrite(), CONNECTION_DONE)
         self.assertEqual(self.socket.sent, b"last words")
 
@@ -173,13 +173,13 @@ class ReceivingTests(BulkCase):
         self.assertEqual([bytes(block.pieces[0]) for block in self.found], [b"".join(block.pieces) for block in sent])
 
     def test_wakes_for_what_is_worth_it(self) -> None:
-        """While a block comes the kernel wakes us for WAKE bytes or what is missing; behind it for any byte, so that
-        the end of a stream is not waited for (S23)."""
+        """While a block comes the kernel wakes us for WAKE_BYTES bytes or what is missing; behind it for any byte, so
+        that the end of a stream is not waited for (S23)."""
         stream = encode_block(7, blocks(BLOCK)[0])
         for start, end in pairwise((0, 200, 900_000, len(stream))):
             self.socket.inbox = stream[start:end]
             self.transport.doRead()
-        self.assertEqual(self.socket.wakes, [WAKE, len(stream) - 900_000, 1])
+        self.assertEqual(self.socket.wakes, [WAKE_BYTES, len(stream) - 900_000, 1])
 
     def test_stops_when_nobody_reads_on(self) -> None:
         """A reader that is behind gets no more than one receive."""

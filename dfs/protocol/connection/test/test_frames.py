@@ -95,7 +95,7 @@ class DecoderTests(SynchronousTestCase):
         decoder, at, rooms, found = open_decoder(), 0, [], []
         while at < len(data):
             count = 0
-            for room in decoder.room():
+            for room in decoder.receive_buffers():
                 part = data[at : at + len(room)]
                 room[: len(part)] = part
                 at, count = at + len(part), count + len(part)
