@@ -168,22 +168,28 @@ class _Field(Construct):  # type: ignore[misc]
                 stream.write(b"\x00" if value is None else b"\x01")
                 if value is not None:
                     _Field(kind)._build(value, stream, context, path)
-            case Text(limit) | Blob(limit) | Items(limit=limit):
-                if isinstance(self._kind, Text):
-                    value = _bytes(value, path)
-                _check(len(value) <= limit, f"{len(value)} is above the limit of {limit}", path)
-                Int16ub._build(len(value), stream, context, path)
-                if isinstance(self._kind, Items):
-                    for item in value:
-                        _Field(self._kind.kind)._build(item, stream, context, path)
-                else:
-                    stream.write(value)
+            case Text(limit):
+                data = _bytes(value, path)
+                _build_length(len(data), limit, stream, context, path)
+                stream.write(data)
+            case Blob(limit):
+                _build_length(len(value), limit, stream, context, path)
+                stream.write(value)
+            case Items(kind, limit):
+                _build_length(len(value), limit, stream, context, path)
+                for item in value:
+                    _Field(kind)._build(item, stream, context, path)
             case Layout(fields=fields):
                 for field in fields:
                     if field.since <= context.level:
                         _Field(field.kind)._build(getattr(value, field.name), stream, context, path)
                 context.late += [(field.since, value, field) for field in fields if field.since > context.level]
         return value
+
+
+def _build_length(length: int, limit: int, stream: BytesIO, context: Any, path: str) -> None:
+    _check(length <= limit, f"{length} is above the limit of {limit}", path)
+    Int16ub._build(length, stream, context, path)
 
 
 def _check(holds: bool, message: str, path: str) -> None:

@@ -213,10 +213,11 @@ def at_level(kind: Any, value: Any, level: int) -> Any:
         return tuple(at_level(kind.kind, each, level) for each in value)
     if not isinstance(kind, Layout):
         return value
-    return kind.cls(**{
+    values = {
         field.name: field.default if field.since > level else at_level(field.kind, getattr(value, field.name), level)
         for field in kind.fields
-    })  # fmt: skip
+    }
+    return kind.cls(**values)
 
 
 def _packed(fields: list[Field]) -> Iterator[Field]:

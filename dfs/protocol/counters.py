@@ -25,9 +25,14 @@ OTHER = "Other"
 """The name under which operations and errors are counted once their table is full."""
 
 FAULTS = (
-    errors.InternalError, errors.Unavailable, errors.DeadlinePassed, errors.DiskFailed, errors.ReplicaCorrupt,
-    errors.QuorumFailed, errors.NoSpace,
-)  # fmt: skip
+    errors.InternalError,
+    errors.Unavailable,
+    errors.DeadlinePassed,
+    errors.DiskFailed,
+    errors.ReplicaCorrupt,
+    errors.QuorumFailed,
+    errors.NoSpace,
+)
 
 
 class Durations:

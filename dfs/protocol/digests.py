@@ -94,7 +94,9 @@ class Comparison:
 
     def matches(self) -> bool:
         """Whether the parts are the committed bytes."""
-        kept, self._kept, found = self._kept, [], self._digest.digest()
+        kept = self._kept
+        self._kept = []
+        found = self._digest.digest()
         if self._fast_hash is None:
             return found == self._committed
         return found[:DIGEST_LENGTH] == self._fast_hash or has_hash(kept, self._committed)

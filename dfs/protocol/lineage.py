@@ -22,8 +22,11 @@ from dfs.protocol.tally import Tallies
 MAX_RUNS = 512
 """The tables keep so many.  A state that is older than all of them counts as forked."""
 
-EVIDENCE_RUNS, POSITION_RUNS = 64, 8
-"""How many a member's file keeps, and how many a position."""
+EVIDENCE_RUNS = 64
+"""How many runs a member's file keeps."""
+
+POSITION_RUNS = 8
+"""How many runs a position keeps."""
 
 
 class Order(enum.Enum):
@@ -128,10 +131,10 @@ class Parting:
 
 
 def parting(ours: Lineage, theirs: Lineage) -> Parting:
-    places = {run: at for at, run in enumerate(theirs.runs)}
+    positions = {run: at for at, run in enumerate(theirs.runs)}
     for at in reversed(range(len(ours.runs))):
-        if (run := ours.runs[at]) in places:
-            changes, time_ms = min(_end(ours, at), _end(theirs, places[run]))
+        if (run := ours.runs[at]) in positions:
+            changes, time_ms = min(_end(ours, at), _end(theirs, positions[run]))
             return Parting(changes, _wall_ms(run, time_ms), ours.runs[at : at + 2][-1].first_id)
     return Parting()
 

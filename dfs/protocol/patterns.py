@@ -50,7 +50,8 @@ class Pattern:
         groups: list[list[str | None]] = [[]]
         for token in _TOKEN.findall(text):
             if token != "*":
-                groups[-1].append(None if token == "?" else token[2] if token.startswith("${") else token)
+                literal = token[2] if token.startswith("${") else token
+                groups[-1].append(None if token == "?" else literal)
             elif groups[-1] or len(groups) == 1:
                 groups.append([])
         self._parts = parts = [*map(_Part, groups)]

@@ -59,9 +59,10 @@ class _Probe:
     """Stands for a reactor: takes the port and gives it back."""
 
     def listenTCP(self, port: int, factory: object, backlog: int, interface: str) -> None:
-        family, place = socket.AF_INET, (interface, port)  # type: tuple[int, Any]
+        family = socket.AF_INET
+        address: Any = (interface, port)
         if isIPv6Address(interface):
-            family, _, _, _, place = socket.getaddrinfo(interface, port, type=socket.SOCK_STREAM)[0]
+            family, _, _, _, address = socket.getaddrinfo(interface, port, type=socket.SOCK_STREAM)[0]
         with socket.socket(family, socket.SOCK_STREAM) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # as Twisted does: TIME_WAIT is no obstacle
-            probe.bind(place)  # and no more: nobody is to see a server here that is none yet
+            probe.bind(address)  # and no more: nobody is to see a server here that is none yet

@@ -21,7 +21,8 @@ BESIDE_MINIO = ".dfs"  # the folder for dfs on a drive of MinIO, which takes any
 DISK_FILE = "disk.json"
 """In each disk of `dfs serve`."""
 
-CHUNKS, METADATA = "chunks", "metadata"
+CHUNKS = "chunks"
+METADATA = "metadata"
 """The folders of such a disk's chunk server and member, if it has them."""
 
 

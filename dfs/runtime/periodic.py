@@ -127,7 +127,8 @@ class Ticker:
         self.late = max(0.0, self._clock.seconds() - self._began - self._set_for * self.interval)
         self._count()
         self.late = 0.0
-        self._loop.interval, self._loop.starttime = self._until_next(), self._clock.seconds()
+        self._loop.interval = self._until_next()
+        self._loop.starttime = self._clock.seconds()
 
     def _until_next(self) -> float:
         """Seconds to the end of the interval that the next call is for."""

@@ -87,27 +87,37 @@ class Loop:
         """Wait until there is work. Then serve the ready descriptors, the calls of threads, and the due timers."""
         timers = self.timers
         calls = self._calls
-        self._is_waiting = True  # set before the look at the calls, so that a later call wakes us
+
+        self._is_waiting = True  # set before the calls are checked, so that a later call wakes us
         began = monotonic()
-        wait = 0.0 if calls else timers[0][0] - began if timers else MAX_WAIT
+        if calls:
+            wait = 0.0
+        elif timers:
+            wait = timers[0][0] - began
+        else:
+            wait = MAX_WAIT
         events = self.poller.poll(min(max(0.0, wait), MAX_WAIT))
         if wait > 0.0:
             self.waited += monotonic() - began
         self._is_waiting = False
+
         try:
             for descriptor, event in events:
                 if (owner := self.owners.get(descriptor)) and (ready := owner._selectables.get(descriptor)):
                     self.current = owner
                     owner._doReadOrWrite(ready, descriptor, event)  # type: ignore[no-untyped-call]
+
             for _ in range(len(calls)):
                 reactor, function, arguments, keywords = calls.popleft()
                 if reactor.running:
                     self.current = reactor
                     function(*arguments, **keywords)
+
             now = monotonic()
             while timers and timers[0][0] < now:
                 time, _, timer, self.current = heappop(timers)
-                if timer.cancelled or timer.called or timer.time != time:
+                is_stale = timer.cancelled or timer.called or timer.time != time  # a moved timer has a newer entry
+                if is_stale:
                     continue
                 if timer.delayed_time:
                     timer.activate_delay()
@@ -117,6 +127,7 @@ class Loop:
                     timer.func(*timer.args, **timer.kw)
         except (Exception, SystemExit):  # noqa: BLE001 - as Twisted's own loop does; what is left runs in the next turn
             _log.failure("unexpected error in the reactor")
+
         if self._cancelled > FEW_CANCELLED + len(timers) // 2:
             self._drop_timers()
 

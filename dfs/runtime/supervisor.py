@@ -71,7 +71,8 @@ class Supervisor:
                 history.logged = ending.message
                 self._log(f"{server.name} {'stopped' if ending.is_final else 'is started again'}: {ending.message}")
             if not ending.is_final and now >= history.started + history.delay:
-                history.started, history.delay = now, min(MAX_DELAY, max(FIRST_DELAY, 2 * history.delay))
+                history.started = now
+                history.delay = min(MAX_DELAY, max(FIRST_DELAY, 2 * history.delay))
                 server.start()
 
 

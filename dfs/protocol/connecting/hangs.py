@@ -113,21 +113,27 @@ class HangDetector:
         if heard > wait.heard:
             wait.start_anew(heard)
             return
+
         infos = {each: info for each in connections if (info := each.tcp_info())}
         before = wait.acked
         wait.acked = {each: info.bytes_acked for each, info in infos.items()}
-        if sum(count - before.get(each, count) for each, count in wait.acked.items()) > MAX_IDLE_BYTES:
+        newly_acked = sum(count - before.get(each, count) for each, count in wait.acked.items())
+        if newly_acked > MAX_IDLE_BYTES:  # Hello may be queued behind that data
             return
         if not self._can_dial(address):
             return
+
         wait.quiet += TICK
+        # The disks of a machine mostly hang together.
         is_suspect = any(since > heard and _host(other) == _host(server) for other, since in self._hanging.items())
         if wait.quiet < GREET_AFTER and not is_suspect:
             return
+
         wait.greeted_at = wait.greeted_at or wait.quiet
         allowed = self._paths.silence(address) * (SUSPECT_TIMEOUT_SHARE if is_suspect else 1)
         round_trip = max((info.rtt / 1e6 for info in infos.values()), default=0.0)
-        if wait.quiet >= wait.greeted_at + allowed + 4 * round_trip:
+        is_hanging = wait.quiet >= wait.greeted_at + allowed + 4 * round_trip
+        if is_hanging:
             self._hanging.setdefault(server, self._clock.seconds())
             del self._waits[server]
             self._paths.unanswered(address)

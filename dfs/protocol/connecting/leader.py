@@ -154,9 +154,13 @@ class Attempts:
         self._errors[address] = error
         self._route.leave(address)
         is_silent = isinstance(error, DeadlinePassed | NoRoute)
-        (self._heard.discard if is_silent else self._heard.add)(address)
+        if is_silent:
+            self._heard.discard(address)
+        else:
+            self._heard.add(address)
         if isinstance(error, DeadlinePassed):
             self._silent[address] = self._silent.get(address, 0) + 1
+
         if isinstance(error, PermissionDenied):  # a member that is not sure names the leader instead
             raise error
         if isinstance(error, NotLeader) and error.leader:
@@ -377,6 +381,7 @@ class LeaderCaller:
                     if not anyone:
                         self._answered(request, answer, connection, address)
                     return answer
+
             delay = 0.0 if at_once else full_jitter(self._runtime.random, FIRST_DELAY, MAX_DELAY)(next(pauses))
             if self._unled_since is not None:
                 delay = while_starting(delay, seconds() - self._unled_since)
@@ -401,7 +406,11 @@ class LeaderCaller:
             for member in answer.members:
                 if member.name == answer.leader and member.address and not self._route.leader:
                     self._route.follow(address if member.name == answer.node else member.address)
-        if isinstance(request, GetStatus) or (isinstance(request, GetMembers | GetLineage) and not request.of_leader):
+
+        is_for_any_member = isinstance(request, GetStatus) or (
+            isinstance(request, GetMembers | GetLineage) and not request.of_leader
+        )
+        if is_for_any_member:
             return
         self._route.follow(address)
         self._unled_since = None

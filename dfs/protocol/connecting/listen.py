@@ -107,8 +107,11 @@ class ServerFactory(Factory):
         self._refused += 1
         now = self._runtime.reactor.seconds()
         if not self._stopped and now - self._logged_at >= _LOG_INTERVAL:
-            _log.warn("{refused} connections were refused: the limit of {limit} is reached", refused=self._refused,
-                      limit=len(self.connections))  # fmt: skip
+            _log.warn(
+                "{refused} connections were refused: the limit of {limit} is reached",
+                refused=self._refused,
+                limit=len(self.connections),
+            )
             self._refused = 0
             self._logged_at = now
 

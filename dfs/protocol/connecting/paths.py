@@ -30,12 +30,12 @@ from dfs.runtime.tcp import TcpInfo
 
 TICK = 0.25
 NEAR_ROUND_TRIP = 0.005  # seconds of a round trip that make no difference
-SLOW_RATE = 4 << 20
+SLOW_RATE = 4 << 20  # bytes a second
 SLOW_RATIO = 10
-# windows until SLOW_RATIO is enough; the first needs DOUBT_WINDOWS times as much, since TCP shares a full link unfairly
 DOUBT_WINDOWS = 4
+"""Windows until SLOW_RATIO is enough.  The first needs so many times as much, since TCP shares a full link unfairly."""
 MAX_SILENCE = 2.0  # and four round trips; it doubles with each cut, so that a link with dropouts is endured
-REDIAL_AFTER = 10.0
+REDIAL_AFTER = 10.0  # seconds until a server that was never reached is tried again
 MAX_IDLE_BYTES = 1024  # bytes in a tick that pings and short answers may account for
 
 
@@ -166,9 +166,9 @@ class Paths:
             if self.probes.loses_large(address):
                 self.probes.start(address)
                 found.append(BadPath(path.name, 0))
-            elif (
-                path.rate.is_far_slower_than(path.faster) and self._clock.seconds() - path.found_slow < REMEMBER_SECONDS
-            ):
+                continue
+            was_found_lately = self._clock.seconds() - path.found_slow < REMEMBER_SECONDS
+            if was_found_lately and path.rate.is_far_slower_than(path.faster):
                 found.append(BadPath(path.name, math.ceil(path.rate.value)))
         return tuple(found[:MAX_NODES])
 
@@ -177,7 +177,8 @@ class Paths:
     def wanted(self, address: str, name: str) -> None:
         """Record that a connection to ``address`` was requested."""
         path = self._get(address)
-        path.name, path.used = name, self._clock.seconds()
+        path.name = name
+        path.used = self._clock.seconds()
         self._paths[address] = path
         if len(self._paths) > MAX_CHUNK_SERVERS:
             del self._paths[min(self._paths, key=lambda each: self._paths[each].used)]
@@ -186,7 +187,12 @@ class Paths:
         """TCP and Hello took so long."""
         path = self._get(address)
         info = connection.tcp_info()
-        measured = 0.0 if connection.is_local else info.min_rtt / 1e6 if info else seconds / 2
+        if connection.is_local:
+            measured = 0.0
+        elif info:
+            measured = info.min_rtt / 1e6
+        else:
+            measured = seconds / 2  # TCP and Hello take one round trip each
         path.round_trip = min(path.round_trip, measured)
 
     def unanswered(self, address: str) -> None:
@@ -198,7 +204,8 @@ class Paths:
         path = self._get(address)
         path.is_silent = False
         if was_dropout:
-            path.silence, path.cut_at = 2 * self.silence(address), self._clock.seconds()
+            path.silence = 2 * self.silence(address)
+            path.cut_at = self._clock.seconds()
 
     def watch(self, address: str, connection: IConnection) -> None:
         """The connection is in use from now on."""
@@ -263,6 +270,8 @@ class Paths:
                 connection.ping()
         if any(each.owed * TICK >= path.silence + 4 * each.info.rtt / 1e6 for each in path.samples.values()):
             message = f"nothing has reached {path.name or address} for {path.silence:g} s"
-            path.is_silent, path.cut_at, path.silence = True, path.used, 2 * path.silence
+            path.is_silent = True
+            path.cut_at = path.used
+            path.silence *= 2
             self._cut(address, message)
             self.probes.start(address)

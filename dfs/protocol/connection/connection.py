@@ -173,22 +173,36 @@ class Connection(Protocol):
         user, key = ("", 0) if claim is None or self._dialer else (claim.user, claim.key)
         if established.ciphers is not None:
             self._port.cipher, self._decoder.cipher = established.ciphers
+
         self.peer = PeerInfo(
-            role, theirs.name, theirs.purpose, theirs.incarnation, established.trusted, self._address(),
-            b"" if established.founding == UNKNOWN else established.founding,
-            user, key, claim, established.level, established.ciphers is not None, established.token,
-        )  # fmt: skip
+            role=role,
+            name=theirs.name,
+            purpose=theirs.purpose,
+            incarnation=theirs.incarnation,
+            trusted=established.trusted,
+            address=self._address(),
+            founding=b"" if established.founding == UNKNOWN else established.founding,
+            user=user,
+            key=key,
+            claim=claim,
+            level=established.level,
+            sealed=established.ciphers is not None,
+            token=established.token,
+        )
         self.cluster = b"" if theirs.cluster == UNKNOWN else theirs.cluster
         self.cluster_time_ms = theirs.cluster_time_ms
+
         bulk = theirs.purpose is Purpose.BULK
         self._slot = self._new_slot(bulk)
-        self._decoder.blocks, self._decoder.wanted = bulk, self._slot.wants
+        self._decoder.blocks = bulk
+        self._decoder.wanted = self._slot.wants
         self._decoder.limit = MAX_BODY if established.trusted or self._dialer else MAX_STRANGER_BODY
         self._asked.limit = MAX_BODY if established.trusted or not self._dialer else MAX_STRANGER_BODY
         self._served.level = self.peer.level
         self._port.configure(BULK_BUFFER if bulk else CONTROL_BUFFER, gathers=theirs.purpose is Purpose.CONTROL)
         if bulk:
             self._port.take_over(self._decoder, self._pump)
+
         self._keep_alive.start(closes_idle=bulk and not self._dialer)
         if self._service is not None:
             self._service.connected(self)
@@ -229,9 +243,12 @@ class Connection(Protocol):
 
     def _request_came(self, frame: Frame) -> None:
         request_id = frame.request
-        if request_id % 2 == (1 if self._dialer else 0) or request_id <= self._slot.theirs:
+        is_one_of_ours = request_id % 2 == (1 if self._dialer else 0)  # the dialer's ids are odd
+        if is_one_of_ours or request_id <= self._slot.theirs:
             raise BadRequest(f"request id {request_id} after {self._slot.theirs}")
-        self._slot.theirs, self._served.more_came = request_id, self._decoder.unread > 0
+        self._slot.theirs = request_id
+        self._served.more_came = self._decoder.unread > 0
+
         try:
             timeout, request = decode_request(frame.code, frame.body)
             role = self.peer.role if self.peer.trusted else Role.CLIENT
@@ -244,6 +261,7 @@ class Connection(Protocol):
         except DFSError as error:
             self._port.write(encode_failure(request_id, error, self.peer.level))
             return
+
         if isinstance(request, PutChunk | PutChunks):
             self._slot.put_came(self, self._service, request_id, request, timeout)
         elif isinstance(request, GetChunk | GetChunks):

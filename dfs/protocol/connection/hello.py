@@ -219,7 +219,11 @@ class Handshake:
         secret_of: Callable[[Claim, bytes], bytes] = no_logins,
     ) -> None:
         key = identity.key
-        self._keys = key if isinstance(key, KeyRing) else KeyRing(key) if key else None
+        self._keys: KeyRing | None = None
+        if isinstance(key, KeyRing):
+            self._keys = key
+        elif key:
+            self._keys = KeyRing(key)
         self._credential = identity.credential
         self._level = identity.level
         self._secret_of = secret_of
@@ -227,7 +231,8 @@ class Handshake:
         self._ephemeral = entropy[NONCE_LENGTH:]
         self._noise: HandshakeState | None = None
         self._ciphers: tuple[CipherState, CipherState] | None = None
-        self._terms, self._token = Terms(), b""  # theirs
+        self._terms = Terms()  # the peer's
+        self._token = b""  # the peer's
         self.loopback = ""
         self.is_too_old = False
         self.claim: Claim | None = None
@@ -318,7 +323,8 @@ class Handshake:
         return encode_frame(FrameType.WELCOME, 0, 0, welcome)
 
     def _secret(self, claim: Claim) -> bytes:
-        if claim.kind not in ((ClaimKind.NODE,) if self._theirs.keyed else _CLIENTS_PROVE.get(self._mine.role, ())):
+        accepted = (ClaimKind.NODE,) if self._theirs.keyed else _CLIENTS_PROVE.get(self._mine.role, ())
+        if claim.kind not in accepted:
             raise WrongCluster(
                 f"{self._mine.name} is a {self._mine.role.name} server and does not accept a {claim.kind.name} login",
                 hint="check the address of each node",
@@ -378,7 +384,8 @@ class Handshake:
         """Refuse a server below the floor.  Commands with the cluster key dial in the role META, but not for Raft."""
         theirs = self._theirs
         level = self._terms.level
-        if level < OLDEST_LEVEL and (self._dialer or theirs.role is Role.CHUNK or theirs.purpose in _OF_RAFT):
+        is_server = self._dialer or theirs.role is Role.CHUNK or theirs.purpose in _OF_RAFT
+        if is_server and level < OLDEST_LEVEL:
             self.is_too_old = True
             release = RELEASE_OF_LEVEL.get(level, f"of level {level}")
             oldest = RELEASE_OF_LEVEL[OLDEST_LEVEL]

@@ -79,7 +79,9 @@ def with_evidence(forks: tuple[Fork, ...], served: Lineage, witness: Fork) -> tu
 
 def with_fork(forks: tuple[Fork, ...], new: Fork) -> tuple[Fork, ...]:
     """The oldest one that was given up makes room.  If all are open, the new one is left out."""
-    oldest = next((fork for fork in forks if fork.is_given_up), None) if len(forks) == MAX_FORKS else None
+    oldest = None
+    if len(forks) == MAX_FORKS:
+        oldest = next((fork for fork in forks if fork.is_given_up), None)
     return (*(fork for fork in forks if fork is not oldest), new)[:MAX_FORKS]
 
 

@@ -40,7 +40,9 @@ class NotifyTarget:
     def kind(self) -> str:
         if self.name:
             return "events"
-        return "command" if self.is_command else "heartbeat" if self.is_heartbeat else "webhook"
+        if self.is_command:
+            return "command"
+        return "heartbeat" if self.is_heartbeat else "webhook"
 
 
 @record

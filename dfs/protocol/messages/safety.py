@@ -101,7 +101,9 @@ class DiskLabel:
 
 def drive_of(label: DiskLabel | None, disk: DiskInfo | None) -> str:
     """What the servers of one machine that fail together have in common.  It is "" if nothing is known."""
-    return label.drive if label and label.drive else str(disk.device) if disk else ""
+    if label and label.drive:
+        return label.drive
+    return str(disk.device) if disk else ""
 
 
 @record

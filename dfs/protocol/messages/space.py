@@ -118,9 +118,13 @@ class SpaceUse:
     def holders(self) -> str:
         """Such as "files 1.2 GiB, trash 80.0 MiB", the largest first."""
         sizes = {
-            "files": self.files, "trash": self.trash, "versions": self.versions, "snapshots": self.snapshots,
-            "unfinished uploads": self.uploads, "other programs": self.other,
-        }  # fmt: skip
+            "files": self.files,
+            "trash": self.trash,
+            "versions": self.versions,
+            "snapshots": self.snapshots,
+            "unfinished uploads": self.uploads,
+            "other programs": self.other,
+        }
         names = sorted((name for name, size in sizes.items() if size or name == "files"), key=lambda name: -sizes[name])
         return ", ".join(f"{name} {format_size(sizes[name])}" for name in names)
 

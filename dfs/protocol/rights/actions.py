@@ -95,7 +95,11 @@ def matching(pattern: str) -> int | None:
 
 def one_action(name: str) -> int:
     """All that a request of this action needs.  The ``s3:`` may be left out.  Raises BadRequest."""
-    word = name.lower() if ":" in name else HISTORY.lower() if name.lower() == "gethistory" else f"s3:{name.lower()}"
+    word = name.lower()
+    if word == "gethistory":
+        word = HISTORY.lower()
+    elif ":" not in word:
+        word = f"s3:{word}"
     if not (actions := _BY_NAME.get(word)):
         raise BadRequest(f"{name[:100]!r} is not an action that dfs judges", "name one such as s3:GetObject")
     return actions | _ALSO_NEEDED.get(actions, 0)

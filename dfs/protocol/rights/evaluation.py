@@ -81,6 +81,8 @@ class _Rule:
             if self.prefixes is not None:
                 return name.startswith(self.prefixes)
             return any(each.matches(name) for each in self.patterns) != self.statement.is_negated
+
+        # An Allow gives all below a prefix only if it covers it, whereas a Deny refuses that if it touches any of it.
         wants_all = (scope is _Scope.ALL_BELOW) != self.denies
         if self.statement.is_negated:
             return not any(each.touches(name) if wants_all else each.covers(name) for each in self.patterns)
@@ -193,7 +195,8 @@ class Principal:
             if len(self._settled) >= MAX_SETTLED:
                 self._settled.clear()
             settled = Principal(self.user, [each.settled(values) for each in self.layers], self.unique_name)
-            self._settled[outcome], settled._origin = settled, self
+            settled._origin = self
+            self._settled[outcome] = settled
         return self._settled[outcome]
 
     @property
@@ -223,28 +226,36 @@ class Principal:
         """Whether one of these actions is allowed."""
         if self.admin:
             return True
-        if listings := actions & (LISTINGS | _LISTEN if isinstance(subject, Listing) else LISTINGS):
+
+        listings = actions & (LISTINGS | _LISTEN if isinstance(subject, Listing) else LISTINGS)
+        if listings:
             prefix = name_of(subject)
             visible = self.listing(listings, subject if isinstance(subject, Listing) else Listing(prefix))
-            is_part = isinstance(subject, Listing | Below)
-            has = visible.has_some if is_part else visible.has_all if isinstance(subject, Throughout) else visible.has
-            if has(prefix):
+            if isinstance(subject, Listing | Below):
+                is_shown = visible.has_some(prefix)
+            elif isinstance(subject, Throughout):
+                is_shown = visible.has_all(prefix)
+            else:
+                is_shown = visible.has(prefix)
+            if is_shown:
                 return True
             actions -= listings
+
         if isinstance(subject, str):
             return bool(self._held(subject, _Scope.ITSELF, _UNKNOWN_TAGS) & actions)
         if isinstance(subject, Tagged):
             return bool(self._held(subject.name, _Scope.ITSELF, _tag_values(subject)) & actions)
-        places = {subject.prefix}
+
+        prefixes = {subject.prefix}
         scope = _Scope.ALL_BELOW
-        if isinstance(subject, Below):
+        if isinstance(subject, Below):  # one name is enough, so each longer prefix that a statement has is tried too
             beginnings = (each.beginning for rule in self._rules(actions) for each in rule.patterns)
-            places = places | {each for each in beginnings if each.startswith(subject.prefix)}
+            prefixes |= {each for each in beginnings if each.startswith(subject.prefix)}
             scope = _Scope.SOME_BELOW
         return any(
-            self._held(place, scope, _UNKNOWN_TAGS) & actions & ON_OBJECTS
-            or self._held(place, _Scope.ITSELF, _NO_TAGS) & actions & ~ON_OBJECTS
-            for place in places
+            self._held(prefix, scope, _UNKNOWN_TAGS) & actions & ON_OBJECTS
+            or self._held(prefix, _Scope.ITSELF, _NO_TAGS) & actions & ~ON_OBJECTS
+            for prefix in prefixes
         )
 
     def may(self, rights: int, name: str) -> bool:
@@ -265,16 +276,22 @@ class Principal:
         return self.denies(actions & ON_OBJECTS, name, values)
 
     def _held(self, name: str, scope: _Scope, values: Values, with_public: bool = True) -> int:
+        """The actions that are allowed on a name: by all layers or else by its bucket, and denied by no layer."""
         outcomes = [layer.evaluate(name, scope, values) for layer in self.layers]
-        held = ALL_ACTIONS
         denied = 0
-        for _, actions in outcomes:
-            denied |= actions
-        for actions, _ in outcomes:
-            held &= actions | (PAST if actions & ~denied & _USUAL == _USUAL else 0)
-        if self._public and with_public and (public := self._public.get(folder := top_folder(name))):
-            given, withheld = public.evaluate(name, scope, values)
-            held |= given & ~withheld & (_LIST if name == folder else ALL_ACTIONS)  # never the bucket's marker
+        for _, denied_here in outcomes:
+            denied |= denied_here
+
+        held = ALL_ACTIONS
+        for allowed, _ in outcomes:
+            has_usual = allowed & ~denied & _USUAL == _USUAL
+            held &= allowed | (PAST if has_usual else 0)
+
+        if self._public and with_public:
+            folder = top_folder(name)
+            if public := self._public.get(folder):
+                given, withheld = public.evaluate(name, scope, values)
+                held |= given & ~withheld & (_LIST if name == folder else ALL_ACTIONS)  # never the bucket's marker
         return held & ~denied
 
     def _rules(self, actions: int) -> list[_Rule]:
@@ -288,82 +305,120 @@ class Principal:
             return Visible()
         if folder := top_folder(asked.prefix):
             is_denied = self.denials & actions and self.denies(actions, folder, _listing_values(asked))
-            return Visible((), ()) if is_denied and not actions & _LISTEN else self._in_folder(actions, asked)
+            if is_denied and not actions & _LISTEN:  # a reader of the feed gives no prefix, so it is only cut down
+                return Visible((), ())
+            return self._in_folder(actions, asked)
         if actions not in self._across:
             self._across[actions] = self._across_folders(actions)
         return self._across[actions]
 
     def _in_folder(self, actions: int, asked: Listing) -> Visible:
+        """The names that a listing within one top folder shows."""
+        folder = top_folder(asked.prefix)
+
         def is_allowed(listing: Listing, with_public: bool = False) -> bool:
             values = _listing_values(listing)
-            held = self._held(folder, _Scope.ITSELF, values, with_public)
-            return bool(held & actions) and not (self.denials & actions and self.denies(actions, folder, values))
+            if not self._held(folder, _Scope.ITSELF, values, with_public) & actions:
+                return False
+            is_denied = self.denials & actions and self.denies(actions, folder, values)
+            return not is_denied
 
-        folder = top_folder(asked.prefix)
         public = self._public[folder].active if folder in self._public else []
         rules = [rule for rule in (*self._rules(actions), *public) if rule.actions & actions and rule.names(folder)]
         hidden = tuple(folder + each for rule in rules if rule.denies for each in listed_prefixes(rule.rest) if each)
         if is_allowed(asked, with_public=True):
             return Visible((asked.prefix,), hidden)
+
+        # Cut it down to the listings that are allowed.  Only the values of conditions can name their prefixes.
         values = {value for rule in rules for test in rule.tests for value in test.condition.values}
         starts = {folder, *(folder + Pattern(value).beginning for value in values)}
-        near = sorted(each for each in starts if overlap(each, asked.prefix))
-        return Visible(tuple(each for each in near if is_allowed(Listing(each))), hidden)
+        candidates = sorted(each for each in starts if overlap(each, asked.prefix))
+        shown = tuple(each for each in candidates if is_allowed(Listing(each)))
+        return Visible(shown, hidden)
 
     def _across_folders(self, actions: int) -> Visible:
-        """The top folders that statements name, and those that they cover by a prefix.  Other patterns show none."""
+        """The names that a listing of all top folders shows.
+
+        These are the top folders that statements name, and those that they cover by a prefix.  Other patterns show
+        none.
+        """
+        rules = self._rules(actions)
+        wide_denials = [rule for rule in rules if rule.denies and _spans_folders(rule)]
+        # These cannot be written as hidden prefixes, so nothing that they touch counts as covered.
+        inexact = [rule for rule in wide_denials if rule.tests or rule.prefixes is None]
 
         def is_covered(prefix: str) -> bool:
             held = ALL_ACTIONS
             for layer in self.layers:
-                held &= layer.evaluate(prefix, _Scope.ALL_BELOW, _ROOT)[0]
+                allowed, _ = layer.evaluate(prefix, _Scope.ALL_BELOW, _ROOT)
+                held &= allowed
             return bool(held & actions) and not any(rule.names(prefix, _Scope.ALL_BELOW) for rule in inexact)
 
-        rules = self._rules(actions)
-        wide = [rule for rule in rules if rule.denies and _spans_folders(rule)]
-        inexact = [rule for rule in wide if rule.tests or rule.prefixes is None]
         beginnings = {"", *(each.beginning for rule in rules for each in rule.patterns)}
         covered = tuple(each for each in beginnings if not top_folder(each) and is_covered(each))
-        hidden = [each for rule in wide if rule not in inexact for each in rule.prefixes or () if not top_folder(each)]
-        shown = [*covered]
-        for folder in {*map(top_folder, beginnings)} - {""}:
+        shown = list(covered)
+        hidden: list[str] = []
+        for rule in wide_denials:
+            if rule not in inexact:
+                hidden += [each for each in rule.prefixes or () if not top_folder(each)]
+
+        named_folders = set(map(top_folder, beginnings)) - {""}
+        for folder in named_folders:
             within = self._in_folder(actions, Listing(folder))
             shown += within.shown
-            hidden += [folder] if folder.startswith(covered) and folder not in within.shown else within.hidden
+            if folder.startswith(covered) and folder not in within.shown:
+                hidden.append(folder)  # a wider prefix would show it
+            else:
+                hidden += within.hidden
         return Visible(tuple(sorted(shown)), tuple(sorted(hidden)))
 
     # ---- reasons
 
     def reason(self, actions: int, subject: Named) -> str:
-        """The statements that decide whether one of these actions is allowed."""
-        name = name_of(subject)
-        scope = _Scope.ITSELF
-        values = _UNKNOWN_TAGS
-        if actions & LISTINGS and top_folder(name):
-            name, values = top_folder(name), _listing_values(subject if isinstance(subject, Listing) else Listing(name))
-        elif isinstance(subject, Tagged):
-            values = _tag_values(subject)
-        elif not isinstance(subject, str) and actions & (ON_OBJECTS | LISTINGS):
-            scope = _Scope.ALL_BELOW
+        """Explain to a user which statements decide whether one of these actions is allowed."""
+        name, scope, values = _as_evaluated(actions, subject)
 
-        def find(layer: Rules, denies: bool) -> str:
+        def applying(layer: Rules, denies: bool) -> str:
+            """The layer's first Deny or Allow that applies, or ""."""
             rules = (rule for rule in layer.active if rule.denies == denies and rule.actions & actions)
             return next((str(rule) for rule in rules if rule.applies(name, scope, values)), "")
 
-        def lack(layer: Rules) -> str:
+        def unmet(layer: Rules) -> str:
+            """The layer's first Allow that has this name among its resources, as a failed condition; or ""."""
             rules = (rule for rule in layer.all if not rule.denies and rule.actions & actions)
             return next((f"the condition is not met in {rule}" for rule in rules if rule.names(name, scope)), "")
 
-        if denial := next(filter(None, (find(layer, True) for layer in self.layers)), ""):
-            return denial
-        if all(found := [find(layer, False) for layer in self.layers]):
-            return "; and ".join(found)
-        if (public := self._public.get(top_folder(name))) and (told := find(public, False) or lack(public)):
-            return find(public, True) or told
-        if self.allows(actions, subject):
+        for layer in self.layers:
+            if denial := applying(layer, denies=True):
+                return denial
+
+        allowances = [applying(layer, denies=False) for layer in self.layers]
+        if all(allowances):
+            return "; and ".join(allowances)
+
+        if public := self._public.get(top_folder(name)):
+            of_bucket = applying(public, denies=False) or unmet(public)
+            if of_bucket:
+                return applying(public, denies=True) or of_bucket
+
+        if self.allows(actions, subject):  # though no statement says so
             return _CUT_DOWN if actions & LISTINGS else "GetObject, PutObject and DeleteObject together give it"
-        layer = self.layers[found.index("")]
-        return lack(layer) or f"no statement of {layer.layer.name} allows it"
+
+        lacking = self.layers[allowances.index("")]
+        return unmet(lacking) or f"no statement of {lacking.layer.name} allows it"
+
+
+def _as_evaluated(actions: int, subject: Named) -> tuple[str, _Scope, Values]:
+    """The name, the scope and the values of conditions against which statements are matched for this subject."""
+    name = name_of(subject)
+    if actions & LISTINGS and top_folder(name):
+        listing = subject if isinstance(subject, Listing) else Listing(name)
+        return top_folder(name), _Scope.ITSELF, _listing_values(listing)
+    if isinstance(subject, Tagged):
+        return name, _Scope.ITSELF, _tag_values(subject)
+    if not isinstance(subject, str) and actions & (ON_OBJECTS | LISTINGS):
+        return name, _Scope.ALL_BELOW, _UNKNOWN_TAGS
+    return name, _Scope.ITSELF, _UNKNOWN_TAGS
 
 
 def _spans_folders(rule: _Rule) -> bool:

@@ -96,11 +96,15 @@ def of_rules(user: User) -> Iterator[Statement]:
 def of_policy(policy: NamedPolicy, label: str = "") -> Iterator[Statement]:
     """A policy that was made of rules has neither a text nor an origin, and means what those rules mean."""
     for each in policy.statements:
-        place = ", ".join(filter(None, (label, each.label)))
-        yield Statement(each.denies, each.actions, each.patterns, each.is_negated, each.conditions, place)
-    for denies, permits in () if policy.statements else ((False, policy.allowed), (True, policy.denied)):
+        full_label = ", ".join(filter(None, (label, each.label)))
+        yield Statement(each.denies, each.actions, each.patterns, each.is_negated, each.conditions, full_label)
+    if policy.statements:  # its permits are only for older clients
+        return
+
+    is_made_of_rules = not (policy.text or policy.origin)
+    for denies, permits in ((False, policy.allowed), (True, policy.denied)):
         for permit in permits:
-            rights = 0 if denies or policy.text or policy.origin else _RIGHTS_OF.get(permit.actions, 0)
+            rights = _RIGHTS_OF.get(permit.actions, 0) if is_made_of_rules and not denies else 0
             actions = rule_actions(rights) if rights else completed(permit.actions)
             pattern = OWN_NAME.join(map(escaped, permit.prefix.split(OWN_NAME)))
             yield from _by_prefix(denies, actions, pattern, label, bool(rights))
@@ -128,6 +132,7 @@ def as_permits(statements: Iterable[Statement]) -> tuple[tuple[Permit, ...], tup
             is_exact = False
             permits = [Permit(prefix, each.actions * each.denies) for prefix in beginnings]
         found[each.denies].extend(permits)
+
     whole = [*map(joined, found)]
     is_exact &= all(completed(each.actions & STORED_ACTIONS) == each.actions for side in whole for each in side)
     allowed, denied = (joined(Permit(each.prefix, each.actions & STORED_ACTIONS) for each in side) for side in whole)
@@ -135,28 +140,42 @@ def as_permits(statements: Iterable[Statement]) -> tuple[tuple[Permit, ...], tup
 
 
 def _same_permits(statement: Statement) -> list[Permit] | None:
+    """The permits that mean exactly what the statement does, or None if permits cannot express it."""
     texts = (*statement.patterns, *(value for each in statement.conditions for value in each.values))
     if statement.is_negated or any(escaped(OWN_NAME) in text for text in texts):
         return None
-    patterns = [*map(Pattern, statement.patterns)]
-    permits = []
-    covered = tuple(each.beginning for each in patterns if each.is_prefix)
-    for pattern in patterns:
-        prefix = pattern.beginning
-        folder = top_folder(pattern.beginning)
-        if pattern.is_prefix:
-            permits.append(Permit(prefix, statement.actions & (-1 if folder in ("", prefix) else ON_OBJECTS)))
-        elif pattern.is_literal and prefix == folder:
-            permits.append(Permit(prefix, statement.actions & ~ON_OBJECTS))
-        elif not prefix.startswith(covered) and (statement.actions & ON_OBJECTS or not folder):
-            return None
-    if not statement.conditions:
+    permits = _permits_for_patterns(statement)
+    if permits is None or not statement.conditions:
         return permits
+
+    # The only condition that a permit can express is the prefix of a listing.
     starts = listed_prefixes(statement)
     buckets = [each for each in permits if each.actions & LISTINGS]
-    if not starts or not all(each.prefix.endswith("/") for each in buckets) or (statement.denies and "" in starts):
+    are_whole_names = all(each.prefix.endswith("/") for each in buckets)
+    denies_empty_prefix = statement.denies and "" in starts
+    if not starts or not are_whole_names or denies_empty_prefix:
         return None
     return [Permit(each.prefix + start, completed(each.actions & LISTINGS)) for each in buckets for start in starts]
+
+
+def _permits_for_patterns(statement: Statement) -> list[Permit] | None:
+    """The permits for a statement's resources, whatever its conditions.  None if a pattern needs more than a prefix."""
+    patterns = [*map(Pattern, statement.patterns)]
+    covered = tuple(each.beginning for each in patterns if each.is_prefix)
+    permits = []
+    for pattern in patterns:
+        prefix = pattern.beginning
+        folder = top_folder(prefix)
+        if pattern.is_prefix:
+            includes_bucket = folder in ("", prefix)
+            permits.append(Permit(prefix, statement.actions if includes_bucket else statement.actions & ON_OBJECTS))
+        elif pattern.is_literal and prefix == folder:  # the bucket itself
+            permits.append(Permit(prefix, statement.actions & ~ON_OBJECTS))
+        else:
+            has_effect = statement.actions & ON_OBJECTS or not folder
+            if has_effect and not prefix.startswith(covered):
+                return None
+    return permits
 
 
 def listed_prefixes(statement: Statement) -> list[str]:

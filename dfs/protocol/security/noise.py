@@ -49,7 +49,9 @@ class CipherState:
         self._begin(key, 0)
 
     def _begin(self, key: bytes, first: int) -> None:
-        self._key, self._aead, self._end = key, AESGCM(key), first + REKEY_AFTER
+        self._key = key
+        self._aead = AESGCM(key)
+        self._end = first + REKEY_AFTER
         assert self._end <= LAST_NONCE
         self._nonces = map(_NONCE.pack, range(first, self._end))
 
@@ -120,7 +122,8 @@ class HandshakeState:
 
     def read_message(self, message: bytes) -> bytes:
         """Process the peer's handshake message, and return its payload.  Raises NotAuthentic."""
-        self._remote, ciphertext = message[:DH_LENGTH], message[DH_LENGTH:]
+        self._remote = message[:DH_LENGTH]
+        ciphertext = message[DH_LENGTH:]
         self._mix_ephemeral(self._remote, is_second=self._initiator)
         payload = CipherState(self._key).decrypt(ciphertext, self.hash)
         self._mix_hash(ciphertext)
