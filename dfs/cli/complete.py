@@ -43,8 +43,10 @@ def question(before: Sequence[str], typed: str) -> Question:
     parser = Parser(add_help=True, parents=[common()])
     command = ""
     value_of = None
+
+    # Follow the words so far, to find the command and whether a flag still waits for its value.
     for word in before:
-        if value_of is not None:
+        if value_of is not None:  # this word is the value of a flag
             value_of = None
         elif word.startswith("-"):
             action = parser._option_string_actions.get(word)
@@ -61,7 +63,8 @@ def question(before: Sequence[str], typed: str) -> Question:
             else:
                 commands = found
     if value_of is not None:
-        return Question([*(value_of.choices or ())], command in REMOTE and value_of.option_strings[-1] in REMOTE_FLAGS)
+        is_remote = command in REMOTE and value_of.option_strings[-1] in REMOTE_FLAGS
+        return Question([*(value_of.choices or ())], is_remote)
     if typed.startswith("-"):
         return Question([flag for flag in parser._option_string_actions if flag.startswith("--")])
     if commands:

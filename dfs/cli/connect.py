@@ -180,8 +180,10 @@ def meta_addresses(
     from dfs.client import logins
 
     named = [str(address) for address in settings[meta]] or logins.addresses_of(logins.given(login))
-    if named and not (options.dir and flag(options, meta) is None):
+    is_only_dir_given = options.dir and flag(options, meta) is None  # then --dir goes before the environment
+    if named and not is_only_dir_given:
         return named
+
     folder = cluster_folder(options)
     if options.dir and is_served_disk(folder):
         return disk_addresses(folder)
@@ -197,10 +199,12 @@ def meta_addresses(
             f"host:port[,...] or set DFS_META (looked in {folder})",
             2,
         )
+
     addresses = local_cluster.meta_addresses(folder, document)
     if not options.needs_cluster:
         return addresses
-    if all(local_cluster.is_free(int(each.rpartition(":")[2])) for each in addresses) and not is_starting(folder):
+    is_nobody_listening = all(local_cluster.is_free(int(each.rpartition(":")[2])) for each in addresses)
+    if is_nobody_listening and not is_starting(folder):
         where = [] if folder == os.path.abspath(local_cluster.DEFAULT_FOLDER) else ["--dir", folder]
         start = shlex.join(["dfs", "cluster", "up", *where])
         raise CommandFailed(f"the cluster in {folder} is stopped", f"start it with `{start}`", 5)

@@ -130,7 +130,10 @@ def from_environment(environment: Mapping[str, str], of_minio: Mapping[str, str]
             raise UsageError(f"DFS_BUCKETS: {word!r} is not NAME or NAME:public", BUCKET_NAMES)
         buckets[name] = name != word
     new_buckets = {} if buckets else minio.default_buckets(of_minio.get(minio.BUCKETS, ""))
-    names += ["DFS_BUCKETS"] if buckets else [minio.BUCKETS] if new_buckets else []
+    if buckets:
+        names.append("DFS_BUCKETS")
+    elif new_buckets:
+        names.append(minio.BUCKETS)
     cors = OPEN_CORS if of_minio.get(minio.ORIGINS, "") in ("", "*") else ()
     webhooks, variables = minio.webhooks(of_minio)
     return FirstKey(keys, buckets, new_buckets, cors, (*names, *variables), tuple(webhooks), padded)
@@ -150,7 +153,8 @@ def _keys(environment: Mapping[str, str], of_minio: Mapping[str, str]) -> tuple[
                 access_key, names[0] = minio.read_key(of_minio, user)
                 secret, names[1] = minio.read_key(of_minio, password)
         padded = pasted(secret, keeps_spaces=True)
-        access_key, secret = pasted(access_key), pasted(secret)  # MinIO drops the spaces too
+        access_key = pasted(access_key)  # MinIO drops the spaces too
+        secret = pasted(secret)
         if bool(access_key) != bool(secret):
             raise UsageError(f"set both {' and '.join(names)}, or neither")
         if access_key:

@@ -71,9 +71,15 @@ def _summary(result: ImportResult, failed: int, dry_run: bool) -> list[str]:
 def _options(options: argparse.Namespace, settings: Settings | None = None) -> ImportOptions:
     transfer = transfer_options(options, settings)
     return ImportOptions(
-        options.url, tuple(options.bucket), options.dry_run, options.delete, options.force, transfer, options.move,
+        options.url,
+        tuple(options.bucket),
+        options.dry_run,
+        options.delete,
+        options.force,
+        transfer,
+        options.move,
         options.reclaimable,
-    )  # fmt: skip
+    )
 
 
 def _check(options: argparse.Namespace) -> None:
@@ -87,9 +93,13 @@ async def run(client: Client, options: argparse.Namespace, settings: Settings, r
     tally = printer.tally
     counts = printer.tally.counts
     result = evolve(
-        compared, copied=counts["files"], bytes=tally.bytes, updated=counts["updated"], deleted=counts[DELETED],
+        compared,
+        copied=counts["files"],
+        bytes=tally.bytes,
+        updated=counts["updated"],
+        deleted=counts[DELETED],
         left_out=tuple(printer.omissions),
-    )  # fmt: skip
+    )
     if options.json:
         printer.say("", **asdict(result), failed=counts["failed"], complete=not (counts["failed"] or result.differing))
     else:
@@ -114,9 +124,11 @@ The exit code is 0 only if the comparison at the end finds every version that th
     )
     parser.add_argument("--move", action="store_true", help="erase each object in MinIO once dfs has proven its copy")
     parser.add_argument(
-        "--reclaimable", type=flags.size, metavar="SIZE",
+        "--reclaimable",
+        type=flags.size,
+        metavar="SIZE",
         help="with --move: what these buckets take on all of MinIO's drives, if they are compressed",
-    )  # fmt: skip
+    )
     yes_flag(parser)
     parser.add_argument("--delete", action="store_true", help="follow the source even if it has deleted very much")
     parser.add_argument("--force", action="store_true", help="replace objects and settings that were changed in dfs")

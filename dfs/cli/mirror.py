@@ -124,7 +124,8 @@ def _client(
     if not path and own is None:
         addresses = meta_addresses(options, settings, META)
         return open_client(addresses, settings, runtime, folder_login(options, addresses))
-    if (login := logins.read(path) if path else own and own()) is None:
+    login = logins.read(path) if path else own and own()
+    if login is None:
         raise CommandFailed(f"cannot read {path}", "it should hold the login that `dfs user add` printed", 2)
     return open_client(list(login.meta), settings, runtime, login)
 
@@ -151,8 +152,10 @@ async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime,
 
 
 async def check(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
-    setup = setup_of(options, settings, runtime, printer := _Differences(options.json, bar))
-    sums = asdict(result := await checking.check(setup, options.name, options.target, options.repair))
+    printer = _Differences(options.json, bar)
+    setup = setup_of(options, settings, runtime, printer)
+    result = await checking.check(setup, options.name, options.target, options.repair)
+    sums = asdict(result)
     printer.say(", ".join(f"{number} {kind}" for kind, number in sums.items() if number or kind == "same"), **sums)
     return int(not result.is_equal)
 
@@ -179,7 +182,8 @@ async def promote(client: Client, options: argparse.Namespace, settings: Setting
 
 
 async def restore(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
-    setup = setup_of(options, settings, runtime, printer := Printer(options.json, bar))
+    printer = Printer(options.json, bar)
+    setup = setup_of(options, settings, runtime, printer)
     if options.all:
         return await _restore_all(options, setup, printer)
     done = await recover.restore(
@@ -336,9 +340,12 @@ def _add_flags(parser: Parser) -> None:
     parser.add_argument("--backup-key", metavar="FILE", help=text)
     parser.add_argument("--user", default="", help="who may run it besides admins; needs read and list on the folder")
     parser.add_argument(
-        "--alarm-after", type=flags.duration, default=ALARM_AFTER, metavar="TIME",
+        "--alarm-after",
+        type=flags.duration,
+        default=ALARM_AFTER,
+        metavar="TIME",
         help="raise an alarm when it is further behind than this (default: 15min)",
-    )  # fmt: skip
+    )
 
 
 def _check_add(options: argparse.Namespace) -> None:
@@ -448,18 +455,21 @@ MIRROR = (
     Action("list", "Show the mirrors, and how far behind each is.", Command(show), "ls"),
     Action("remove", "Remove a mirror. Its target keeps its files.", Command(remove, _name_flag), "rm"),
     Action(
-        "run", "Copy the folder to a target, and keep it current.",
+        "run",
+        "Copy the folder to a target, and keep it current.",
         Command(run, _run_flags, _check_clusters, progress="mirror", if_interrupted=AGAIN, needs_cluster=False),
     ),
     Action(
-        "check", "Read the folder and its copy, and list what differs.",
+        "check",
+        "Read the folder and its copy, and list what differs.",
         Command(check, _check_flags, _check_clusters, progress="check"),
     ),
     Action("confirm", "Let a mirror carry out the deletes that it holds back.", Command(confirm, _confirm_flags)),
     Action("exempt", "Mark a bucket as needing no backup.", Command(exempt, _exempt_flags)),
     Action("promote", "Use a copy in this cluster in place of its source.", Command(promote, _promote_flags)),
     Action(
-        "restore", "Fetch a copy into this cluster: everything, or one bucket.",
+        "restore",
+        "Fetch a copy into this cluster: everything, or one bucket.",
         Command(restore, _restore_flags, _check_clusters, progress="restore", if_interrupted=AGAIN),
     ),
-)  # fmt: skip
+)

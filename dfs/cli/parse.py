@@ -103,8 +103,12 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         words = [*words[1:], "--help"]
     if not words:
         raise UsageError("name a command", "dfs --help lists them")
+
+    # Go down from the command through its actions, as in `dfs node drain`.
     entry = _choose("dfs", words[0], ROWS)
-    options.typed, options.command, prog = words[0], entry.name, f"dfs {words[0]}"
+    options.typed = words[0]
+    options.command = entry.name
+    prog = f"dfs {words[0]}"
     while not isinstance(command := load(entry), Command):
         if not any(action.name in words for action in command):
             _refuse_off(prog, options.command, words)
@@ -115,12 +119,15 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         entry = _choose(prog, words[0], command)
         options.action = entry.name
         prog = f"{prog} {entry.name}"
-    if entry.name in ("head", "tail") and words[1:] and words[1][:1] == "-" and words[1][1:].isdigit():
+
+    begins_with_count = len(words) > 1 and words[1][:1] == "-" and words[1][1:].isdigit()
+    if entry.name in ("head", "tail") and begins_with_count:
         words[1] = f"-n{words[1][1:]}"  # as in `head -5`
     parser = parser_of(prog, entry.text, command)
     if not parser.takes("--off") and "--" not in words:
         _refuse_off(prog, options.command, words)
     parser.parse_args(words[1:], options)
+
     options.chosen = command
     options.needs_cluster = command.needs_cluster
     if command.check is not None:

@@ -76,23 +76,36 @@ class Printer(SyncObserver):
 def transfer_options(options: argparse.Namespace, settings: Settings | None = None) -> TransferOptions:
     """Without ``settings``, only what the flags say."""
     given = TransferOptions(
-        min_copies=options.replication or 0, checksum=options.checksum, endpoint_url=options.endpoint_url,
-        profile=options.profile, ignore_etags=options.ignore_etags,
-    )  # fmt: skip
+        min_copies=options.replication or 0,
+        checksum=options.checksum,
+        endpoint_url=options.endpoint_url,
+        profile=options.profile,
+        ignore_etags=options.ignore_etags,
+    )
     if settings is None:
         return given
     files = at_once(options, settings)
     return evolve(
-        given, parallel=settings[PARALLEL] and files, small_files=options.parallel or max(files, FAR_AT_ONCE),
-        replication=settings.chosen(REPLICATION), chunk_size=settings[CHUNK_SIZE], patience=settings[PATIENCE],
-    )  # fmt: skip
+        given,
+        parallel=settings[PARALLEL] and files,
+        small_files=options.parallel or max(files, FAR_AT_ONCE),
+        replication=settings.chosen(REPLICATION),
+        chunk_size=settings[CHUNK_SIZE],
+        patience=settings[PATIENCE],
+    )
 
 
 def _sync_options(options: argparse.Namespace, settings: Settings | None = None) -> SyncOptions:
     return SyncOptions(
-        options.source, options.target, options.delete, options.dry_run, tuple(options.exclude),
-        options.at is not None, options.partial, transfer_options(options, settings),
-    )  # fmt: skip
+        options.source,
+        options.target,
+        options.delete,
+        options.dry_run,
+        tuple(options.exclude),
+        options.at is not None,
+        options.partial,
+        transfer_options(options, settings),
+    )
 
 
 def _check(options: argparse.Namespace) -> None:

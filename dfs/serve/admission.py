@@ -50,9 +50,11 @@ def objection(
     :param path: a real path.
     :param any_folder: the user said that each folder is a disk, whatever it lies on.
     """
-    if not exists and (mounts := {disk.mount for disk in around.absent if disk.path == path}):
-        is_mounted_above = found.mount in mounts - {"/"}
+    former_mounts = {disk.mount for disk in around.absent if disk.path == path}
+    if not exists and former_mounts:
+        is_mounted_above = found.mount in former_mounts - {"/"}
         return Trouble(Cause.NO_FOLDER if is_mounted_above and not any_folder else Cause.MISSING)
+
     for other, used in around.used.items():
         if unsafe_folders.is_part_of(path, other, used):  # each server would delete the other's chunks
             return Trouble(Cause.IN_POOLED_DISK, other)
@@ -76,12 +78,17 @@ def objection(
 def _is_unmounted(path: str, found: FileSystem, around: Surroundings) -> bool:
     if found.mount == path:
         return False
+
+    # A file system is known to belong at this path or above it, and the folder is not on it.
     parent = os.path.dirname(path)
     expected = {*around.mount_points, *(disk.mount for disk in around.absent)}
     if any(is_within(path, mount) and not is_within(found.mount, mount) for mount in expected):
         return True
+
+    # A folder beside this one is a mount point, so this one probably should be too.
     if any(os.path.dirname(mount) == parent for mount in around.named_mounts):
         return True
+
     if found.mount == parent != "/":
         return False
     a_mounted_disk_is_absent = any(disk.mount in (disk.path, os.path.dirname(disk.path)) for disk in around.absent)

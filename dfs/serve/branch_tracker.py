@@ -93,10 +93,12 @@ class BranchTracker:
         others = (record.member for _, record in local_branches.other_members(self._machine))
         found_for = self._other_members.read(others, self._now())
         is_readable = disk.is_present and not disk.problem
-        if self.served is None or (is_readable and not disk.is_log_read):
+        has_unread_log = is_readable and not disk.is_log_read
+        if self.served is None or has_unread_log:
             return False
 
-        if disk.member_lineage is None or disk.record is None or found_for.get(member, 0.0) > self._dead_after:
+        has_waited_enough = found_for.get(member, 0.0) > self._dead_after
+        if disk.member_lineage is None or disk.record is None or has_waited_enough:
             return True
         theirs = Branch(disk.record.member_epoch, {}, (disk.member_lineage,))
         return not is_ahead(theirs, leaders.branch_of(self.served))
@@ -122,7 +124,7 @@ class BranchTracker:
             reports = await self.search.ask(claimed, status.addresses.values())
         if claimed is not None:
             reports.setdefault(status.addresses.get(claimed.node, ""), claimed)
-        if (changes, epoch) != (machine.branch_changes, machine.config.epoch):
+        if (changes, epoch) != (machine.branch_changes, machine.config.epoch):  # the branch changed while we asked
             return False
 
         is_overdue = self._now() - self._led_at > self._dead_after
@@ -136,7 +138,9 @@ class BranchTracker:
 
         if not has_our_epoch or changes != machine.branch_changes:
             return False
-        return claimed is None or (self.served is not None and status.leader == claimed.node == self.served.node)
+        if claimed is None:
+            return True
+        return self.served is not None and status.leader == claimed.node == self.served.node
 
     def _is_as_known(self, leader: LineageReport, status: ClusterStatus) -> bool:
         """Whether nothing suggests a member that was put back, and leads a branch of its own under our epoch."""

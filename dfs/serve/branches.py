@@ -81,10 +81,17 @@ class Choice(enum.Enum):
         return self in _FOLLOWING
 
 
-_FOLLOWING = frozenset((
-    Choice.CHOSEN_BY_OWNER, Choice.ELECTED_BY_OUR_MEMBERS, Choice.AHEAD, Choice.ONLY_ONE_WITH_LEADER,
-    Choice.OLDER_EQUAL, Choice.LAST_SERVED, Choice.BEST_AT_START,
-))  # fmt: skip
+_FOLLOWING = frozenset(
+    (
+        Choice.CHOSEN_BY_OWNER,
+        Choice.ELECTED_BY_OUR_MEMBERS,
+        Choice.AHEAD,
+        Choice.ONLY_ONE_WITH_LEADER,
+        Choice.OLDER_EQUAL,
+        Choice.LAST_SERVED,
+        Choice.BEST_AT_START,
+    )
+)
 
 
 def best_branch(ours: Branch, others: Iterable[Branch], last_served: int | None) -> Branch:

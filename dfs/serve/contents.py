@@ -128,15 +128,20 @@ def _read_disk(
     found, errors = _read_copies(RECORD_FILES, names, lambda name: _read_record(folder, name))
     if not found:
         raise errors[0]
+
     record = next(iter(found.values()))
     requests = tuple(name for name in (RECOVER_FILE, DISCARD_FILE) if name in names)
     seen = FolderContents(folder.path, folder, record, requests=requests)
     if record.is_retired:
         return seen
+
     sound, errors = _read_copies(KEY_FILES, names, lambda name: _read_key(folder, name, record.cluster, keys))
-    for error in () if sound else errors:
-        if isinstance(error, WrongKey) or (isinstance(error, DiskError) and error.errno == errno.EACCES):
-            raise error
+    if not sound:  # a wrong disk key or a missing permission is no damage, and has its own advice
+        for error in errors:
+            is_forbidden = isinstance(error, DiskError) and error.errno == errno.EACCES
+            if isinstance(error, WrongKey) or is_forbidden:
+                raise error
+
     has_copies = not names.isdisjoint((RECORD_FILES[1], KEY_FILES[1]))  # the first version made none
     expected = (*RECORD_FILES, *KEY_FILES) if has_copies else (DISK_FILE, KEY_FILE)
     return evolve(

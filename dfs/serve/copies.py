@@ -22,17 +22,27 @@ def next_scheme(policy: Policy | None, machines: Sequence[int], is_empty: bool, 
         return None
     copies = Scheme.copies(min(DEFAULT_COPIES, sum(machines)))
     if policy is None:
-        return safe_scheme(machines) if is_empty else copies if is_whole else None
+        if is_empty:
+            return safe_scheme(machines)
+        return copies if is_whole else None
+
     scheme = policy.scheme
-    if not policy.automatic or (scheme.is_coded and not is_whole):
+    if not policy.automatic:
         return None
-    if is_weaker(scheme, copies, machines) and (is_empty or not scheme.is_coded):
+    if scheme.is_coded and not is_whole:
+        return None
+
+    may_change_scheme = is_empty or not scheme.is_coded
+    if may_change_scheme and is_weaker(scheme, copies, machines):
         better = safe_scheme(machines) if scheme.is_coded else copies
         return None if is_weaker(better, scheme, machines) else better
+
+    # The scheme stays.  It is set again if its limit for a machine must be raised, or can be lowered.
     if is_whole and is_too_strict(policy, machines):
         return scheme
     fits = crowding(scheme, machines) is not None
-    return scheme if fits and policy_for(scheme, machines).per_machine < policy.per_machine else None
+    can_spread_further = fits and policy_for(scheme, machines).per_machine < policy.per_machine
+    return scheme if can_spread_further else None
 
 
 def is_too_strict(policy: Policy, machines: Sequence[int]) -> bool:

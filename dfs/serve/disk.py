@@ -86,7 +86,8 @@ class Disk:
         self.failure = ""
         self.mended: tuple[str, ...] = ()
         self.lineages: dict[str, MemberLineage | None] = {}
-        self.is_log_read = self._wants_log = False
+        self.is_log_read = False
+        self._wants_log = False
         self.lengths: dict[str, int] = {}
         self._unwanted: dict[str, MemberFolder] = {}
         self._key_proof: DiskKey | None = None
@@ -155,9 +156,11 @@ class Disk:
 
     def _erase(self, name: str, prove: Callable[[MemberLineage | None], DiscardedFolder]) -> Verdict:
         folder = self._folder
-        if folder is None or not folder.files.exists(path := f"{folder.root}/{name}"):
+        if folder is None or not folder.files.exists(f"{folder.root}/{name}"):
             raise DiskError(f"{self.path}/{name}", "it has gone just now", errno.ENOENT)
-        return erase_member_folder(folder.files, path, prove(lineage_file.read_member(folder.files, path)))
+        path = f"{folder.root}/{name}"
+        proof = prove(lineage_file.read_member(folder.files, path))
+        return erase_member_folder(folder.files, path, proof)
 
     def retire(self, proof: DiskKey) -> None:
         """Mark the disk as removed, and erase its secrets if the proof allows that."""
@@ -185,7 +188,9 @@ class Disk:
         """Begin to save the record if it changed or is damaged, and to look at the folder if that is due."""
         now = self._runtime.reactor.seconds()
         is_unsaved = self.record is not None and (self.record, self._secrets()) != (self.saved, self._saved_secrets)
-        is_asked = (self._wants_log and self.is_present) or self._unwanted or (is_unsaved and not self.failure)
+        has_log_to_read = self._wants_log and self.is_present
+        has_record_to_save = is_unsaved and not self.failure
+        is_asked = has_log_to_read or self._unwanted or has_record_to_save
         if self._busy_since is None and (now >= self._next_read or is_asked):
             self._busy_since = now
             is_damaged = self.is_present and self.contents is not None and bool(self.contents.damaged)
@@ -216,19 +221,24 @@ class Disk:
         record = self.record
         secrets = self._secrets() if is_unsaved else {}
         before = self.contents
+        failure = None  # None if nothing is saved, and "" if the save succeeds
         try:
-            failure = await self._save(before, record, secrets) if is_unsaved and before and record else None
+            if is_unsaved and before and record:
+                failure = await self._save(before, record, secrets)
             while self._unwanted:
                 name, proof = self._unwanted.popitem()
                 await self.executor.run(self._delete, name, self.lineages.pop(name, None), proof)
+
             seen = await self.executor.run(read_folder, self._system, self.path, self._runtime, self._keys)
-            await self._read_lineages(seen, is_new=before is None or before.inode != seen.inode or not before.record)
+            is_new = before is None or before.inode != seen.inode or not before.record
+            await self._read_lineages(seen, is_new)
             self.contents = seen
             if before is None or not seen.is_like(before):
                 self.changes += 1
         finally:
             self._busy_since = None
             self._next_read = self._runtime.reactor.seconds() + READ_INTERVAL
+
         if failure is not None and before is not None and self.record is not None:
             self.failure = failure
             if not failure:
@@ -247,27 +257,36 @@ class Disk:
         files = seen.folder.files
         root = seen.folder.root
         is_locked = seen.inode == self._inode
+
         names = {*seen.set_aside, *([METADATA] if seen.has_metadata else [])}
         found = {} if is_new else {name: each for name, each in self.lineages.items() if name in names}
         if is_new and seen.has_metadata and not is_locked:
             lineage = await self.executor.run(lineage_file.read_file, files, f"{root}/{METADATA}")
             found[METADATA] = lineage and MemberLineage(lineage, lineage)
+
         reads_log = self._wants_log
         self._wants_log = False
         lengths = {name: length for name, length in self.lengths.items() if name in found}
         for name in sorted(names):
-            if reads_log if name == METADATA else is_locked and name not in found:
-                view = files if is_locked else OverlayDisk(files)
-                found[name] = await self.executor.run(lineage_file.read_member, view, f"{root}/{name}")
-                if name != METADATA:
-                    lengths[name] = await self.executor.run(_length_of, files, f"{root}/{name}")
+            if name == METADATA:
+                must_read = reads_log
+            else:  # a folder that is set aside is read once
+                must_read = is_locked and name not in found
+            if not must_read:
+                continue
+            view = files if is_locked else OverlayDisk(files)  # without the lock, nothing may be written
+            found[name] = await self.executor.run(lineage_file.read_member, view, f"{root}/{name}")
+            if name != METADATA:
+                lengths[name] = await self.executor.run(_length_of, files, f"{root}/{name}")
+
         self.lengths = lengths
         self.lineages = found
         self.is_log_read = (self.is_log_read and not is_new) or reads_log
 
     def _delete(self, name: str, proven: MemberLineage | None, proof: MemberFolder) -> None:
         """The folder is read again, because the owner may have put another one there."""
-        if (folder := self._folder) is None or proven is None:
+        folder = self._folder
+        if folder is None or proven is None:
             return
         path = f"{folder.root}/{name}"
         with suppress(DiskError):  # it is found again, and then tried again
@@ -287,11 +306,18 @@ class Disk:
     def _write(
         self, seen: FolderContents, record: DiskRecord, secrets: Mapping[str, bytes], key_proof: DiskKey | None
     ) -> None:
-        folder = self._folder = self._lock(seen) if self._folder is None else self._folder
-        # A look that failed, or that saw another folder at the path, says nothing about the folder that is locked.
-        former = seen.record if seen.record is not None and seen.inode == self._inode else self.saved
-        if record.member and (former is None or not former.member):
+        if self._folder is None:
+            folder = self._folder = self._lock(seen)
+        else:
+            folder = self._folder
+
+        # A read that failed, or that saw another folder at the path, says nothing about the folder that is locked.
+        is_seen_valid = seen.record is not None and seen.inode == self._inode
+        former = seen.record if is_seen_valid else self.saved
+        had_member = former is not None and bool(former.member)
+        if record.member and not had_member:
             self._set_member_aside(folder)  # what a crash left of an earlier member
+
         if record.is_retired and key_proof is not None:
             erase_disk_key(folder.files, records.secret_paths(folder.root, secrets), key_proof)
         records.write_files(folder.files, folder.root, record, {} if record.is_retired else secrets)

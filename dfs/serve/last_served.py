@@ -69,7 +69,8 @@ class LastServed:
         self.latest = latest = Served(epoch, lineage.position(), tuple(sorted(paths)))
         written = self._written
         is_alike = written is not None and evolve(written, position=latest.position) == latest
-        if not (is_alike and written and written.position.stage == latest.position.stage) or self._is_due():
+        is_same_stage = is_alike and written is not None and written.position.stage == latest.position.stage
+        if not is_same_stage or self._is_due():
             await self.write()
 
     def _is_due(self) -> bool:

@@ -71,6 +71,7 @@ def decide(seen: Observation) -> Decision:
     if ours.has_leader:  # otherwise the machine has compared its disks already
         led_epochs = {branch.epoch for branch in others}
         others += [branch for branch in seen.other_local if branch.epoch not in led_epochs]
+
     best = best_branch(ours, others, seen.last_epoch)
 
     leader = next((leaders[address] for address, branch in led.items() if branch is best), None)

@@ -57,36 +57,51 @@ class LostTables:
     async def poll(self) -> bool:
         """Call it after each round of the reconciler.  Returns whether it has made a try."""
         machine = self._machine
+        servers = self._servers
         view = self._reconciler.view
         clock = self._runtime.reactor
         if view is not None:
             alive = (node.address for node in view.nodes.values() if node.state is not NodeState.DEAD)
             self._elsewhere = tuple(address for address in alive if host_of(address) != machine.host)
-            self._servers.restarts.clear()
+            servers.restarts.clear()
             self._applied = {}
             self._forget(may_help=True)
             return False
+
         status = self._reconciler.status
         answering = status.answering if status else set()
         applied = status.applied if status else {}
         if self._may_lead(applied):
             self._forget(may_help=False)
             return False
+
+        # A member that is silent may still open its tables, unless it has ended or keeps restarting.
         damaged = self._damaged()
-        servers = self._servers
         silent = damaged.keys() - answering
         is_opening = any(not servers.exit_message(name) and servers.restarts[name] < 2 for name in silent)
-        if is_opening or not any(damaged[name] for name in damaged.keys() - applied.keys()):
+        has_found_damage = any(damaged[name] for name in damaged.keys() - applied.keys())
+        if is_opening or not has_found_damage:
             return False
-        there = frozenset((*answering, *(record.name for disk, record in machine.in_use() if disk.is_present)))
-        if self._not_before is None or not there <= self._tried_with:
+
+        # A failed try is repeated early when a member or a disk has returned, or when space was freed.
+        present_disks = [record.name for disk, record in machine.in_use() if disk.is_present]
+        present = frozenset((*answering, *present_disks))
+        if self._not_before is None or not present <= self._tried_with:
             self._not_before = clock.seconds() + ANSWER_TIMEOUT
-            self._tried_with = self._tried_with | there
+            self._tried_with = self._tried_with | present
         free = self._free()
         has_more_space = any(free.get(name, 0) > 2 * before for name, before in self._free_before.items())
         if clock.seconds() < self._not_before and not has_more_space:
             return False
+
         self._free_before = free
+        await self._try_replay()
+        return True
+
+    async def _try_replay(self) -> None:
+        """Try once to rebuild the tables from the backup and the log, and schedule the next try."""
+        machine = self._machine
+        clock = self._runtime.reactor
         try:
             done = await recover.replay_by_itself(
                 machine, self._servers, self._runtime, self._elsewhere, self._log_once
@@ -97,11 +112,11 @@ class LostTables:
                 self._log(done)
         except CommandFailed as failure:
             self.obstacle = failure.message
+
         self._servers.is_terse = True
         self._servers.restarts.clear()
         self._not_before = clock.seconds() + self._delay
         self._delay = min(MAX_DELAY, 2 * self._delay)
-        return True
 
     def _may_lead(self, applied: dict[str, int]) -> bool:
         """Whether one of these members with tables leads, or may soon.  Each of a pair has every change."""

@@ -95,7 +95,8 @@ class ServeOptions:
 def host_name() -> str:
     """This machine's name, as far as it suits a disk's name.  It keeps a number at its end, by which pods differ."""
     name = re.sub(r"[^a-z0-9-]", "", socket.gethostname().lower().partition(".")[0])
-    number = found[0] if (found := re.search(r"-\d{1,3}$", name)) else ""
+    found = re.search(r"-\d{1,3}$", name)
+    number = found[0] if found else ""
     return (name.removesuffix(number)[: MAX_NAME - len(number)] + number).strip("-") or "disk"
 
 
@@ -254,27 +255,33 @@ class Machine:
     async def find_disks(self) -> bool:
         """Take up the disks among the folders. Returns whether there is any. Raises CommandFailed."""
         seconds = self._runtime.reactor.seconds
-        begun = self._runtime.reactor.seconds()
+        begun = seconds()
         while any(disk.contents is None for disk in self.disks) and seconds() - begun <= HANGS_AFTER + 1:
             if seconds() - begun > SLOW_DISK_TIMEOUT and self._with_keys():
                 break
             await self.poll_once()
+
         found = self._with_keys()
         self._check_disk_key(found)
         if not found:
             return False
+
         by_cluster = {seen.record.cluster: seen.path for seen in found if seen.record}
         if len(by_cluster) > 1:
             one, other, *_ = by_cluster.values()
             raise CommandFailed(f"{one} and {other} belong to different clusters", "name the disks of one cluster", 2)
+
+        # A disk may have been moved here from another machine, so this machine is the one that most disks name.
         records = [seen.record for seen in found if seen.record]
         self.key = found[0].key
         origins = Counter(machine_of(record.name) for record in records)
         origin = max(origins, key=lambda name: (name == self.name, origins[name]))
         own = [record.config for record in records if machine_of(record.name) == origin]  # not of a disk moved here
+
         former = [known.path for config in own for known in config.disks.values()]
         await self.last_served.recall(self.cluster, [seen.path for seen in found], former)
         self.config = max(own, key=lambda each: (each.epoch == self.last_served.epoch, each.epoch, each.revision))
+
         self.name = self.options.name or origin
         self.find_address()
         self._take_up()
@@ -529,8 +536,10 @@ class Machine:
     def _with_free_ports(self, record: DiskRecord) -> DiskRecord:
         in_use = [other for _, other in self.in_use()]
         taken = {other.port for other in in_use}
-        if record.has_chunks and (not record.port or record.port in taken or not self._is_free(record.port)):
-            record = evolve(record, port=self._free_port(network.CHUNK_PORTS, taken))
+        if record.has_chunks:
+            can_keep_port = bool(record.port) and record.port not in taken and self._is_free(record.port)
+            if not can_keep_port:
+                record = evolve(record, port=self._free_port(network.CHUNK_PORTS, taken))
         if not self.is_on_our_branch(record):
             return record
 
@@ -691,7 +700,9 @@ class Machine:
         if seen.record is None and disk.saved is not None:
             return Trouble(Cause.GONE)
         if seen.record is None:
-            return None if disk.record else self._objection(seen)
+            if disk.record:  # it was just adopted, and is not written yet
+                return None
+            return self._objection(seen)
 
         if seen.record.is_retired:
             return Trouble(Cause.RETIRED)

@@ -62,36 +62,51 @@ class MemberStarts:
         # A member that the config lists goes before one that may have been removed.
         waiting = [(disk, record) for disk, record in members if record.member not in servers.cleared]
         waiting.sort(key=lambda each: each[1].member not in machine.config.members)
+        behind, unread = self._find_behind(members, waiting)
+
+        servers.held_back = held_back(behind, self._started_behind)
+        for _, record in waiting:
+            name = record.member
+            may_start = name not in servers.held_back and name not in unread and record.recovery is None
+            if may_start:
+                servers.cleared.add(name)
+                if name in behind:
+                    self._started_behind[name] = behind[name]
+
+        self._forget_logs_of_running(members, has_leader)
+        return not unread
+
+    def _find_behind(
+        self, members: local_branches.Members, waiting: local_branches.Members
+    ) -> tuple[dict[str, MemberLineage], set[str]]:
+        """Return the waiting members that lack committed changes, and the members whose logs are still to be read."""
         known = [disk.member_lineage for disk, _ in members if disk.member_lineage is not None]
-        behind = {}
         if self._to_read:
             self._to_read &= {record.member for disk, record in members if not self._is_read(disk, record.member)}
         unread = set(self._to_read or ())
+
+        behind = {}
         for disk, record in waiting:
             lineage = disk.member_lineage
             if record.member in unread or lineage is None:
                 continue
-            if not is_behind(lineage, machine.last_served.position, known):
+            if not is_behind(lineage, self._machine.last_served.position, known):
                 continue
             if disk.read_log():
                 behind[record.member] = lineage
             else:
                 unread.add(record.member)  # its log may have more than its file says
+        return behind, unread
 
-        servers.held_back = held_back(behind, self._started_behind)
-        for _, record in waiting:
-            name = record.member
-            if name not in servers.held_back and name not in unread and record.recovery is None:
-                servers.cleared.add(name)
-                if name in behind:
-                    self._started_behind[name] = behind[name]
-
+    def _forget_logs_of_running(self, members: local_branches.Members, has_leader: bool) -> None:
+        """Mark what was read from the logs of the running members as out of date."""
         for disk, record in members:
-            if not servers.has_ended(record.member):
-                disk.is_log_read = False
-                if has_leader and (read := disk.lineages.get(METADATA)) and read.logged != read.committed:
-                    disk.lineages[METADATA] = evolve(read, logged=read.committed)  # the leader may have dropped the end
-        return not unread
+            if self._servers.has_ended(record.member):
+                continue
+            disk.is_log_read = False
+            read = disk.lineages.get(METADATA)
+            if has_leader and read and read.logged != read.committed:
+                disk.lineages[METADATA] = evolve(read, logged=read.committed)  # the leader may have dropped the end
 
     def _is_read(self, disk: Disk, member: str) -> bool:
         """Whether the member's log was read, or cannot be.  This asks for it once the member has stopped."""

@@ -73,6 +73,8 @@ class MetadataDisks:
                 beside = [view for view in disks.values() if view.machine == host]
                 beside = beside or [view for other, view in disks.items() if machine_of(other) == machine_of(name)]
                 found[name] = _beside(host, beside)
+
+        # Of its own metadata disks this machine knows more: first those that are absent, then those in use.
         here = _beside(machine.host, [view for view in disks.values() if view.machine == machine.host])
         for name, known in machine.absent().items():
             if name in found:
@@ -102,7 +104,10 @@ class MetadataDisks:
         tables = tables_length(files, pieces)
         for disk in self._own().values():
             space = disk.contents.space if disk.contents and not disk.contents.has_metadata else None
-            if space and space.writable < (needed := tables + watermarks_of(space.total, tables).uploads):
+            if not space:
+                continue
+            needed = tables + watermarks_of(space.total, tables).uploads
+            if space.writable < needed:
                 self.too_small[disk.path] = f"gets no metadata, because that needs {format_size(needed)} free there"
                 if disk.path not in former:
                     self._log(f"{disk.path} {self.too_small[disk.path]}")

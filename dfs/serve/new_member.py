@@ -69,6 +69,18 @@ def doubts(machine: Machine) -> list[str]:
     return found
 
 
+def _choose_disk(
+    disks: list[tuple[Disk, DiskRecord]], base_paths: list[str], with_log: Disk | None
+) -> tuple[Disk, DiskRecord]:
+    """Choose the disk for the new member: that of the log or of the first base unless it is full, else the fittest."""
+    preferred = []
+    for disk, record in disks:
+        is_full = disk.contents is not None and disk.contents.is_full
+        if not is_full and (disk is with_log or disk.path in base_paths):
+            preferred.append((disk, record))
+    return min(preferred or disks, key=lambda each: _unfitness(*each))
+
+
 async def make(
     machine: Machine, runtime: Runtime, log: Callable[[str], None], bases: restore.Bases, with_log: Disk | None
 ) -> str:
@@ -83,9 +95,8 @@ async def make(
         raise CommandFailed("none of these disks can be used", "name the disks that are left", 3)
     if not bases.current:
         log("no metadata has survived on these disks; looking for its backup among the stored data")
-    with_space = [each for each in disks if not (each[0].contents and each[0].contents.is_full)]
-    preferred = [each for each in with_space if each[0] is with_log or each[0].path in first]
-    disk, record = min(preferred or disks, key=lambda each: _unfitness(*each))
+
+    disk, record = _choose_disk(disks, first, with_log)
     name = member_name(record.name, record.member_number + 1)
     former = machine.config.epoch
     target = evolve(
@@ -97,10 +108,14 @@ async def make(
     await target.executor.stop()
     if done is None:
         return _replayed(disk)
-    if away := sorted({*machine.config.disks} - {record.name for _, record in disks}):
+
+    away = sorted({*machine.config.disks} - {record.name for _, record in disks})
+    if away:
         log(f"this goes on without {', '.join(away)}; if one returns with later changes, `dfs status` tells of them")
     if disk.record is None or machine.config.epoch != former:
         raise CommandFailed("the disks have changed just now", restore.AGAIN)
+
+    # The disk's former member is set aside first.  Then its record names the new one.
     port = disk.record.member_port  # other machines know that one
     machine.drop_member(disk)
     await _saved(machine, disk)
@@ -108,6 +123,7 @@ async def make(
     disk.record = evolve(disk.record, member_port=port or disk.record.member_port, member_epoch=done.epoch)
     machine.change_branch(done.epoch, {name: str(Address(machine.host, disk.record.member_port))})
     await _saved(machine, disk)  # before the member gets its folder, which would otherwise be set aside
+
     try:
         await disk.executor.run(restore.install, target)
     except DiskError as error:

@@ -133,9 +133,15 @@ async def _keep_served(machine: Machine, runtime: Runtime, log: Callable[[str], 
         addresses = await _chunk_servers_to_ask(machine, runtime, nodes)
         living = {node.address for node in nodes if node.state is not NodeState.DEAD}
         settings = Settings(
-            machine.key, meta, addresses, dry_run=False, allow_missing=True, patience=REQUEST_TIMEOUT,
-            may_find_none=True, awaited=living,  # erasing goes on afterwards, so a disk must answer unless it is dead
-        )  # fmt: skip
+            machine.key,
+            meta,
+            addresses,
+            dry_run=False,
+            allow_missing=True,
+            patience=REQUEST_TIMEOUT,
+            may_find_none=True,
+            awaited=living,  # erasing goes on afterwards, so a disk must answer unless it is dead
+        )
         report = await Rebuild(runtime, settings, restore.findings_logger(log), log).run()
     except DFSError as error:
         hint = "run this again; if a disk is away, first mount it, or serve without --recover until it counts as dead"

@@ -53,10 +53,13 @@ def obstacle(own: PeerState, answers: Mapping[str, PeerState], silent: Mapping[s
     for host, answer in answers.items():
         if answer.name == own.name and answer.start != own.start:
             return f"{host} is called {own.name} too: give each machine its own --name"
+
     names = {answer.name for answer in answers.values()}
     clusters = {answer.cluster: host for host, answer in answers.items() if answer.cluster}
-    if clusters and own.name in names:
+    if clusters and own.name in names:  # there is a cluster to join, so silent peers do not matter
         return f"{' and '.join(clusters.values())} belong to different clusters" if len(clusters) > 1 else ""
+
+    # A new cluster is made only if every peer says that it has none, and all have the same list.
     if silent:
         return "; ".join(error.message for error in silent.values())
     if len(names) < len(answers) or own.name not in names:

@@ -171,9 +171,14 @@ class ReadOnlyCluster:
     """
 
     def __init__(
-        self, options: ServeOptions, system: ISystem, launcher: ILauncher, runtime: Runtime, signals: Sequence[int],
+        self,
+        options: ServeOptions,
+        system: ISystem,
+        launcher: ILauncher,
+        runtime: Runtime,
+        signals: Sequence[int],
         log: Callable[[str], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.disks: list[NamedDisk] = []
         self.source = ""
         self._options = options
@@ -205,10 +210,13 @@ class ReadOnlyCluster:
                     raise CommandFailed(messages[-1], "name only the one that you want to read", 2)
             else:
                 self.disks.append(NamedDisk(seen.path, seen.folder, seen.record, seen.is_plain))
+
         for other in (each for each in self.disks if each.record.cluster != self.disks[0].record.cluster):
             message = f"{self.disks[0].path} and {other.path} belong to different clusters"
             raise CommandFailed(message, "name the disks of one cluster", 2)
-        if not (keys := [seen.key for seen in found if seen.key]):
+
+        keys = [seen.key for seen in found if seen.key]
+        if not keys:
             messages += [Trouble(Cause.NO_KEY).message(each.path) for each in self.disks]
             raise CommandFailed("; ".join(messages), "", 2)
         self._key = max(keys, key=lambda key: Ring.decode(key).version)
@@ -248,7 +256,8 @@ class ReadOnlyCluster:
             except (RaftError, DiskError) as error:
                 self._log(f"the metadata on {disk.path} cannot be used: {error}")
         for member in newest_first(members):
-            if not (why := await self._try(member.disk, scratch, f"{folder}/{METADATA}")) or self._signals:
+            why = await self._try(member.disk, scratch, f"{folder}/{METADATA}")
+            if not why or self._signals:
                 self.source = self._options.base or member.disk.path
                 return
             self._log(f"the metadata on {member.disk.path} cannot be used: {why}")
@@ -277,9 +286,11 @@ class ReadOnlyCluster:
         address = network.free_address(self._host)
         self._meta = str(address)
         flags = f"--peers={name}={address}", "--join", "--invitations", "--store=auto"
-        self._starts = [member := self._start(name, "dfs-meta", target, address, flags)]
+        member = self._start(name, "dfs-meta", target, address, flags)
+        self._starts = [member]
         while not (member.has_ended or self._signals):
-            if (health := await self._health()) and health.is_read_only and health.healing is not None:
+            health = await self._health()
+            if health and health.is_read_only and health.healing is not None:
                 break
             await self._pause()
         return member.exit_message if member.has_ended else ""
@@ -299,12 +310,19 @@ class ReadOnlyCluster:
             flags = meta, "--short-circuit=off", *(["--disk-key-file="] if disk.is_plain else [])
             address = network.free_address(self._host)
             self._starts.append(self._start(disk.record.name, "dfs-chunk", f"{disk.path}/{CHUNKS}", address, flags))
+
         end = seconds() + COUNT_TIMEOUT
         while not self._signals and seconds() < end and not self._is_counted(await self._health()):
             await self._watch()
+
         flags = f"--key-file={self._key_path}", meta, f"--advertise={host}", "--read-only", *gateway_addresses.arguments
         self._starts.append(self._launcher.start(GATEWAY, "dfs-s3", flags))
-        while not self._signals and not ((health := await self._health()) and await self._has_gateway()):
+
+        health = None
+        while not self._signals:
+            health = await self._health()
+            if health and await self._has_gateway():
+                break
             await self._watch()
         if not self._signals and health is not None:
             announce(health)

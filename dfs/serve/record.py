@@ -144,10 +144,14 @@ def decode(content: bytes) -> DiskRecord:
     try:
         fields = json.loads(content)
         checksum = fields.pop("checksum", None)
-        if checksum != _checksum(fields) and (checksum is not None or fields["version"] in (2, VERSION)):
-            raise damaged
-        if (version := fields.pop("version")) not in (1, 2, VERSION):
+        if checksum != _checksum(fields):
+            needs_checksum = checksum is not None or fields["version"] in (2, VERSION)
+            if needs_checksum:
+                raise damaged
+        version = fields.pop("version")
+        if version not in (1, 2, VERSION):
             raise ValueError(f"has version {version}: upgrade dfs on this machine")
+
         config = fields.pop(STORED_AS["config"])
         fields.pop("sets_member_aside", None)
         config.pop("continues", None)

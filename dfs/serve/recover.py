@@ -138,11 +138,13 @@ async def _make_member(
 
     # Most folders that are set aside are of members that were replaced long ago.  Only the machine can vouch for one.
     is_one_current = served.changes and any(each.lineage and not lacks(each.lineage, served) for each in set_aside)
-    if not (whole or of_other_branches or is_one_current):
+    has_member_as_base = whole or of_other_branches or is_one_current
+    if not has_member_as_base:
         _refuse_restore(machine, others, errors)
     _refuse_if_majority(machine, current, others)
+    own_index = whole[0].end.index if whole else 0
     for view in others:
-        if view.applied > (whole[0].end.index if whole else 0):
+        if view.applied > own_index:
             raise _knows_more(view)
 
     # The command gives up what the present members have beyond the base, but it does not choose a branch of a fork.
@@ -186,9 +188,12 @@ def _last_change(base: Base) -> int:
 def _refuse_if_majority(machine: Machine, current: list[Survivor], others: list[Status]) -> None:
     """Raises CommandFailed if a member with tables has enough others to be elected."""
     for each in current:
+        if not each.has_tables:
+            continue
         configuration = each.end.configuration
-        if each.has_tables and len(there := _usable_voters(machine, each, current, others)) >= configuration.quorum:
-            count = f"{len(there)} of {len(configuration.voters)}"
+        usable = _usable_voters(machine, each, current, others)
+        if len(usable) >= configuration.quorum:
+            count = f"{len(usable)} of {len(configuration.voters)}"
             folder = shlex.quote(f"{each.disk.path}/{METADATA}")
             hint = f"{NOT_NEEDED}, or if nothing is served after some minutes, add `--from {folder}`"
             raise CommandFailed(f"the cluster needs no recovery: {count} metadata servers are there", hint, 2)
@@ -196,7 +201,8 @@ def _refuse_if_majority(machine: Machine, current: list[Survivor], others: list[
 
 def _without_parted(current: list[Survivor], others: list[Status], reports: list[LineageReport]) -> list[Status]:
     """The members elsewhere that ours could go on with.  Raises CommandFailed if one of the rest is ahead of ours."""
-    if (own := next((each.lineage for each in current if each.has_tables), None)) is None:
+    own = next((each.lineage for each in current if each.has_tables), None)
+    if own is None:
         return others
     parted = {each.node: each.lineage for each in reports if have_parted(own.committed, each.lineage)}
     for view in others:
@@ -237,7 +243,7 @@ def _usable_voters(machine: Machine, best: Survivor, current: list[Survivor], ot
     parted = {name for name, each in known.items() if own and have_parted(own.committed, each.committed)}
     longer = (each for each in current if (each.end.term, each.end.index) > (best.end.term, best.end.index))
     reconfigured = {each.name for each in longer if each.end.configuration.voters != best.end.configuration.voters}
-    barred = held_back(behind, {}) | parted | reconfigured
+    barred = held_back(behind, {}) | parted | reconfigured  # these could not form a majority with it
     if best.name in barred:
         return set()
 

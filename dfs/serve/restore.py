@@ -147,9 +147,14 @@ _ENDING: Codec[EndForks] = Codec(EndForks, 1)
 
 
 async def prepare(
-    runtime: Runtime, cluster: Cluster, target: Destination, member: str, epoch: int, log: Callable[[str], None],
+    runtime: Runtime,
+    cluster: Cluster,
+    target: Destination,
+    member: str,
+    epoch: int,
+    log: Callable[[str], None],
     bases: Bases = Bases(),
-) -> Restored | None:  # fmt: skip
+) -> Restored | None:
     """Step 1.  Returns None if the log goes on.  Raises CommandFailed."""
     is_optional = bool(bases.current)  # a member needs no chunk server to go on
     lists = ReplicaLists(runtime, cluster.key, REQUEST_TIMEOUT)
@@ -163,6 +168,8 @@ async def prepare(
                 _refuse_nothing(cluster, bases)
             if target.has_log and not base and await target.executor.run(_leave_to_the_log, folder, target):
                 return None
+
+            # The base may know further chunk servers.  If one of them answers, the step is repeated with it.
             known = await target.executor.run(folder.chunk_servers)
             answering = {server.name for server in lists.servers}
             absent = [name for name in known if name not in answering]
@@ -176,13 +183,23 @@ async def prepare(
                 done: Restored = await target.executor.run(folder.finish, member, held, epoch, choice, runtime)
         finally:
             await target.executor.run(folder.close)
+
         if more:  # they may have a newer backup, and higher ids
             wider = Cluster(cluster.key, tuple(dict.fromkeys((*cluster.chunk_servers, *more))))
             return await prepare(runtime, wider, target, member, epoch, log, bases)
+
         progress = Progress(
-            wall_ms, cluster.chunk_servers, absent, done.known_below, done.unknown, done.last_id, done.multiparts,
-            done.expiring, done.mirrors, ending=_ENDING.encode(bases.ending).hex(),
-        )  # fmt: skip
+            wall_ms,
+            cluster.chunk_servers,
+            absent,
+            done.known_below,
+            done.unknown,
+            done.last_id,
+            done.multiparts,
+            done.expiring,
+            done.mirrors,
+            ending=_ENDING.encode(bases.ending).hex(),
+        )
         if base is not None:
             progress = evolve(progress, path=base.path, lost=base.lost, has_every_change=base.has_every_change)
         await target.executor.run(_write_progress, target, progress)
@@ -221,10 +238,8 @@ async def replay(runtime: Runtime, cluster: Cluster, target: Destination, log: C
     that the log reaches back to gives the same tables.  Raises CommandFailed."""
     lists = ReplicaLists(runtime, cluster.key, REQUEST_TIMEOUT)
     try:
-        if (
-            len(await target.executor.run(recent_replays, target.disk, target.folder, runtime.wall_time()))
-            >= MAX_REPLAYS
-        ):
+        replays = await target.executor.run(recent_replays, target.disk, target.folder, runtime.wall_time())
+        if len(replays) >= MAX_REPLAYS:
             raise CommandFailed(f"the damage came {MAX_REPLAYS} times in a week, so the disk or the memory fails")
         await lists.reach(cluster.chunk_servers, (), may_find_none=False)
         search = BackupSearch(runtime, lists, await lists.outline(), ProgressLog(runtime, log))
@@ -260,7 +275,10 @@ class _UntriedBases:
     async def take_best(self) -> Base | FoundBackup | None:
         """Remove and return the best base, or None if none is left."""
         best = self._best()
-        while not self._bases.is_named and (backup := await self._search.next_older(await self._first_id(best))):
+        while not self._bases.is_named:
+            backup = await self._search.next_older(await self._first_id(best))
+            if not backup:
+                break
             self._backups.append(backup)
             self._positions[backup.file.file_id] = await _position(self._search, backup)
             best = self._best()
@@ -430,7 +448,8 @@ async def finish(
         rebuild = Rebuild(runtime, settings, findings_logger(log), log, show_gone)
         ending = _ENDING.decode(bytes.fromhex(progress.ending)) if progress.ending else NO_FORKS
         report = await rebuild.run(progress.known_below, range(*progress.unknown), ending)
-        if silent := [each for each in report.absent if each in cluster.chunk_servers and not progress.path]:
+        silent = [each for each in report.absent if each in cluster.chunk_servers]
+        if silent and not is_of_member:
             raise CommandFailed(f"the recovery failed: the chunk server at {silent[0]} does not answer", AGAIN)
         has_apart = bool([info async for info in client.list(f"{LOST}/", limit=1)])
         await target.executor.run(_end_progress, target)

@@ -207,24 +207,29 @@ class Servers:
         """Start what should run, and stop what should not. Raises LauncherGone."""
         self._launcher.poll()
         self._key_file.put(self._machine.key)
-        if self._known[0] != self._others_version or not self._known[1]:
+        known_version, known_addresses = self._known
+        if known_version != self._others_version or not known_addresses:
             self._known = self._others_version, {*self._machine.config.members.values()}
         if self.has_ended(GATEWAY):
             self.ledger.want_none()
+
         wanted = {each.name: each for each in self._wanted()}
         now = self._reactor.seconds()
         for name, running in list(self._running.items()):
-            if (latest := running.latest) and latest.lacked_memory:
+            latest = running.latest
+            if latest and latest.lacked_memory:
                 self._shortage = (
                     f"{name} on {self._machine.name} has ended: {latest.exit_message}",
                     now + SHORTAGE_LASTS,
                 )
-            if running.kill_at is None and name in wanted and wanted[name].version == running.wanted.version:
+            is_wanted = name in wanted and wanted[name].version == running.wanted.version
+            if is_wanted and running.kill_at is None:
                 running.update(wanted[name])
             elif running.has_ended:
                 del self._running[name]
             else:
                 running.stop(now)
+
         for name in [name for name in wanted if name not in self._running]:
             self._running[name] = Running(self._launcher, wanted[name], self.restarts)
             self._running[name].start()

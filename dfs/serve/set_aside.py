@@ -64,7 +64,8 @@ def standing_of(member: MemberLineage | None, served: LineageReport) -> Standing
     # A damaged log may have had more.  The end of a sound one may be committed, if the other members were put back.
     if member.is_damaged or not contains(served.lineage, member.logged):
         return Standing.DOUBTFUL
-    return Standing.REMOVED if member.is_removed or not member.logged.index else Standing.SUPERSEDED
+    has_no_entries = not member.logged.index
+    return Standing.REMOVED if member.is_removed or has_no_entries else Standing.SUPERSEDED
 
 
 def kept_folders(machine: Machine, served: LineageReport) -> list[KeptFolder]:

@@ -153,8 +153,14 @@ async def resume(machine: Machine, runtime: Runtime) -> str:
     for disk, record in machine.in_use():
         folder = disk.contents.folder if disk.contents and disk.is_present and not disk.hangs else None
         recovery = record.recovery if disk.saved and disk.saved.recovery == record.recovery else None
-        if folder and recovery and recovery.continues == machine.config.epoch and disk.read_log():
-            if disk.member_lineage is None or not lacks(disk.member_lineage.logged, machine.last_served.position):
-                await _carry_out(machine, disk, folder, recovery, runtime)
-                return f"an interrupted recovery is finished: the cluster goes on from the metadata on {disk.path}"
+        if not (folder and recovery and recovery.continues == machine.config.epoch):
+            continue
+        if not disk.read_log():
+            continue
+
+        lineage = disk.member_lineage
+        was_rolled_back = lineage is not None and lacks(lineage.logged, machine.last_served.position)
+        if not was_rolled_back:
+            await _carry_out(machine, disk, folder, recovery, runtime)
+            return f"an interrupted recovery is finished: the cluster goes on from the metadata on {disk.path}"
     return ""

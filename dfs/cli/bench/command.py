@@ -114,8 +114,13 @@ def show(document: dict[str, Any], earlier: list[dict[str, Any]]) -> str:
     size = format_size(document["size"])
     rates = {name: f"{figures[name]['mib_per_second']:,.0f} MiB/s" for name in BYTES}
     rows: list[tuple[str, ...]] = [(f"{name} of {size}", rate, "", "") for name, rate in rates.items()]
-    kinds = {"small_up": "4 KiB file up", "small_down": "4 KiB file down", "create": "create an empty file",
-             "stat": "stat", "delete": "delete"}  # fmt: skip
+    kinds = {
+        "small_up": "4 KiB file up",
+        "small_down": "4 KiB file down",
+        "create": "create an empty file",
+        "stat": "stat",
+        "delete": "delete",
+    }
     for key, label in kinds.items():
         if key in figures:
             each = figures[key]

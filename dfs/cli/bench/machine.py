@@ -60,7 +60,8 @@ def disk_rate(disk: IDisk, path: str, block: bytes) -> tuple[float, float]:
     """(bytes a second of synced MiBs, seconds of one sync of 4 KiB).  Raises DiskError."""
     file = disk.open(path, create=True, exclusive=True)
     try:
-        at, began = 0, time.perf_counter()
+        at = 0
+        began = time.perf_counter()
         while at < MAX_WRITTEN and time.perf_counter() - began < MEASURE_SECONDS:
             at += file.pwrite([block], at)
             file.sync()

@@ -43,7 +43,8 @@ async def add_node(options: argparse.Namespace, runtime: Runtime, say: Say) -> i
         name = layout.new_name(options.kind)
         (port,) = free_ports(1, runtime.random, layout.ports)
         node = Node(name, options.kind, f"127.0.0.1:{port}", os.path.join(folder, name), options.kind == "meta")
-        former, layout = layout, evolve(layout, nodes=(*layout.nodes, node), founders=layout.founding())
+        former = layout
+        layout = evolve(layout, nodes=(*layout.nodes, node), founders=layout.founding())
         layouts.write(layout)
         await runtime.threads.run(start_nodes, layout, [node])
         await wait_answering(runtime, node)

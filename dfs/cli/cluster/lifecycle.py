@@ -188,17 +188,20 @@ async def start_all(
         elif changed:
             given = " ".join(f"{name}={shlex.quote(value)}" for name, value in changed.items())
             print(f"dfs: {given} changes nothing while servers run: first `dfs cluster down`", file=sys.stderr)
+
         save_logins(layout)
         failures: dict[str, CommandFailed] = await runtime.threads.run(try_nodes, layout, missing)
         check_majority(layout, failures)
         await let_in_the_rest(layout, runtime, failures)
         document = await wait_serving(runtime, layout, {node.name for node in layout.nodes}, failures)
         layouts.write(layout)  # with settings that are known to work
+
         if before_gateway is not None:
             await before_gateway()
         with_gateway = document.get("protected") and not options.no_gateway
         if with_gateway:
             layout = await runtime.threads.run(start_gateway, layout, options.gateway, runtime)
+
     report_failures(list(failures.values()), must_be_whole)
     if options.open and document["protected"]:
         print("dfs: --open counts for a new cluster; `dfs protect off` opens this one", file=sys.stderr)
@@ -206,6 +209,7 @@ async def start_all(
     if options.json:
         print_json({"dir": layout.folder, "started": [node.name for node in missing], "gateway": url, **document})
         return 0
+
     meta, chunks = (sum(node.name not in failures for node in layout.of_kind(kind)) for kind in ("meta", "chunk"))
     what = f"{count(meta, 'metadata server')} and {count(chunks, 'chunk server')} run"
     say(what if missing else f"{what} already")
@@ -264,11 +268,13 @@ async def wait_serving(
             raise CommandFailed(error.message, f"first run `dfs cluster down --dir {layout.folder}`") from error
         except DFSError:
             document = {"leader": None, "meta": [], "chunk_servers": []}
+
         alive = {server["name"] for server in document["chunk_servers"] if server["state"] in SERVING}
         alive |= {member["name"] for member in document["meta"] if member["follows"] is not None}
         missing = sorted(names - alive - set(failures or ()))
         if document["leader"] is not None and not missing:
             return document
+
         dead = [node.name for node in layout.nodes if node.name in missing and running_pid(node) is None]
         for name in dead:
             if failures is None:
@@ -304,10 +310,12 @@ async def status(options: argparse.Namespace, runtime: Runtime, say: Say) -> int
     pids = {node.name: running_pid(node) for node in layout.processes}
     try:
         seen = await look(runtime, layout.own_addresses(), layout.login())
-        document, health = seen.document(), assess(await gather_facts(runtime, seen, layout.login()))
+        document = seen.document()
+        health = assess(await gather_facts(runtime, seen, layout.login()))
         shown = cluster_status.show(health, document, cluster_status.cluster_flags(options), is_verbose=True)
     except (DFSError, SettingError) as error:
-        document, shown = None, str(error)
+        document = None
+        shown = str(error)
     if options.json:
         nodes = [{"name": n.name, "kind": n.kind, "address": n.address, "pid": pids[n.name]} for n in layout.nodes]
         gateway = {"url": layout.url, "pid": pids["gateway"]} if layout.gateway else None

@@ -24,7 +24,8 @@ from dfs.runtime.local_cluster import is_free
 from dfs.runtime.supervisor import REMOVED
 
 LOG_TAIL = 64 << 10
-PIDFD_SEND_SIGNAL, PIDFD_OPEN = 424, 434  # numbers of Linux system calls
+PIDFD_SEND_SIGNAL = 424  # numbers of Linux system calls
+PIDFD_OPEN = 434
 KILL_TIMEOUT = 10.0
 """Seconds that a killed process gets to end."""
 TWISTD = "from twisted.scripts.twistd import run; run()"
@@ -60,7 +61,8 @@ def wait_for_killed(nodes: Iterable[Node]) -> None:
     for pid in map(_written_pid, nodes):
         if pid is not None and _is_killed(pid):
             with contextlib.suppress(OSError):  # it is gone
-                descriptor, poll = _system_call(PIDFD_OPEN, pid, 0), select.poll()
+                descriptor = _system_call(PIDFD_OPEN, pid, 0)
+                poll = select.poll()
                 try:
                     poll.register(descriptor, select.POLLIN)
                     poll.poll(max(0.0, end - time.monotonic()) * 1000)

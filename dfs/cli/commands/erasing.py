@@ -67,10 +67,12 @@ async def _holders(client: Client, name: str, file_id: int, is_trashed: bool) ->
     kept = next((each for each in versions if each.info and each.info.file_id == file_id), None)
     if not folder or kept is None or kept.info is None or kept.until is None or kept.until_ms is None:
         return found
+
     now_ms = (await client.history.moment(folder, partial=True)).wall_ms
     settings = (await client.folders.info(folder)).settings
     window_ms = settings.history.window_ms
     snapshots = await _showing(client, name, file_id, kept.until)
+
     obstacles = [f"the mirror {each.mirror} keeps it until its next round" for each in snapshots if each.mirror]
     locks = {"its version": kept.info.lock} | {f"the snapshot {each.label}": each.lock for each in snapshots}
     obstacles += [f"{what} is locked" for what, lock in locks.items() if _holds(lock, now_ms)]
@@ -78,9 +80,11 @@ async def _holders(client: Client, name: str, file_id: int, is_trashed: bool) ->
         obstacles.append("versioning is suspended, so this version ends when that name is next stored or deleted")
     if kept.version_id is not None:  # an erased version goes to the trash, if there is one
         found = evolve(found, version_id=kept.version_id, has_trash=bool((await client.monitor.overview()).keep_ms))
+
+    is_in_window = bool(window_ms) and now_ms < kept.until_ms + window_ms
     return evolve(
         found,
-        window_ms=kept.until_ms if window_ms and now_ms < kept.until_ms + window_ms else None,
+        window_ms=kept.until_ms if is_in_window else None,
         snapshots=tuple(each.label for each in snapshots),
         obstacle=next(iter(obstacles), ""),
     )

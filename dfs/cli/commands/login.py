@@ -78,16 +78,20 @@ async def login(options: argparse.Namespace, settings: Settings, runtime: Runtim
         if options.s3:  # only the gateway is asked, since the other servers may be out of reach
             _print_s3(options, new, Endpoint(options.sso.rstrip("/").removesuffix("/_console")))
             return 0
+
     addresses = meta_addresses(options, settings, META, new)
     async with open_client(addresses, settings, runtime, new or folder_login(options, addresses)) as client:
         access = await client.users.whoami()
         endpoint = await find_endpoint(client, runtime, _local_url(options, addresses)) if options.s3 else Endpoint()
     if client.login is None:
         raise CommandFailed("you are not logged in, and the cluster is open", "run `dfs login`", 7)
-    if new is not None and (options.key_file or not (options.show or options.s3)):
+
+    only_shows = options.show or options.s3
+    if new is not None and (options.key_file or not only_shows):
         logins.make_default(evolve(new, meta=tuple(addresses)))
         if os.environ.get("DFS_LOGIN"):
             print("dfs: DFS_LOGIN is set and overrides the saved login", file=sys.stderr)
+
     if options.s3:
         _print_s3(options, client.login, endpoint)
     elif options.json:

@@ -91,7 +91,9 @@ ACTIONS: dict[str, Callable[[Membership, argparse.Namespace, Report], Awaitable[
 
 def role(member: MemberInfo, found: Members) -> str:
     """The word for it."""
-    return "leader" if member.name == found.leader else "voter" if member.voter else "learner"
+    if member.name == found.leader:
+        return "leader"
+    return "voter" if member.voter else "learner"
 
 
 def document(found: Members) -> dict[str, Any]:
@@ -119,7 +121,9 @@ def listing(found: Members) -> str:
     led = found.leader == found.node
     rows: list[tuple[str, ...]] = [("metadata", "address", "role", "state", "behind")]
     for member in found.members:
-        state = "-" if not led else "alive" if member.alive else "silent"
+        state = "-"
+        if led:
+            state = "alive" if member.alive else "silent"
         behind = str(max(0, found.last_index - member.match)) if led else "-"
         rows.append((member.name, member.address, role(member, found), state, behind))
     return f"leader  {found.leader or 'none (election)'}, term {found.term}\n\n{table(rows)}\n\n{strength(found)}"

@@ -48,6 +48,23 @@ class Asked:
         return self.hours * 3600.0 or float("inf")
 
 
+def _check_kind_of_run(options: argparse.Namespace, scenario: str) -> None:
+    """Raise UsageError for a flag that the chosen kind of run cannot obey."""
+    if options.calm and scenario:
+        raise UsageError("--calm does not work with --scenario")
+    if options.focus and (options.calm or scenario):
+        raise UsageError("--focus does not work with --calm or --scenario")
+
+    changes_size = options.shrink or options.clients is not None or options.phase is not None
+    if options.focus in HUNTS and changes_size:
+        message = f"--focus {options.focus} does not work with --shrink, --clients or --phase"
+        raise UsageError(message, "--keep chooses its events")
+    if options.shrink and scenario:
+        raise UsageError("--shrink does not work with --scenario")
+    if options.trace and options.jobs > 1:
+        raise UsageError("--trace needs a single process: leave out --jobs")
+
+
 def asked_for(options: argparse.Namespace) -> Asked:
     """Raises UsageError."""
     try:
@@ -57,22 +74,15 @@ def asked_for(options: argparse.Namespace) -> Asked:
         keep = None if options.keep is None else parse_keep(options.keep)
     except ValueError as error:
         raise UsageError(str(error)) from error
+
     is_cut = keep is not None or options.clients is not None or options.phase is not None
-    if is_cut and (len(seeds) > 1 or scenario or options.hours):
+    has_several_runs = len(seeds) > 1 or scenario or options.hours
+    if is_cut and has_several_runs:
         raise UsageError("--keep, --clients and --phase need a single --seed")
     if batch and (is_cut or scenario or options.hours or options.calm):
         raise UsageError("--fresh does not work with --scenario, --hours, --calm, --keep, --clients or --phase")
-    if options.calm and scenario:
-        raise UsageError("--calm does not work with --scenario")
-    if options.focus and (options.calm or scenario):
-        raise UsageError("--focus does not work with --calm or --scenario")
-    if options.focus in HUNTS and (options.shrink or options.clients is not None or options.phase is not None):
-        message = f"--focus {options.focus} does not work with --shrink, --clients or --phase"
-        raise UsageError(message, "--keep chooses its events")
-    if options.shrink and scenario:
-        raise UsageError("--shrink does not work with --scenario")
-    if options.trace and options.jobs > 1:
-        raise UsageError("--trace needs a single process: leave out --jobs")
+    _check_kind_of_run(options, scenario)
+
     runs = (
         Run(seed, scenario, keep, options.clients, options.phase, options.calm, options.focus or "")
         for seed in (count(seeds[0]) if options.hours else seeds)

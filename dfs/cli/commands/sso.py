@@ -83,7 +83,8 @@ def _describe(provider: Provider, gateways: list[str]) -> dict[str, Any]:
 
 
 def _read_files(options: argparse.Namespace) -> None:
-    options.secret, options.authority = _text_of(options.secret_file), _text_of(options.ca_file)
+    options.secret = _text_of(options.secret_file)
+    options.authority = _text_of(options.ca_file)
 
 
 def _text_of(path: str | None) -> str:

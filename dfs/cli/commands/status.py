@@ -187,7 +187,10 @@ def advice_lines(health: Health, cluster: Sequence[str] = ()) -> list[str]:
 
 
 def _disk_row(disk: Disk, layout: Layout, is_verbose: bool) -> dict[str, str]:
-    space = "full" if not disk.free else "nearly full" if disk.is_nearly_full else ""
+    if not disk.free:
+        space = "full"
+    else:
+        space = "nearly full" if disk.is_nearly_full else ""
     notes = [CONDITIONS[disk.condition] or (space if disk.is_working else "")]
     if is_verbose:
         notes.append("metadata" * any(member.disk == disk.name for member in layout.members))
@@ -262,6 +265,7 @@ def summary_lines(health: Health, cluster: Sequence[str] = ()) -> list[str]:
     action = action if urgent else "Nothing needs you now."
     if not health.problems:
         return [printable(line) for line in (verdict.headline, action, verdict.detail) if line]
+
     candidates = urgent or health.problems
     first = next((each for each in candidates if each is verdict.problem), candidates[0])
     lines = list(filter(None, (problem_lines(first)[0], action, printable(verdict.beside(first)))))

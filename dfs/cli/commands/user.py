@@ -71,35 +71,42 @@ def s3_exports(login: Login) -> str:
     return "\n".join(f"export AWS_{name}={value}" for name, value in keys.items())
 
 
+async def _add(users: Users, options: argparse.Namespace) -> None:
+    """Create the user, add it to its groups, and print its login."""
+    allow = options.allow or ()
+    admin = bool(options.admin)
+    gateway = bool(options.gateway)
+    if not (allow or admin or gateway or options.policy or options.group):
+        raise UsageError("say what the user may do", "give --allow PREFIX:RIGHTS, as in reports/:read,list")
+
+    groups = [await users.group(name) for name in options.group]
+    login = await users.add(
+        options.user,
+        allow,
+        admin=admin,
+        gateway=gateway,
+        lifetime=options.seconds,
+        s3_keys=options.s3_keys,
+        policies=options.policy,
+    )
+    for group in groups:  # before the login is shown, since a group may deny
+        await users.change_group(group.name, add=[options.user])
+    _show_login(login, options)
+
+
 async def user(client: Client, options: argparse.Namespace) -> int:
     """`dfs user`."""
     users = client.users
     if options.action in ("list", "key", "enable", "disable", "revoke"):
         own = (await users.whoami()).user
-        users = users.only(own.name) if not own.admin and options.user == own.name else users
+        if not own.admin and options.user == own.name:  # users may manage their own keys
+            users = users.only(own.name)
+
     match options.action:
         case "list":
             _show_accounts([await users.get(options.user)] if options.user else await users.list(), options.json)
         case "add":
-            allow = options.allow or ()
-            admin = bool(options.admin)
-            gateway = bool(options.gateway)
-            if not (allow or admin or gateway or options.policy or options.group):
-                raise UsageError("say what the user may do", "give --allow PREFIX:RIGHTS, as in reports/:read,list")
-            groups = [await users.group(name) for name in options.group]
-            adding = users.add(
-                options.user,
-                allow,
-                admin=admin,
-                gateway=gateway,
-                lifetime=options.seconds,
-                s3_keys=options.s3_keys,
-                policies=options.policy,
-            )
-            login = await adding
-            for group in groups:  # before the login is shown, since a group may deny
-                await users.change_group(group.name, add=[options.user])
-            _show_login(login, options)
+            await _add(users, options)
         case "key":
             settings = KeySettings(KeyTerms(options.policy or ""), 0, options.own_policy)
             _show_login(await users.new_key(options.user, options.seconds, options.s3_keys, settings), options)

@@ -45,18 +45,21 @@ async def whatif(client: Client, options: argparse.Namespace, settings: Settings
     layout = health.layout
     if options.survey:
         return await _survey(client, options, servers, layout)
+
     loses, what = _losing(options, layout)
     lost = [server for server in servers if loses(server)]
     known: list[Disk | Member] = [*layout.disks, *layout.members]
     words = options.lose or options.drain or ()
     named = {word for word in words if any(_is_named(each, [word], layout) for each in known)}
     _check_named(options, named, lost)
+
     sound = [server for server in servers if not loses(server) and not bad_disks([server])]
     places = sum(server.state in PLACES for server in sound)
     failed = failed_servers(servers)
     fold = WhatIf(loses, places, drains=bool(options.drain))
     async for part in client.survey():
         fold.take(part.without(failed) if failed else part)
+
     left = [server for server in sound if server.state is NodeState.ALIVE]
     rate, rate_is = await _rate(client, options.rate)
     document = {
@@ -73,8 +76,10 @@ async def whatif(client: Client, options: argparse.Namespace, settings: Settings
     if not options.drain:
         metadata = document["metadata"] = metadata_loss(options, layout)
         metadata["effect"] = metadata_fate(layout, metadata["lost"], len(sound), fold.backups, fold.backups_left)
-        if metadata["outcome"] == "lost" or (metadata["outcome"] == "stops" and not is_pair(layout)):
+        stops_for_good = metadata["outcome"] == "stops" and not is_pair(layout)  # one of a pair goes on by itself
+        if metadata["outcome"] == "lost" or stops_for_good:
             document["uploads"] = "refused"
+
     if options.json:
         print_json(document)
     else:
@@ -131,7 +136,8 @@ def _is_named(server: Disk | Member, words: Collection[str], layout: Layout) -> 
 
 def metadata_loss(options: argparse.Namespace, layout: Layout) -> dict[str, Any]:
     """Lost are the members that are named, those on a lost rack's machines, and those on a lost disk."""
-    asked, (loses, _) = set(options.lose or ()), _losing(options, layout)
+    asked = set(options.lose or ())
+    loses, _ = _losing(options, layout)
     disks = [disk for disk in layout.disks if loses(disk)]
     lost = layout.members_on({disk.host for disk in disks if options.lose_rack}, disks)
     lost |= {each.name for each in layout.members if _is_named(each, asked, layout)}

@@ -46,12 +46,15 @@ async def parse_paths(client: Client, options: argparse.Namespace, threads: IThr
         return Move(others, last)
     if os.path.basename(last) in (".", ".."):  # a folder, and never a new name
         return Move(others, last + "/")
+
+    # The last word is one more source if the cluster has it.  Otherwise it is the local target.
     kind = await threads.run(local_kind, last)
     there = options.recursive and await is_folder(client, last)
     if pattern := await pattern_of(client, last):  # a local name that only looks like a pattern is the target
         there = not kind or await anext(pattern.matches(client), None) is not None
     if not last.endswith("/"):
         there = there or await is_file(client, last)
+
     if there and (kind == "folder" or last.endswith("/")):
         flags = ["--recursive"] if options.recursive else []
         raise either(
@@ -141,7 +144,8 @@ async def download_many(
     client: Client, move: Move, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads
 ) -> int:
     """Several files, or with --recursive everything below folders; each is told of that cannot be fetched."""
-    out, (name, *others) = move.target, move.sources
+    out = move.target
+    name, *others = move.sources
     if out == "-" and not options.recursive:
         raise UsageError("`dfs get` writes only one file to stdout", "use `dfs cat` for several files")
     if out in ("", "-") or (out is None and options.recursive and not options.names):

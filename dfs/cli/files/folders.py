@@ -64,13 +64,18 @@ def _report(options: argparse.Namespace, message: str, **fields: object) -> None
 async def disk_usage(client: Client, options: argparse.Namespace) -> int:
     """`dfs du`.  The cluster keeps the sums of buckets; those of others come from a listing."""
     folder = folder_named(options.folder)
-    usages = await _kept_usage(client, folder) if not folder or options.summarize else None
-    usages = await _listed_usage(client, folder) if usages is None else usages
+    usages = None
+    if not folder or options.summarize:
+        usages = await _kept_usage(client, folder)
+    if usages is None:
+        usages = await _listed_usage(client, folder)
+
     pasts = [each.past for each in usages if each.past]
     if folder and folder == top_folder(folder):
         pasts = [past for past in [(await client.folders.info(folder)).past] if past.versions or past.held]
     if folder and not usages and not pasts:
         raise nothing_below(folder)
+
     past = PastUsage(*map(sum, zip(*map(astuple, pasts), strict=True))) if pasts else None
     total = Usage(folder, sum(each.files for each in usages), sum(each.bytes for each in usages), None, past)
     shown = [] if options.summarize else [each for each in usages if each.folder != folder]
@@ -170,6 +175,7 @@ async def expire(client: Client, options: argparse.Namespace) -> int:
     only = _filter(options)
     if options.dry_run:
         return await _try_expiry(client, folder, only, options)
+
     former = await client.folders.expiry(top_folder(folder))
     rules = with_ids(former)
     if options.never:
@@ -177,10 +183,12 @@ async def expire(client: Client, options: argparse.Namespace) -> int:
         if not any(rule.prefix == folder and only in (None, rule.filter) for rule in former):
             hint = f"`dfs expire {top_folder(folder)}` shows the rules"
             raise FileNotFound(f"{folder!r} has no rule of its own{' for these files' if only else ''}", hint)
-    if changes := options.after or options.versions_after:
+    changes = options.after or options.versions_after
+    if changes:
         rules = with_expiry(former, folder, options.after, options.versions_after, only)
     if changes or options.never:
         await client.folders.set_expiry(top_folder(folder), rules, former)
+
     rules = [rule for rule in rules if rule.prefix.startswith(folder) or folder.startswith(rule.prefix)]
     for rule in rules:
         _report(options, _rule_text(rule), **asdict(rule))

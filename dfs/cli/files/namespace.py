@@ -191,16 +191,20 @@ async def delete(client: Client, options: argparse.Namespace) -> int:
     targets = named(options)
     if options.recursive and any(not name.strip("/") for name in targets):
         raise UsageError("--recursive refuses an empty name, because that would delete every file")
+
     name = await sole(client, options, targets)
     if name is not None or len(options.id or ()) == 1:
         return await delete_one(client, options, name)
+
     tally = counting_tally(options, "deleting")
-    if options.recursive and len(targets) == 1 and not options.names:
+    is_one_exact_folder = options.recursive and len(targets) == 1 and not options.names  # given by --name
+    if is_one_exact_folder:
         async with undoable(client, options, under(targets[0]), tally):
             await client.trees.delete(targets[0], tally.ended)
         if not tally.counts:
             raise nothing_below(targets[0])
         return tally.finish(f"deleted {printable(under(targets[0]))}")
+
     for number in options.id or ():
         try:
             await delete_one(client, options, None, number)
@@ -208,6 +212,7 @@ async def delete(client: Client, options: argparse.Namespace) -> int:
             tally.failed(str(number), error)
     if options.id:
         return tally.code()
+
     scopes = [await _scope_of_delete(client, options, target) for target in targets]
     whole = await _whole_top_folders(client, options, targets)
     async with undoable(client, options, shared_folder(scopes), tally):
@@ -272,15 +277,22 @@ async def rename(client: Client, options: argparse.Namespace) -> int:
     name = await sole(client, options, move.sources)
     if name is not None:
         return await rename_one(client, options, name, target)
+
     tally = counting_tally(options, "copying" if keep else "renaming")
     sources = move.sources
     is_one = options.recursive and len(sources) == 1 and not await pattern_of(client, sources[0], options)
-    if is_one and (options.to is not None or not target.endswith("/")):
-        if keep or not await rename_in_cluster(client, under(sources[0]), under(target), options.force, tally):
+    is_new_name = options.to is not None or not target.endswith("/")
+    if is_one and is_new_name:
+        is_done = False
+        if not keep:
+            is_done = await rename_in_cluster(client, under(sources[0]), under(target), options.force, tally)
+        if not is_done:
             await client.trees.rename(sources[0], target, tally.ended, replace=options.force, keep=keep)
         if not tally.counts:
             raise nothing_below(sources[0])
         return tally.finish(f"{printable(under(sources[0]))} to {printable(under(target))}")
+
+    # Otherwise the target is the folder that the sources are put into.
     if not target.endswith("/"):
         raise UsageError(
             f"several files cannot all be called {target!r}",
@@ -292,6 +304,7 @@ async def rename(client: Client, options: argparse.Namespace) -> int:
         folder = under(sources[0])
         if await rename_in_cluster(client, folder, under(within(target, folder)), options.force, tally):
             return tally.finish(f"{printable(sources[0])} to {printable(target)}")
+
     whole = [] if keep else await _whole_top_folders(client, options, sources)
     for folder, found in await groups(client, options, sources, tally):
         await client.trees.rename(folder, target, tally.ended, replace=options.force, files=found, keep=keep)

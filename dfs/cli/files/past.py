@@ -135,4 +135,5 @@ async def undoable(client: Client, options: argparse.Namespace, name: str, tally
                     tally.undo = undo_line(options, name, moment, "--partial")
                     tally.undo_warning = "the trash ends early, and may have erased some of the former files already"
             else:
-                tally.undo, tally.undo_warning = undo_line(options, name, moment), trash_warning(trash)
+                tally.undo = undo_line(options, name, moment)
+                tally.undo_warning = trash_warning(trash)

@@ -47,22 +47,27 @@ async def redundancy(client: Client, options: argparse.Namespace, reactor: IReac
     folder = None if options.folder is None else folder_named(options.folder)
     if folder is not None and folder != top_folder(folder):
         raise UsageError("redundancy is set for buckets only", f"use {top_folder(folder.lstrip('/'))!r}, or /")
+
     coding = await client.folders.coding()
     layout = (await client.monitor.health(counts=False)).layout
     if folder is not None and options.scheme is not None:
         await _change(client, folder, coding.machines, layout, options, threads)
     elif options.yes or options.dry_run:
         raise UsageError("--yes and --dry-run need a folder and a scheme", "as in `dfs redundancy / 4+2 --dry-run`")
-    if options.wait and not options.dry_run:
+
+    waits = options.wait and not options.dry_run
+    if waits:
         coding = await _wait(client, reactor)
+    is_unfinished = waits and any(_left(coding))
+
     if options.scheme is None:
         found = _all(coding) if folder is None else [(folder, await client.folders.redundancy(folder))]
         _show(found, coding, layout, options)
-    elif options.wait and not options.dry_run and not options.json:
+    elif waits and not options.json:
         print(_progress(coding))
-    elif options.wait and not options.dry_run and any(_left(coding)):
+    elif is_unfinished:
         print(f"dfs: {_progress(coding)}", file=sys.stderr)
-    return 5 if options.wait and not options.dry_run and any(_left(coding)) else 0
+    return 5 if is_unfinished else 0
 
 
 async def _use_fast_shards(client: Client, options: argparse.Namespace, threads: IThreads) -> int:
@@ -96,17 +101,20 @@ async def _change(
     else:
         chosen = scheme = best_scheme(machines) if options.scheme == "auto" else Scheme.parse(options.scheme)
         policy_for(scheme, machines)
+
     name = printable(folder or "/")
     is_lower = scheme is not None and is_weaker(scheme, former, machines)
     plan = await client.folders.coding(folder, scheme)
     if scheme is not None and plan.excess_bytes and scheme.overhead > former.overhead:
         raise does_not_fit(scheme, plan.excess_bytes)
-    if scheme is not None and is_lower and not (options.yes or options.dry_run):
+    must_ask = is_lower and not (options.yes or options.dry_run)
+    if scheme is not None and must_ask:
         now = promise(former, machines, layout)
         then = promise(scheme, machines, layout)
         await _confirm(f"{name} survives {now} now, and {then} with {scheme}", "lower its redundancy", options, threads)
     if not options.dry_run:
         await client.folders.set_redundancy(folder, chosen)
+
     if options.json:
         outcome = {"lower": is_lower, "changed": not options.dry_run}
         warnings = {"excess_bytes": plan.excess_bytes, "advice": plan.advice}

@@ -122,7 +122,9 @@ class Tally:
 
     def code(self) -> int:
         """The exit code: that of the failures where they all have one, else 1."""
-        return 0 if not self._codes else next(iter(self._codes)) if len(self._codes) == 1 else 1
+        if not self._codes:
+            return 0
+        return next(iter(self._codes)) if len(self._codes) == 1 else 1
 
 
 def at_once(options: argparse.Namespace, settings: Settings) -> int:

@@ -96,14 +96,17 @@ async def upload(client: Client, options: argparse.Namespace, settings: Settings
         return await upload_many(client, move, options, settings, bar, threads)
     if options.skip_same:
         raise UsageError("--skip-same works only with --recursive", "add --recursive, or leave it out")
+
     (path,) = move.sources
     if path == "-" and (move.target is None or move.target.endswith("/")):
         raise UsageError("data from a pipe needs a name", "as in `... | dfs put - NAME`")
     name = within(move.target, path)
     if await threads.run(os.path.isdir, path):
         raise LocalFileError(f"{path} is a folder", f"store it with {line('put', '--recursive', path)}")
-    if options.name is None and move.target is not None and not move.target.endswith("/"):
+    is_plain_new_name = options.name is None and move.target is not None and not move.target.endswith("/")
+    if is_plain_new_name:
         await check_no_folder(client, path, name)
+
     source = await threads.run(open_source, path)
     try:
         result = await client.upload(
@@ -123,9 +126,11 @@ async def upload(client: Client, options: argparse.Namespace, settings: Settings
     bar.end()
     if not result.size and not isinstance(source, str):
         result = evolve(result, warning=EMPTY_PIPE)
+
     if options.json:
         print_json(asdict(result))
         return 0
+
     size = f"{format_size(result.size)} in {count(result.chunks, 'chunk')}"
     is_renamed = options.name is None and path != "-" and os.path.basename(path) != posixpath.basename(name)
     label = f"{path} as {name}" if is_renamed else name
@@ -160,6 +165,7 @@ async def upload_many(
         raise UsageError(f"{len(move.sources)} files cannot all have the name {move.target!r}", hint)
     if not several and not options.names and not await threads.run(os.path.isdir, move.sources[0]):
         raise LocalFileError(f"{move.sources[0]} is not a folder", "leave --recursive out for a single file")
+
     tally = Tally(options.json, bar, REPLACE if options.skip_same else NOT_SAME)
     empty: list[int] = []
 
@@ -197,9 +203,13 @@ async def upload_many(
         replace=options.force,
     )
     await or_how_to_go_on(work)
+
     if options.recursive:
         tally.counts[EMPTY] = sum(empty)
-    where = move.target or "the top folder" if several else under(name_of(move.sources[0]))
+    if several:
+        where = move.target or "the top folder"
+    else:
+        where = under(name_of(move.sources[0]))
     return tally.finish(f"{printable(names.title(move.sources))} to {printable(where)}")
 
 
@@ -284,7 +294,9 @@ def _as_upload(options: argparse.Namespace) -> None:
     """Turn the options of `dfs append` into those of `dfs put --append`."""
     if len(options.names) != 2:
         raise UsageError("name one local file and one file of the cluster", "as in `dfs append FILE NAME`")
-    parser, (path, name), options.command = Parser(), options.names, "upload"
+    path, name = options.names
+    options.command = "upload"
+    parser = Parser()
     _upload_flags(parser)
     parser.parse_args(["--append", f"--file={path}", f"--name={name}"], options)
 

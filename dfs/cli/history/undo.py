@@ -108,10 +108,20 @@ async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, ba
         return await _undo(client, options, runtime, bar, steps)
 
 
+def _why_kept(deletes: bool, is_exact: bool) -> str:
+    """Say why an undo has left files in place that its moment does not have, as the end of a line."""
+    if deletes:
+        return "that had been added since, because others could not be restored"
+    if is_exact:
+        return "that had been added since; --delete removes such files"
+    return "of which no older version is left; `dfs diff` shows them as added"
+
+
 async def _undo(client: Client, options: argparse.Namespace, runtime: Runtime, bar: Bar, steps: Differences) -> int:
     scope = await _scope(client, options.name, options.to)
     moment = await find_moment(client, options, scope, options.to)
     now = await client.history.moment(scope)
+
     kinds = Counter[DifferenceKind]()
     kept = 0
     async for each in _differences(client, scope, moment, None):
@@ -120,6 +130,7 @@ async def _undo(client: Client, options: argparse.Namespace, runtime: Runtime, b
             kinds[each.kind] += 1
         else:
             kept += 1
+
     title = f"{printable(scope) or 'everything'} as it was at {show_time(moment.wall_ms)}"
     removed = await client.history.removed_folders(scope, moment)
     if steps or removed:
@@ -127,6 +138,7 @@ async def _undo(client: Client, options: argparse.Namespace, runtime: Runtime, b
             print(f"to make {title}:")
             _show_plan(steps, removed)
         await confirm(options, runtime, _summary(kinds, removed))
+
     tally = Tally(options.json, bar)
     done = 0
 
@@ -141,6 +153,7 @@ async def _undo(client: Client, options: argparse.Namespace, runtime: Runtime, b
         scope, moment, delete=options.delete, partial=True, differences=steps, settings=True, told=step_done
     )
     bar.end()
+
     kept += result.kept
     back = undo_line(options, scope, now, "--delete") if result.restored or result.deleted else None
     if back:
@@ -149,15 +162,12 @@ async def _undo(client: Client, options: argparse.Namespace, runtime: Runtime, b
         sums = {"restored": result.restored, "deleted": result.deleted, "kept": kept, "failed": len(result.failed)}
         print_json({**sums, "settings": list(result.folders), "complete": moment.is_exact, "undo": back})
         return tally.code()
+
     failed = f", {len(result.failed)} failed" if result.failed else ""
     message = f"restored {count(result.restored, 'file')}, deleted {result.deleted}{failed}"
     print(message if steps or removed else f"there is nothing to restore for {title}")
-    if kept and options.delete:
-        print(f"  kept {count(kept, 'file')} that had been added since, because others could not be restored")
-    elif kept and moment.is_exact:
-        print(f"  kept {count(kept, 'file')} that had been added since; --delete removes such files")
-    elif kept:
-        print(f"  kept {count(kept, 'file')} of which no older version is left; `dfs diff` shows them as added")
+    if kept:
+        print(f"  kept {count(kept, 'file')} {_why_kept(options.delete, moment.is_exact)}")
     for folder in result.folders:
         was_public = folder in removed and removed[folder].was_public
         rest = ", except its public access; `dfs public` sets that again" if was_public else ""

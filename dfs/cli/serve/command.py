@@ -216,14 +216,20 @@ def _flags(parser: Parser) -> None:
     add("--minio-metrics", metavar="jwt|public", type=_readers, help="who gets MinIO's metrics (DFS_MINIO_METRICS)")
     add("--disk-key-file", metavar="FILE", help="encrypt new disks with this key from `dfs disk-key create`")
     add(
-        "--mirror", metavar="'NAME TARGET ...'", type=_mirror, action="append", default=[],
+        "--mirror",
+        metavar="'NAME TARGET ...'",
+        type=_mirror,
+        action="append",
+        default=[],
         help="run a mirror too; these are the words of `dfs mirror run`, in quotes",
-    )  # fmt: skip
+    )
     add("--join", metavar="INVITATION", help="join the cluster that printed this with `dfs invite`; - reads stdin")
     add(
-        "--peers", metavar="HOST,...", type=_peers,
+        "--peers",
+        metavar="HOST,...",
+        type=_peers,
         help="all machines, this one too; with the same DFS_PEER_SECRET they form one cluster without invitations",
-    )  # fmt: skip
+    )
     add("--name", type=_name, help="this machine's name, also in those of its new disks (default: the host name)")
     add(
         "--processes",
@@ -242,9 +248,12 @@ def _flags(parser: Parser) -> None:
     add("--read-only", action="store_true", help="serve what these disks hold, even a minority, and change nothing")
     add("--recover", action="store_true", help="most metadata members are lost for good: go on from one, or a backup")
     add(
-        "--from", dest="base", metavar="FOLDER", type=_folder,
+        "--from",
+        dest="base",
+        metavar="FOLDER",
+        type=_folder,
         help="with --recover or --read-only: the side of a fork, as `dfs status` names it",
-    )  # fmt: skip
+    )
     add("--install", action="store_true", help="as root: write, enable and start a systemd unit that does the same")
     add("-v", "--verbose", action="store_true", help="log what the servers do, and not only their warnings")
 
@@ -267,6 +276,16 @@ def _read_variables(options: argparse.Namespace) -> list[str]:
     return used
 
 
+def _check_joining(options: argparse.Namespace) -> None:
+    """Raise UsageError if --join is empty, or if --join, --peers, --recover and --install are combined wrongly."""
+    if options.join == "":
+        raise UsageError("--join is empty", NO_INVITATION)
+    if options.recover and (options.join or options.install):
+        raise UsageError("--recover goes with neither --join nor --install", "")
+    if options.peers and (options.join or options.install):
+        raise UsageError("--peers goes with neither --join nor --install", "use `dfs invite` for such a machine")
+
+
 def _check(options: argparse.Namespace) -> None:
     if options.base and not (options.recover or options.read_only):
         raise UsageError("--from needs --recover or --read-only", "")
@@ -280,28 +299,28 @@ def _check(options: argparse.Namespace) -> None:
             raise UsageError(f"{path!r} is not a folder", "")
     if options.dir:
         raise UsageError("`dfs serve` takes no --dir", "name the folders plainly")
+
     if options.read_only:
         read_only.check(options)
     elif options.gateway and _is_any_port(options.gateway):
         raise UsageError("port 0 of --gateway needs --read-only", "name a port such as 9000, where clients find dfs")
-    if options.join == "":
-        raise UsageError("--join is empty", NO_INVITATION)
-    if options.recover and (options.join or options.install):
-        raise UsageError("--recover goes with neither --join nor --install", "")
-    if options.peers and (options.join or options.install):
-        raise UsageError("--peers goes with neither --join nor --install", "use `dfs invite` for such a machine")
+    _check_joining(options)
+
     options.peer_secret = os.fsencode(os.environ.get("DFS_PEER_SECRET", "").removeprefix("\ufeff").strip())
     if options.peers and len(options.peer_secret) < MIN_SECRET:
         hint = "give all machines the same one, such as the output of `openssl rand -hex 16`"
         raise UsageError(f"--peers needs DFS_PEER_SECRET, with at least {MIN_SECRET} random characters", hint)
     if len(dict(options.mirror)) < len(options.mirror):
         raise UsageError("two mirrors have the same name", "a mirror has one target; add another with `dfs mirror add`")
+
     options.domain = options.domain and ",".join(options.domain)
     options.minio_variables = minio.read_variables(os.environ)
     options.variables = _read_variables(options)
     if options.https == "off" and (options.cert or options.cert_key):
         raise UsageError("a certificate needs a port for HTTPS", "leave out --https off")
-    options.cert, options.cert_key = (path and os.path.abspath(path) for path in (options.cert, options.cert_key))
+    options.cert = options.cert and os.path.abspath(options.cert)
+    options.cert_key = options.cert_key and os.path.abspath(options.cert_key)
+
     paths = dict.fromkeys(map(os.path.abspath, options.names))
     options.names = [path for path in paths if path != options.metadata]  # a pattern such as /mnt/* may have it too
     if not options.names:
@@ -318,6 +337,7 @@ def _before(options: argparse.Namespace) -> None:
         options.join = sys.stdin.readline().strip()
         if not options.join:
             raise CommandFailed("there is no invitation on stdin", NO_INVITATION, 2)
+
     options.disk_keys = disk_keys(settings[DISK_KEY_FILE])
     options.index_memory = None
     if not options.install:
@@ -329,7 +349,9 @@ def _before(options: argparse.Namespace) -> None:
         options.index_memory = index_memory(*shape, GATEWAY_MEMORY.parse(os.environ[GATEWAY_MEMORY.name]))
         if options.read_only:
             read_only.prepare(options)
-        options.key_file, options.ready_file = KeyFile(), InheritedFile()
+
+        options.key_file = KeyFile()
+        options.ready_file = InheritedFile()
         if options.disk_keys:
             os.environ[DISK_KEY_FILE.name] = InheritedFile(options.disk_keys.text()).path
         server_log = Log(options.verbose, settings[LOG_FORMAT] == "json", options.read_only)
@@ -366,12 +388,18 @@ def gateway_addresses_of(
     if reason := why_not_free(http):
         hint = "choose another port with --gateway PORT, or stop the program that has it, such as MinIO or `dfs serve`"
         raise CommandFailed(f"S3 cannot be served at {http}: {reason}", hint)
+
     console = place(options.console, http.host) if options.console else http
-    if https and (reason := "HTTP is served there" if https.port in (http.port, console.port) else why_not_free(https)):
-        if options.https or options.cert:
+    if https:
+        is_port_of_http = https.port in (http.port, console.port)
+        reason = "HTTP is served there" if is_port_of_http else why_not_free(https)
+        is_asked_for = options.https or options.cert
+        if reason and is_asked_for:
             raise CommandFailed(f"HTTPS cannot be served at {https}: {reason}", "choose another port with --https PORT")
-        log(f"HTTPS is not served at {https}: {reason}; choose another port with --https PORT")
-        https = None
+        if reason:
+            log(f"HTTPS is not served at {https}: {reason}; choose another port with --https PORT")
+            https = None
+
     names = "cert", "cert_key", "external_url", "domain", "website_domain", "minio_metrics", "trusted_proxy"
     flags = {name.replace("_", "-"): getattr(options, name) for name in names}
     if console != http:
@@ -409,43 +437,57 @@ async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtim
     return code
 
 
+def _serve_options(options: argparse.Namespace, settings: Settings) -> ServeOptions:
+    """Collect the options that both an ordinary start and --read-only need."""
+    return ServeOptions(
+        paths=tuple(options.names),
+        address=options.address or "",
+        name=options.name or "",
+        any_folder=options.any_folder,
+        hints=tuple(map(str, parse_addresses(options.meta or ""))),
+        disk_keys=options.disk_keys,
+        store=settings[STORE],
+        metadata=options.metadata or "",
+        base=os.path.realpath(options.base) if options.base else "",
+    )
+
+
 async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
     log = partial(_log, settings[LOG_FORMAT] == "json")
     if options.address and (reason := network.why_not_free(Address(options.address, 0))):
         raise CommandFailed(f"--address {options.address}: {reason}", "name an address of this machine", 2)
-    hints = tuple(map(str, parse_addresses(options.meta or "")))
-    address = options.address or ""
-    name = options.name or ""
-    paths = tuple(options.names)
-    keys = options.disk_keys
-    metadata = options.metadata or ""
-    given = ServeOptions(paths, address, name, options.any_folder, hints, keys, settings[STORE], metadata)
-    given = evolve(given, base=os.path.realpath(options.base) if options.base else "")
+
+    given = _serve_options(options, settings)
     if options.read_only:
-        gateway_addresses = gateway_addresses_of(options, address or network.EVERYWHERE, log)
+        gateway_addresses = gateway_addresses_of(options, given.address or network.EVERYWHERE, log)
         return await read_only.serve(options, given, gateway_addresses, runtime, log)
+
     machine = Machine(evolve(given, peers=options.peers or (), index_memory=options.index_memory), runtime, log)
     first = from_environment(os.environ, {} if options.install else options.minio_variables)
     for note in minio.notes(options.minio_variables, [*options.variables, *first.variables]):
         log(note)
     if options.install and first:
         raise UsageError("--install does not take DFS_ACCESS_KEY or DFS_BUCKETS", "use `dfs user add --access-key`")
+
     is_there = await machine.find_disks()
     if options.install:
         if is_there:  # or the unit that works would be restarted into the refusal
             await runtime.threads.run(floor.check_members, bytes.fromhex(machine.cluster), _other_members(machine))
-        check_ports = partial(
-            gateway_addresses_of, options, machine.interface, lambda _: None
-        )  # the service warns itself
+        # No warning is printed here, because the service prints its own.
+        check_ports = partial(gateway_addresses_of, options, machine.interface, lambda _: None)
         return await install.install(options, machine, is_there, given_settings(settings), runtime, check_ports)
+
     if options.existing and not is_there and not options.join:
         await wait_for_disks(machine, log)
         is_there = True
     if is_there and options.recover:  # it would take too old members for lost, and make a second history beside theirs
         await runtime.threads.run(floor.check_members, bytes.fromhex(machine.cluster), _other_members(machine))
-    if options.recover and (answer := await requests.send_recover(machine, runtime)):
-        log(answer)
-        return 0
+    if options.recover:
+        answer = await requests.send_recover(machine, runtime)
+        if answer:  # a `dfs serve` that runs on these disks has done the recovery
+            log(answer)
+            return 0
+
     for disk, _ in machine.in_use():
         await disk.executor.run(check_owner, disk.path, KEY_FILE)
     if is_there:  # only now, because the owner could not use a mark that root has made
@@ -454,6 +496,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         log(note)
     if is_there:
         await machine.saved()
+
     gateway_addresses = gateway_addresses_of(options, machine.interface, log)
     peers = Peers(machine, options.peer_secret, runtime, log) if options.peers else None
     if peers:
@@ -462,6 +505,8 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         gateway_addresses = evolve(
             gateway_addresses, flags=(*gateway_addresses.flags, f"--ready-file={options.ready_file.path}")
         )
+
+    # A new machine joins a cluster, or makes one.
     if options.join:
         await join(machine, invite.parse_invitation(options.join), runtime)
     elif not is_there and peers:
@@ -471,6 +516,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     await machine.saved()
     for path in () if machine.volumes else labels.transient(machine):
         log(f"{path} will be deleted with the container; to keep the files, start with a volume at /data")
+
     servers = Servers(machine, gateway_addresses, options.launcher, options.key_file, runtime, log)
     servers.mirrors = dict(options.mirror)
     servers.ledger = options.ledger

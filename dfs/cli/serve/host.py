@@ -75,7 +75,8 @@ class Log:
 
     def _repeats(self, name: str, text: str) -> bool:
         """A failed disk gives the same warning every few seconds. It is printed once a minute."""
-        now, (last, when) = time.monotonic(), self._last.get(name, ("", 0.0))
+        now = time.monotonic()
+        last, when = self._last.get(name, ("", 0.0))
         if not self.is_verbose and text == last and now - when < REPEAT_AFTER:
             return True
         self._last[name] = text, now

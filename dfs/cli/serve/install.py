@@ -120,16 +120,20 @@ async def install(
         raise CommandFailed(
             "this machine has no systemd", "have its service manager run `dfs serve --existing DISK...`"
         )
+
     former = _former_command()
     if options.existing and not is_there and not options.join:
         raise CommandFailed("none of these folders is a disk of a cluster", "mount the disks; nothing was changed", 2)
-    check_ports(_ports_of(former) if former and await runtime.threads.run(_invocation) else ())
+    is_running = bool(former) and await runtime.threads.run(_invocation)
+    check_ports(_ports_of(former) if is_running else ())  # the service's own ports are free after its restart
     if machine.left_out() and len(machine.config.members) <= 2:
         hint = "give it with --metadata; to do without it, see doc/serve.md. Nothing was changed"
         raise CommandFailed(f"the service would not start without the metadata on {machine.left_out()[0]}", hint, 2)
     absent = [at.path for name, at in machine.absent().items() if not (at.is_replaced or is_metadata_disk(name))]
     for note in await runtime.threads.run(_left_out, machine.options.folders, absent, former):
         print(f"dfs: {note}", file=sys.stderr)
+
+    # The service's user must be able to run dfs, and to reach the disks and the disk key.
     user = await runtime.threads.run(_choose_user, [disk.path for disk, _ in machine.in_use()])
     await runtime.threads.run(_check_access, user, machine.options.folders)
     keys = machine.options.disk_keys
@@ -138,6 +142,8 @@ async def install(
         raise CommandFailed(f"the user {user.pw_name} cannot read the disk key", hint)
     for note in machine.encryption_notes():
         print(f"dfs: {note}", file=sys.stderr)
+
+    # The cluster is joined or made here, so that the unit never has to.
     if options.join:
         await join(machine, invite.parse_invitation(options.join), runtime)
     elif not is_there:
@@ -149,16 +155,19 @@ async def install(
     for disk in machine.disks:
         if trouble := machine.trouble(disk):
             print(f"dfs: {trouble.message(disk.path)}", file=sys.stderr)
+
     new = [disk.path for disk in machine.disks if (disk.record and not is_there) or disk in machine.new_disks()]
     await runtime.threads.run(_hand_over, new, user)
     working = machine.in_use()[0][0]
     for disk in machine.disks:
         disk.release()
+
     invocation = await runtime.threads.run(_start, unit_text(options, settings, user.pw_name))
     try:
         output = await _first_start(invocation, runtime)
     finally:
         is_default = await _log_in(machine, working, runtime)
+
     if options.json:
         print_json({"unit": UNIT_FILE, "user": user.pw_name, "output": output})
     else:

@@ -225,7 +225,8 @@ class Launcher:
                 if number in link.ports:
                     link.ports.pop(number).free()
                 start = link.starts.pop(number)
-                start.has_ended, start.exit_message = True, start.exit_message or report["words"]
+                start.has_ended = True
+                start.exit_message = start.exit_message or report["words"]
                 start.lacked_memory = start.exit_message.startswith(OUT_OF_MEMORY)
                 if report["has_failed"]:
                     self._failed.add(start.name)
@@ -319,6 +320,22 @@ def _fail(message: str) -> NoReturn:
     os._exit(1)
 
 
+def _reap_children(supervisor: _Supervisor, links: dict[int, _Link], kills: _Kills) -> None:
+    """Collect the children that have ended, and report each host's end.  With the supervisor, the launcher exits."""
+    while True:
+        pid, status = os.waitpid(-1, os.WNOHANG)
+        if not pid:
+            return
+        code = os.waitstatus_to_exitcode(status)
+        message = kills.message(code)
+        if pid == supervisor.pid:
+            supervisor.has_ended(code, message)
+        if pid not in links:  # as process 1 of a container it inherits orphans
+            continue
+        # SIGKILL comes from outside, often for lack of memory, and separate hosts would need more of that.
+        _report_end(links.pop(pid).socket, message, has_failed=code != -signal.SIGKILL)
+
+
 def _serve_orders(orders: socket.socket, log: Log, supervisor: _Supervisor) -> NoReturn:
     woken, wake = os.pipe2(os.O_NONBLOCK)
     for number in STOP_SIGNALS:
@@ -326,6 +343,7 @@ def _serve_orders(orders: socket.socket, log: Log, supervisor: _Supervisor) -> N
     signal.signal(signal.SIGCHLD, lambda *_: None)
     signal.set_wakeup_fd(wake)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+
     links: dict[int, _Link] = {}  # by pid; the host's end, on which its exit is reported
     me = os.getpid()
     watched = [orders.fileno(), woken]
@@ -337,15 +355,8 @@ def _serve_orders(orders: socket.socket, log: Log, supervisor: _Supervisor) -> N
             kills = _Kills()
         if woken in ready:
             os.read(woken, 4096)
-        while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-            code = os.waitstatus_to_exitcode(ended[1])
-            message = kills.message(code)
-            if ended[0] == supervisor.pid:
-                supervisor.has_ended(code, message)
-            if ended[0] not in links:  # as process 1 of a container it inherits orphans
-                continue
-            # SIGKILL comes from outside, often for lack of memory, and separate hosts would need more of that.
-            _report_end(links.pop(ended[0]).socket, message, has_failed=code != -signal.SIGKILL)
+        _reap_children(supervisor, links, kills)
+
         if orders.fileno() not in ready:
             continue
         datagram, descriptors, _, _ = socket.recv_fds(orders, MAX_DATAGRAM, 1)
@@ -360,6 +371,8 @@ def _serve_orders(orders: socket.socket, log: Log, supervisor: _Supervisor) -> N
             for pid in [pid for pid, link in links.items() if link.number == order["kill"]]:
                 os.kill(pid, signal.SIGKILL)
             continue
+
+        # The order is to fork a host.
         link = _Link(order["fork"], socket.socket(fileno=descriptors[0]))
         try:
             child = os.fork()

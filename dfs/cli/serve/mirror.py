@@ -25,7 +25,8 @@ class Options:
     """The cluster's key file, the addresses of its members, and then the words of `dfs mirror run`."""
 
     def parseOptions(self, words: Sequence[str]) -> None:
-        self._key_file, self._meta = words[0], tuple(words[1].split(","))
+        self._key_file = words[0]
+        self._meta = tuple(words[1].split(","))
         self.command = parse_run(words[2:])
 
     def try_start(self) -> None:

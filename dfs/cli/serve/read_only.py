@@ -49,9 +49,12 @@ def prepare(options: argparse.Namespace) -> None:
 
 
 async def serve(
-    options: argparse.Namespace, given: ServeOptions, gateway_addresses: GatewayAddresses, runtime: Runtime,
+    options: argparse.Namespace,
+    given: ServeOptions,
+    gateway_addresses: GatewayAddresses,
+    runtime: Runtime,
     log: Callable[[str], None],
-) -> int:  # fmt: skip
+) -> int:
     """Raises CommandFailed, LauncherGone."""
     signals = stop_signals()
     folder = options.scratch
@@ -65,7 +68,8 @@ async def serve(
         raise CommandFailed(f"cannot make {folder}: {error.strerror}", "set TMPDIR to a folder of yours") from error
     try:
         await cluster.start_member(RealDisk(), folder, options.key_file)
-        host, login = given.address or network.own_address(), os.path.join(folder, logins.ADMIN_FILE)
+        host = given.address or network.own_address()
+        login = os.path.join(folder, logins.ADMIN_FILE)
         logins.write(cluster.login, login)
         urls = gateway_addresses.urls(host)
         await cluster.serve(gateway_addresses, host, partial(_announce, urls, login, cluster.source, options.json))

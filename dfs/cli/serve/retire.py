@@ -84,8 +84,19 @@ def meant(word: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
     if word in names:
         return {word}
     machine, colon, path = word.rpartition(":/")
-    machine, path = (machine, f"/{path}") if colon else ("", word) if "/" in word else (word, "")
-    found = _disks_of(machine, servers) if machine else set(names) if path else set()
+    if colon:
+        path = f"/{path}"
+    elif "/" in word:
+        machine = ""
+        path = word
+    else:
+        machine = word
+        path = ""
+
+    if machine:
+        found = _disks_of(machine, servers)
+    else:
+        found = set(names) if path else set()
     if path:
         paths = {os.path.abspath(path), os.path.realpath(path)}
         found &= {each["name"] for each in servers if _path_of(each) in paths}
@@ -104,6 +115,57 @@ def _refuse_metadata_disk(word: str, members: Collection[Mapping[str, Any]]) -> 
             raise CommandFailed(f"{word} holds only metadata", "start `dfs serve` without --metadata", 2)
 
 
+def _dead_names(nodes: Collection[NodeInfo]) -> set[str]:
+    return {node.name for node in nodes if node.state is NodeState.DEAD}
+
+
+async def _drain_and_remove(
+    client: Client,
+    names: Collection[str],
+    leaving: list[NodeInfo],
+    options: argparse.Namespace,
+    reactor: Any,
+    started_at: float,
+) -> set[str]:
+    """Drain and remove the disks with these names, until the cluster lists none of them.
+
+    Returns the names of those that were dead when they were last listed.  Raises BadRequest if a removal stays refused.
+    """
+    dead = _dead_names(leaving)
+    reported_at = started_at
+    unrefused_at = reactor.seconds()
+    while leaving:
+        with_member = {disk_of(member.name) for member in (await client.membership.members()).members}
+        dead -= {node.name for node in leaving}  # a disk that is still listed may have come back
+        dead |= _dead_names(leaving)
+
+        refusal = None
+        for node in leaving:
+            if node.state in STAYING:
+                await client.operator.change(f"{node.name}/{node.node}", NodeChange.DRAIN)
+            elif _is_to_be_removed(node, with_member):
+                refusal = await _remove(client, node, options.discard_unknown) or refusal
+        if refusal is None:
+            unrefused_at = reactor.seconds()
+        elif reactor.seconds() - unrefused_at > REFUSAL_TIMEOUT:
+            raise refusal
+
+        if reactor.seconds() - reported_at > PROGRESS_INTERVAL and not options.json:
+            reported_at = reactor.seconds()
+            _print_progress(leaving, refusal)
+        await pause(reactor, POLL_INTERVAL)
+        leaving = [node for node in await client.operator.nodes() if node.name in names]
+    return dead
+
+
+def _print_progress(leaving: Collection[NodeInfo], refusal: BadRequest | None) -> None:
+    left = sum(node.left_bytes for node in leaving)
+    why = "`dfs status` shows what the move waits for"
+    if refusal is not None:
+        why = f"{refusal.message}; {refusal.hint}" if refusal.hint else refusal.message
+    print(f"{format_size(left)} left; {why}", file=sys.stderr)
+
+
 async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> int:
     status = await client.monitor.status()
     servers = status["chunk_servers"]
@@ -112,44 +174,27 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
     names = {name for word in options.names for name in meant(word, servers)}
     nodes = await _reported_nodes(client, reactor)
     leaving = [node for node in nodes if node.name in names]
-    await _check_rest(client, leaving, [node for node in nodes if node.name not in names and node.state in STAYING])
+    staying = [node for node in nodes if node.name not in names and node.state in STAYING]
+    await _check_rest(client, leaving, staying)
+
     listed = ", ".join(sorted(names))
     size = sum(node.bytes for node in leaving)
     if not options.json:
         print(f"{'would retire' if options.dry_run else 'retiring'} {listed}: {format_size(size)} to move", flush=True)
-    reported_at = reactor.seconds()
-    keyed = [each for each in servers if each["name"] in names and each.get("label")]
-    dead = {node.name for node in leaving if node.state is NodeState.DEAD}  # a look at them might hang
+
+    started_at = reactor.seconds()
+    keyed = [each for each in servers if each["name"] in names and each.get("label")]  # disks of `dfs serve`
+    dead = _dead_names(leaving)  # reading these might hang
     here = {each["name"]: _path_of(each) for each in keyed if each["name"] not in dead and _is_here(each)}
-    unrefused = reactor.seconds()
-    while leaving and not options.dry_run:
-        with_member = {disk_of(member.name) for member in (await client.membership.members()).members}
-        dead = dead - {node.name for node in leaving} | {node.name for node in leaving if node.state is NodeState.DEAD}
-        refusal = None
-        for node in leaving:
-            if node.state in STAYING:
-                await client.operator.change(f"{node.name}/{node.node}", NodeChange.DRAIN)
-            elif _is_to_be_removed(node, with_member):
-                refusal = await _remove(client, node, options.discard_unknown) or refusal
-        if refusal is None:
-            unrefused = reactor.seconds()
-        elif reactor.seconds() - unrefused > REFUSAL_TIMEOUT:
-            raise refusal
-        if reactor.seconds() - reported_at > PROGRESS_INTERVAL and not options.json:
-            reported_at = reactor.seconds()
-            left = sum(node.left_bytes for node in leaving)
-            why = "`dfs status` shows what the move waits for"
-            if refusal is not None:
-                why = f"{refusal.message}; {refusal.hint}" if refusal.hint else refusal.message
-            print(f"{format_size(left)} left; {why}", file=sys.stderr)
-        await pause(reactor, POLL_INTERVAL)
-        leaving = [node for node in await client.operator.nodes() if node.name in names]
     document = {"disks": sorted(names), "bytes": size, "retired": not options.dry_run}
     if options.dry_run:
         if options.json:
             print_json(document)
         return 0
+
+    dead = await _drain_and_remove(client, names, leaving, options, reactor, started_at)
     await _wait_for_keys([path for name, path in here.items() if name not in dead], reactor)
+
     unsure = sorted(each["name"] for each in keyed if each["name"] in dead or each["name"] not in here)
     if options.json:
         print_json(document | {"may_hold_key": unsure})
@@ -255,7 +300,8 @@ async def _check_rest(client: Client, leaving: list[NodeInfo], staying: list[Nod
         raise CommandFailed(f"{count(len(staying), 'disk')} would be left, but files need {copies}", hint, 2)
     size = sum(node.bytes for node in leaving)
     free = sum(node.free for node in staying)
-    if size > free and (silent := [node.name for node in staying if not node.total]):
+    silent = [node.name for node in staying if not node.total]
+    if size > free and silent:
         raise CommandFailed(f"the free space of {', '.join(silent)} is not known yet", "try again in a moment", 5)
     if size > free:
         message = f"{format_size(size)} would have to move, but the other disks have only {format_size(free)} free"
