@@ -29,7 +29,9 @@ REPORT_REFUSAL_EVERY = 10
 
 
 class Actor:
-    """:ivar scheme: the cluster's default after the latest plan.
+    """Carries out the actions of one plan after another, and remembers what the next round must know of them.
+
+    :ivar scheme: the cluster's default after the latest plan.
     :ivar has_grown: see :class:`dfs.serve.plan.Observation`.
     """
 
@@ -112,7 +114,7 @@ class Actor:
             self._log(f"{disk.path} keeps its key and must not be erased yet, because {verdict.value}")
 
     def _set_aside(self, disk: Disk, member: str) -> None:
-        """The member closes its tables first."""
+        """Rename the folder of a dismissed member, but only once the member has ended and so closed its tables."""
         if not self._servers.has_ended(member):
             return
         self._servers.dismissed.discard(member)
@@ -148,7 +150,9 @@ class Actor:
                 raise
 
     async def _dismiss(self, disk: Disk, member: str, epoch: int, client: Client) -> None:
-        """Its folder is set aside only after the cluster has confirmed that it is no member."""
+        """Remove a member from the cluster, then stop it.  Its folder is set aside only after the cluster has confirmed
+        that it is no member.
+        """
         with suppress(NoSuchMember):
             await client.membership.remove(member)
         if self._machine.config.epoch == epoch:
@@ -177,8 +181,9 @@ class Actor:
             self._log(f"files now get {self.scheme} instead of {present}; stored files are converted")
 
     async def _set_most_that_fits(self, wanted: Scheme, present: Scheme, client: Client) -> Scheme:
-        """Set ``wanted`` if the leader finds room for it, or else fewer copies that are still more than now.  Returns
-        the default as it is then."""
+        """Make ``wanted`` the default scheme if the leader finds enough free space, or else fewer copies that are still
+        more than now.  Returns the default as it is then.
+        """
         fewer = map(Scheme.copies, range(wanted.parity, present.parity + 1, -1))
         for scheme in (wanted, *fewer):
             with suppress(BadRequest):
@@ -191,7 +196,9 @@ class Actor:
         return present
 
     async def _rebalance(self, nodes: Collection[NodeInfo], client: Client) -> None:
-        """Rebalancing yields to clients and to healing."""
+        """Start rebalancing, unless it runs or is paused already, or nothing is stored.  It yields to clients and to
+        healing.
+        """
         state = await client.operator.rebalance(RebalanceAction.LOOK)
         if not (state.running or state.paused) and any(node.chunks for node in nodes):
             await client.operator.rebalance(RebalanceAction.START, REBALANCE_THRESHOLD)

@@ -1,4 +1,4 @@
-"""Whether an empty folder is a new disk. Pure.
+"""Decides whether an empty folder may become a new disk.  Pure.
 
 An empty mount point looks like a new disk, but what is stored there fills the system disk and vanishes under the next
 mount. So an empty folder is refused whenever something says that a file system belongs there.  So is one on a
@@ -24,7 +24,7 @@ MOUNT_FOLDERS = ("/mnt", "/media")
 
 @frozen
 class Surroundings:
-    """What is known beside the folder itself.
+    """The facts about this machine's other disks and mounts that decide whether an empty folder is a new disk.
 
     :ivar used: the file systems of the disks in use, by real path.
     :ivar absent: the disks of this machine that were not found.
@@ -45,7 +45,7 @@ class Surroundings:
 def objection(
     path: str, exists: bool, found: FileSystem, around: Surroundings, any_folder: bool = False
 ) -> Trouble | None:
-    """Why an empty or missing folder is not taken as a new disk, or None if it is.
+    """Return why an empty or missing folder is not taken as a new disk, or None if it is.
 
     :param path: a real path.
     :param any_folder: the user said that each folder is a disk, whatever it lies on.
@@ -76,6 +76,7 @@ def objection(
 
 
 def _is_unmounted(path: str, found: FileSystem, around: Surroundings) -> bool:
+    """Whether the folder looks like a mount point whose disk is not mounted."""
     if found.mount == path:
         return False
 
@@ -96,7 +97,8 @@ def _is_unmounted(path: str, found: FileSystem, around: Surroundings) -> bool:
 
 
 def _is_unmounted_on_host(found: FileSystem, around: Surroundings) -> bool:
-    """In a container every volume is a mount point, so only its root tells.
+    """Whether a container's volume is an empty mount point of the host.  In a container every volume is a mount point,
+    so only the volume's root shows that.
 
     The host's /srv/a/dfs has the root /dfs while a disk is mounted at /srv/a, and the root /srv/a/dfs otherwise.
     """
@@ -109,7 +111,7 @@ def _is_unmounted_on_host(found: FileSystem, around: Surroundings) -> bool:
 
 
 def replaced_by(path: str, absent: Mapping[str, KnownDisk], named: Collection[str]) -> str:
-    """The absent disk whose place a new disk at ``path`` takes, or "".
+    """Return the name of the absent disk that a new disk at ``path`` replaces, or "".
 
     That is the one that was last at this path, or else one whose path is no longer named.
     """

@@ -17,7 +17,9 @@ RETRY_AFTER = 600.0  # seconds at least
 
 
 class BackupSchedule:
-    """A backup runs beside the reconciler's rounds and with a client of its own, so that it delays no repair."""
+    """Starts a backup of the metadata when one is due, and retries after a failure.  A backup runs beside the
+    reconciler's rounds and with a client of its own, so that it delays no repair.
+    """
 
     def __init__(self, runtime: Runtime, log: Callable[[str], None]) -> None:
         self._runtime = runtime
@@ -28,7 +30,7 @@ class BackupSchedule:
         self._logged = ""
 
     def poll(self, login: Login, state: Backups) -> None:
-        """Call it on the leader's machine only, with admin's login."""
+        """Start a backup in the background if one is due.  Call it on the leader's machine only, with admin's login."""
         if state.is_due and self._runtime.reactor.seconds() >= self._not_before:
             self._not_before = float("inf")
             self._began = self._runtime.reactor.seconds()

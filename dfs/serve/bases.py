@@ -1,4 +1,6 @@
-"""From which state a recovery goes on: a member's folder or a backup, which is its *base*.  Pure."""
+"""Chooses the state from which a recovery goes on: a member's folder or a backup, which is called the recovery's
+*base*.  Pure.
+"""
 
 from __future__ import annotations
 
@@ -26,8 +28,8 @@ class ChosenBase:
 
 
 def choose_base(lineages: Sequence[Lineage | None], served: Lineage) -> ChosenBase:
-    """Choose the first base that has all that this machine has served, or else the first one of all.  A base that
-    descends from that one and has more changes takes its place.
+    """Choose the state to recover from: the first base that has every change which this machine has served, or else the
+    first base of all.  If another base descends from the chosen one and has more changes, it is taken instead.
 
     :param lineages: of the bases, in the order in which they are preferred; None where one is not known.
     :param served: the position that this machine remembers.
@@ -45,17 +47,18 @@ def choose_base(lineages: Sequence[Lineage | None], served: Lineage) -> ChosenBa
 
 
 def first_id_after_backup(position: Lineage | None, file_id: int) -> int:
-    """The lowest file id that a backup can have if it has all changes of this backup, and more.
+    """Return the lowest file id that a newer backup can have, one with all changes of this backup and more.
 
     Ids rise, but a run skips some.  So if this backup is of runs without changes, another branch may have gone on
-    below them."""
+    below them.
+    """
     idle_runs = [run for run in position.runs if run.changes >= position.changes] if position else []
     return min([file_id, *(run.first_id for run in idle_runs[:1])])
 
 
 def first_id_of_better_backups(lineage: Lineage | None, first_later_id: int, served: Lineage) -> int:
-    """The lowest file id of a backup that :func:`choose_base` could prefer to a base.  The search for backups reads a
-    footer of each file from there on.
+    """Return the lowest file id of a backup that :func:`choose_base` could prefer to the base with this lineage.  The
+    search for backups reads a footer of each file from there on.
 
     :param first_later_id: the lowest id of a backup that has all changes of that base, and more.
     """

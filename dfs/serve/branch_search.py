@@ -1,4 +1,4 @@
-"""Where and when a machine asks for members of another branch.
+"""Searches other machines for members of another branch of the cluster's history: where to ask, and how often.
 
 Machines that follow different branches have to find each other, although neither lists the other's members any more.
 So a machine goes on asking former members for a day, and each question carries the addresses of its own members.  The
@@ -21,7 +21,7 @@ from dfs.serve.machine import Machine
 from dfs.serve.network import LIKELY_MEMBER_PORTS
 
 SEARCH_INTERVAL = 60.0
-"""Seconds between two searches under our own leader.  For as long, a new lead is followed up in every round."""
+"""Seconds between two searches under our own leader.  For as long, a new address is asked in every round."""
 
 LEADERLESS_INTERVAL = 2.0
 REMEMBER_SECONDS = 86400.0
@@ -29,6 +29,8 @@ MAX_ADDRESSES = 4 * MAX_META_MEMBERS
 
 
 class BranchSearch:
+    """Remembers the addresses at which another branch may answer, and asks them when a search is due."""
+
     def __init__(self, machine: Machine, runtime: Runtime) -> None:
         self._machine = machine
         self._runtime = runtime
@@ -41,23 +43,27 @@ class BranchSearch:
 
     @property
     def addresses(self) -> list[str]:
-        """Of the present and former members on other machines, and of those that other branches have named."""
+        """The addresses of present and former members on other machines, and those that other branches have named."""
         return list(self._named_at)
 
     def add_addresses(self, addresses: Iterable[str]) -> None:
-        """Members of another branch may answer at these addresses."""
+        """Note addresses at which members of another branch may answer, and search in every round for a while."""
         own = self._machine.config.members.values()
         if self._remember(address for address in addresses if address not in own):
             self._hurry_until = self._now() + SEARCH_INTERVAL
 
     def note_leader(self) -> None:
-        """Our branch has a leader.  Without one no address is forgotten, because any may be the way back."""
+        """Note that our branch has a leader, and forget the addresses that nobody has named for a day.  Without a
+        leader no address is forgotten, because any may be the way back.
+        """
         self._remember(self._machine.config.members.values())
         oldest = self._now() - REMEMBER_SECONDS
         self._named_at = {address: time for address, time in self._named_at.items() if time > oldest}
 
     def _remember(self, addresses: Iterable[str]) -> bool:
-        """Returns whether any was on another machine.  The disks of this one show their branches themselves."""
+        """Keep the addresses that are on other machines, and return whether there were any.  This machine's disks show
+        their branches themselves.
+        """
         elsewhere = [address for address in addresses if parse_address(address).host != self._machine.host]
         for address in elsewhere:
             self._named_at.pop(address, None)
@@ -66,7 +72,10 @@ class BranchSearch:
         return bool(elsewhere)
 
     def is_due(self, served: LineageReport | None) -> bool:
-        """:param served: the report of our leader, if there is one."""
+        """Whether it is time to ask for other branches again.
+
+        :param served: the report of our leader, if there is one.
+        """
         since_last = self._now() - self._asked_at
         if self._now() < self._hurry_until:
             return True
@@ -91,9 +100,11 @@ class BranchSearch:
 
 
 async def ask_members(machine: Machine, runtime: Runtime, further: Iterable[str] = ()) -> dict[str, LineageReport]:
-    """The reports of the machine's members and of those at the further addresses, as far as they answer.
+    """Ask the machine's members, and those at the ``further`` addresses, for their lineages.  Returns the answers by
+    address.
 
-    Each learns where our members are, so that its machine comes to the same result."""
+    Each learns where our members are, so that its machine comes to the same result.
+    """
     request = GetLineage(of_leader=False, rivals=tuple(machine.config.members.values())[:MAX_META_MEMBERS])
     login = machine.login
 
@@ -109,7 +120,7 @@ async def ask_members(machine: Machine, runtime: Runtime, further: Iterable[str]
 
 
 async def ask_widely(machine: Machine, runtime: Runtime) -> dict[str, LineageReport]:
-    """The reports of the machine's members, and of all members that these have heard of."""
+    """Ask the machine's members for their lineages, and then all members that these have heard of."""
     reports = await ask_members(machine, runtime)
     named = [address for each in reports.values() for address in (*each.rivals, *(m.address for m in each.members))]
     further = [address for address in named if address not in machine.addresses and address not in reports]

@@ -28,7 +28,10 @@ from dfs.serve.stopwatches import Stopwatches
 
 
 class BranchTracker:
-    """:param dead_after: seconds for which a branch may be without a leader, or wait for further disks.
+    """Finds the branches of the cluster's history on the disks and on the network, and makes this machine follow the
+    right one.
+
+    :param dead_after: seconds for which a branch may be without a leader, or wait for further disks.
 
     :ivar have_parted: two of our members cannot go on together, as of the last search.
     :ivar foreign_leaders: their reports by address, as of the last search.
@@ -53,12 +56,14 @@ class BranchTracker:
 
     @property
     def served(self) -> LineageReport | None:
-        """What our leader said in the latest round.  None without one, and after a recovery until the next round."""
+        """Our leader's report of its lineage from the latest round.  None without one, and after a recovery until the
+        next round.
+        """
         served = self._served
         return served if served is not None and epoch_of(served.term) == self._machine.config.epoch else None
 
     def note_leader(self) -> None:
-        """The leader of the latest round still leads, as far as is known."""
+        """Note that the leader of the latest round still leads, as far as is known."""
         self._led_at = self._now()
 
     def lose_leader(self) -> None:
@@ -87,9 +92,10 @@ class BranchTracker:
         return self._starts.clear(has_leader=self.served is not None)
 
     def may_drop(self, disk: Disk, member: str) -> bool:
-        """Whether a member of another branch may be set aside under our leader.
+        """Whether the folder of a member of another branch may be set aside now that our branch has a leader.
 
-        Its log has to be compared first.  If it is ahead, the other disks of its branch get a moment to be mounted."""
+        Its log has to be compared first.  If it is ahead, the other disks of its branch get a moment to be mounted.
+        """
         others = (record.member for _, record in local_branches.other_members(self._machine))
         found_for = self._other_members.read(others, self._now())
         is_readable = disk.is_present and not disk.problem
@@ -106,9 +112,11 @@ class BranchTracker:
     # ---- with the members that answer
 
     async def meet(self, client: Client, status: ClusterStatus) -> bool:
-        """Follow another branch if the rules say so.  Returns whether the status is of the branch that is followed.
+        """Compare our branch with the others that answer, and follow another one if the rules say so.  Returns whether
+        ``status`` is of the branch that the machine follows afterwards.
 
-        Raises DFSError."""
+        Raises DFSError.
+        """
         machine = self._machine
         changes = machine.branch_changes
         epoch = machine.config.epoch
@@ -143,7 +151,9 @@ class BranchTracker:
         return self.served is not None and status.leader == claimed.node == self.served.node
 
     def _is_as_known(self, leader: LineageReport, status: ClusterStatus) -> bool:
-        """Whether nothing suggests a member that was put back, and leads a branch of its own under our epoch."""
+        """Whether the leader has the members and the changes that this machine expects.  If not, it may be a member
+        that was restored from an old snapshot, and leads a branch of its own under our epoch.
+        """
         machine = self._machine
         has_our_members = {member.name for member in leader.members} == machine.config.members.keys()
         is_complete = not lacks(leader.lineage, machine.last_served.position)
@@ -185,7 +195,9 @@ class BranchTracker:
         self._served = await client.monitor.lineage()
 
     async def remember(self, at_once: bool = False) -> None:
-        """Keep the served position on the machine, unless the one there has changes which nobody was told of."""
+        """Save how far the cluster has come in this machine's :class:`LastServed`.  The saved position is not replaced
+        while it has changes that the leader lacks and has recorded no fork for.
+        """
         machine = self._machine
         served = self.served
         known = machine.last_served.position
@@ -197,5 +209,5 @@ class BranchTracker:
 
 
 def _may_be_of(report: LineageReport, epoch: int) -> bool:
-    """A new member has no term yet."""
+    """Whether the reporting member can belong to this epoch.  A new member has no term yet, and so fits any."""
     return report.term == 0 or epoch_of(report.term) == epoch

@@ -1,4 +1,4 @@
-"""Which branch of a cluster's history a machine follows (doc/adr/lineage.md).  Pure.
+"""Decides which branch of a cluster's history a machine follows after a fork (doc/adr/lineage.md).  Pure.
 
 Problem: disks are restored, cloned and recovered elsewhere, and then two states of one cluster meet.  Each has members
 that elect a leader among themselves, which makes it a *branch*.  Only the owner knows which one is wanted.
@@ -29,7 +29,8 @@ from dfs.raft.survivor import epoch_of
 
 @frozen
 class Branch:
-    """What one machine knows of a branch.
+    """A branch of the cluster's history, as one machine knows it: a set of members that elect a leader among
+    themselves.
 
     :ivar members: their addresses, by name.
     :ivar lineages: its leader's; without a leader, those of its members and what the machine has last served of it.
@@ -56,7 +57,7 @@ class Branch:
         return any(contains(own.logged, lineage) for own in self.lineages)
 
     def changes_missing_in(self, other: Branch) -> list[Lineage]:
-        """Those of its lineages that the other branch does not contain."""
+        """Return this branch's lineages that have changes which the other branch lacks."""
         return [own.logged for own in self.lineages if not other.has_changes_of(own.logged)]
 
 
@@ -95,7 +96,7 @@ _FOLLOWING = frozenset(
 
 
 def best_branch(ours: Branch, others: Iterable[Branch], last_served: int | None) -> Branch:
-    """The branch that a machine follows next.  That is ``ours`` itself if it stays.
+    """Return the branch that a machine follows next.  That is ``ours`` itself if it stays.
 
     :param last_served: the epoch that the machine remembers, or None.
     """
@@ -107,8 +108,10 @@ def best_branch(ours: Branch, others: Iterable[Branch], last_served: int | None)
 
 
 def _candidates(ours: Branch, others: list[Branch], last_served: int | None) -> list[Branch]:
-    """At a start, only those for which the machine would leave the branch that it has last served.  Otherwise it could
-    go from there to one that is ahead, on to a third, and back again."""
+    """Return the other branches that the machine may go over to.  At a start, these are only the one that it has last
+    served, and those for which it would leave that one.  Otherwise it could go from there to one that is ahead, on to a
+    third, and back again.
+    """
     served = next((each for each in (ours, *others) if each.epoch == last_served), None)
     if served is None or any(each.has_leader for each in (ours, *others)):
         return others
@@ -155,13 +158,16 @@ def _contains(one: Branch, other: Branch) -> bool:
 
 
 def _seniority(branch: Branch) -> tuple[int, int, list[str]]:
-    """Every machine computes the same.  A recovery that has changed nothing loses to the cluster that it came from."""
+    """A sort key that breaks the tie between branches with the same changes, and is the same on every machine.  The
+    older epoch wins, so a recovery that has changed nothing loses to the cluster that it came from.
+    """
     return -branch.epoch, len(branch.members), sorted(branch.members)
 
 
 def _has_taken_our_majority(theirs: Branch, ours: Branch) -> bool:
-    """Whether members that were put back have gone on without us.  Our branch can never elect a leader again then, and
-    its clients reach theirs at the same addresses."""
+    """Whether most of our members were restored to an older state and have elected their leader without us.  Our branch
+    can never elect a leader again then, and its clients reach theirs at the same addresses.
+    """
     if ours.has_leader or not theirs.has_leader or theirs.epoch != ours.epoch:
         return False
     if theirs.members.keys() == ours.members.keys():
@@ -188,7 +194,7 @@ def _is_chosen_over(one: Branch, other: Branch) -> bool:
 
 
 def _forks_against(one: Branch, other: Branch) -> list[Fork]:
-    """The forks of ``one`` by which the owner has given up the changes of ``other``."""
+    """Return the forks recorded in ``one`` by which the owner has given up the changes of ``other``."""
     missing = other.changes_missing_in(one)
 
     def is_of_other(fork: Fork) -> bool:

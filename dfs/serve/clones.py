@@ -1,4 +1,4 @@
-"""Which folder is served when two hold the same disk, as after that disk was cloned.  Pure."""
+"""Decides which folder is served when two hold the same disk, as after that disk was cloned.  Pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dfs.protocol.lineage import contains
 
 @frozen
 class Clone:
-    """One of the two folders.
+    """One of two folders that hold the same disk, with the facts that decide which is served.
 
     :ivar lineage: of its member; None if that is not known.
     :ivar is_chosen: the owner has named it with --from.

@@ -1,4 +1,4 @@
-"""What the members have said in one round, as far as `dfs serve` needs it.  Pure."""
+"""The status of the cluster in one round of the reconciler, reduced to what `dfs serve` needs.  Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from dfs.raft.survivor import EPOCH, epoch_of
 
 @frozen
 class MemberStatus:
-    """:ivar address: "" if it is not known.  A member that is catching up names former members without theirs.
+    """The state of one metadata member in one round.
+
+    :ivar address: "" if it is not known.  A member that is catching up names former members without theirs.
     :ivar applied: the last log entry in its tables; 0 if it has none, or does not answer.
     :ivar is_too_old: the others refuse it because of its version.
     """
@@ -29,7 +31,7 @@ class MemberStatus:
 
 @frozen
 class ClusterStatus:
-    """The leader's view where there is one, else that of the highest term.
+    """The state of the cluster in one round, as its leader reports it, or else the member with the highest term.
 
     :ivar gateways: their names, which are their addresses.
     :ivar labels: by the name of the disk.
@@ -45,7 +47,7 @@ class ClusterStatus:
 
     @classmethod
     def of_nobody(cls, epoch: int) -> ClusterStatus:
-        """For a branch of which no member has answered."""
+        """Return an empty status, for a branch of which no member has answered."""
         return cls(leader=None, term=epoch * EPOCH, members=())
 
     @property
@@ -67,12 +69,12 @@ class ClusterStatus:
 
     @property
     def addresses(self) -> dict[str, str]:
-        """Of the members, by name."""
+        """The known addresses of the members, by name."""
         return {member.name: member.address for member in self.members if member.address}
 
     @property
     def applied(self) -> dict[str, int]:
-        """Of the members that answer and have tables, by name."""
+        """The last applied log index of each member that answers and has tables, by name."""
         return {member.name: member.applied for member in self.members if member.applied}
 
 

@@ -1,4 +1,6 @@
-"""What a named folder holds.  Everything here blocks."""
+"""Reads a folder that was named on the command line, and says whether it is a disk of dfs, empty or unusable.
+Everything here blocks.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +48,8 @@ WATCHED_ENTRIES = (*RECORD_FILES, *KEY_FILES, CHUNKS, METADATA)
 
 @frozen
 class FolderContents:
-    """A ``record`` and its ``key``, a ``problem``, or nothing.  A disk that has lost its key has only the record.
+    """The result of reading one named folder: a disk's ``record`` and ``key``, a ``problem``, or nothing if the folder
+    is empty.  A disk that has lost its key has only the record.
 
     :ivar folder: None if it cannot be read.
     :ivar problem: the end of a message that begins with the folder's path.
@@ -79,7 +82,7 @@ class FolderContents:
 
     @property
     def is_full(self) -> bool:
-        """Whether too little is free for a member to start."""
+        """Whether the disk has too little free space for a metadata member to start."""
         return self.space is not None and self.space.writable < LOG_WATERMARK
 
     @property
@@ -95,12 +98,13 @@ class FolderContents:
         return self.record is None and not self.problem
 
     def is_like(self, other: FolderContents) -> bool:
-        """Whether both say the same, apart from the exact free space."""
+        """Whether two reads of a folder have found the same, apart from the exact free space."""
         is_same_place = (self.inode, self.file_system, self.is_full) == (other.inode, other.file_system, other.is_full)
         return is_same_place and evolve(self, folder=other.folder, space=other.space) == other
 
 
 def read_folder(system: ISystem, path: str, runtime: Runtime, keys: DiskKeys | None = None) -> FolderContents:
+    """Read the record, the key and the entries of the folder at ``path``.  A failure is returned as the ``problem``."""
     try:
         folder = system.find(path)
         path = folder.path
@@ -180,7 +184,7 @@ def _is_set_aside(folder: Folder, name: str) -> bool:
 def _read_copies(
     copies: Sequence[str], names: Collection[str], read: Callable[[str], T]
 ) -> tuple[dict[str, T], list[Exception]]:
-    """The sound ones by name, and what is wrong with the others that are there."""
+    """Read each existing copy of a file.  Returns the sound copies by name, and the errors of the others."""
     found: dict[str, T] = {}
     errors: list[Exception] = []
     for name in filter(names.__contains__, copies):
@@ -196,7 +200,9 @@ def _read_record(folder: Folder, name: str) -> DiskRecord:
 
 
 def _read_key(folder: Folder, name: str, cluster: str, keys: DiskKeys | None) -> bytes:
-    """A first key has no checksum, but the cluster's id is derived from it."""
+    """Read a key file, and check that it is this cluster's.  A first key has no checksum, but the cluster's id is
+    derived from it.
+    """
     key = sealing.read_key(f"{folder.root}/{name}", keys, folder.files)
     if Ring.decode(key).cluster.hex() != cluster:
         raise Forbidden(f"{name} is not the key of this disk's cluster")
@@ -204,7 +210,9 @@ def _read_key(folder: Folder, name: str, cluster: str, keys: DiskKeys | None) ->
 
 
 def _newest_key(folder: Folder, found: Collection[bytes], runtime: Runtime) -> bytes:
-    """That of the key files, or the newer one that the chunk server was given by `dfs key rotate`."""
+    """Return the newest cluster key on this disk: that of its key files, or a newer one that its chunk server was given
+    by `dfs key rotate`.
+    """
     if not found:
         return b""
     key = max(found, key=lambda key: Ring.decode(key).version)
@@ -233,7 +241,9 @@ def _chown(*words: str, path: str) -> str:
 
 
 def _take_over(path: str) -> str:
-    """After a reinstall the disks belong to another uid, and a key that root has copied belongs to root."""
+    """Return the advice for a disk that this user may not read.  After a reinstall the disks belong to another uid, and
+    a key that root has copied belongs to root.
+    """
     return f"if it is a disk of dfs that no other user serves, run `{_chown('-R', path=path)}`"
 
 

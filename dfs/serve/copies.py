@@ -1,4 +1,4 @@
-"""The cluster's default redundancy, as long as no person has chosen one. Pure."""
+"""Chooses the cluster's default redundancy, as long as no person has chosen one.  Pure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, crowding, is
 
 
 def next_scheme(policy: Policy | None, machines: Sequence[int], is_empty: bool, is_whole: bool) -> Scheme | None:
-    """What to set now, or None. It never survives less than the present one.
+    """Return the default scheme to set now, or None for no change.  A new scheme never survives less than the present
+    one.
 
     An empty cluster gets an erasure code if that survives as much as copies. Once files are stored, a code changes only
     when a person says so, and copies only rise to three. The same scheme is set again when its limit for a machine
@@ -46,5 +47,7 @@ def next_scheme(policy: Policy | None, machines: Sequence[int], is_empty: bool, 
 
 
 def is_too_strict(policy: Policy, machines: Sequence[int]) -> bool:
-    """Whether the disks suffice for its scheme, but not within its limit for a machine, as after a retirement."""
+    """Whether there are enough disks for the policy's scheme, but only if one machine holds more pieces than the policy
+    allows.  That happens after a disk was retired.
+    """
     return (crowding(policy.scheme, machines) or 0) > policy.per_machine

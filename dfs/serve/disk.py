@@ -1,4 +1,4 @@
-"""One folder that was named on the command line.
+"""Watches and writes one folder that was named on the command line as a disk.
 
 Only the folder's own thread touches it, so a disk that hangs delays nothing else. The rest of `dfs serve` reads
 :attr:`Disk.contents`, sets :attr:`Disk.record`, and never waits for the disk.
@@ -32,14 +32,14 @@ from dfs.serve.record import RECORD_FILES, DiskRecord
 from dfs.serve.system import ISystem, LockedFolder
 
 READ_INTERVAL = 1.0
-CHECK_INTERVAL = 1.4  # every third calm poll, as for a look, whose interval counts from its end
+CHECK_INTERVAL = 1.4  # every third calm poll, as for a read, whose interval counts from its end
 HANGS_AFTER = 10.0  # seconds without an answer
 IN_USE = "is in use by another `dfs serve`"
 LEFT_LOCKED = "is still locked by a `dfs serve` that has ended but hangs on it: check the disk and its cable"
 
 
 def _unused_name(names: Collection[str]) -> str:
-    """For a member's folder that is set aside.  That of an earlier recovery stays."""
+    """Return a free name for a member's folder that is set aside, so that folders of earlier recoveries stay."""
     candidates = chain([SET_ASIDE], (f"{SET_ASIDE}.{number}" for number in count(2)))
     return next(name for name in candidates if name not in names)
 
@@ -56,8 +56,10 @@ def _length_of(files: IDisk, path: str) -> int:
 
 
 class Disk:
-    """:ivar contents: the latest look, None before the first.
-    :ivar changes: counts the looks that found something new.
+    """One named folder.  It reads the folder regularly, and writes the disk's record, in a thread of its own.
+
+    :ivar contents: the result of the latest read, None before the first.
+    :ivar changes: counts the reads that found something new.
     :ivar record: what the disk should say, None while it is not in use.
     :ivar saved: what it is known to say. Servers run as this says.
     :ivar mended: the damaged files that were last written anew.
@@ -65,7 +67,7 @@ class Disk:
     :ivar lineages: of its folders of metadata, by name; None where that is not known.  That of its member is as it was
         when the disk was found, or when :meth:`read_log` was last obeyed.
     :ivar lengths: the bytes of its folders that are set aside, by name.
-    :ivar is_log_read: that has happened since the member last ran.
+    :ivar is_log_read: the member's log has been read since the member last ran.
     """
 
     def __init__(
@@ -100,18 +102,19 @@ class Disk:
         self._busy_since: float | None = None
         self._next_read = 0.0
         self._next_check = 0.0
-        self._fingerprint: object = None  # taken before a look
+        self._fingerprint: object = None  # taken before the folder is read
         self._last_seen = 0.0
 
     @property
     def is_present(self) -> bool:
-        """Whether the disk is in use and was there at the latest look."""
+        """Whether the disk is in use and was there when its folder was last read."""
         seen = self.contents
         return self.saved is not None and seen is not None and seen.record is not None and seen.inode == self._inode
 
     @property
     def is_busy(self) -> bool:
-        """Whether its thread is at work, so that the contents may be older than the record."""
+        """Whether the disk's thread is reading or writing, so that :attr:`contents` may be older than
+        :attr:`record`."""
         return self._busy_since is not None
 
     @property
@@ -125,28 +128,35 @@ class Disk:
 
     @property
     def problem(self) -> str:
-        """What is wrong, as the end of a message that begins with the path; "" if nothing is."""
+        """The disk's trouble, as the end of a message that begins with its path; "" if it has none."""
         if self.hangs:
             return "does not answer: check the disk and its cable"
         return (self.contents.problem if self.contents else "") or self.failure
 
     @property
     def member_lineage(self) -> MemberLineage | None:
-        """A member without a folder has nothing."""
+        """The lineage of this disk's metadata member, or None if it is not known.  It is empty if the member has no
+        folder.
+        """
         is_empty = self.contents is not None and self.contents.record is not None and not self.contents.has_metadata
         return NOTHING if is_empty else self.lineages.get(METADATA)
 
     def read_log(self) -> bool:
-        """Have the lineage of its stopped member completed from the log.  Returns False while that is worth a wait."""
+        """Ask the disk's thread to read the log of the stopped member, which completes its lineage.  Returns True once
+        that is done, or if the disk is gone or hangs.
+        """
         self._wants_log = not self.is_log_read
         return self.is_log_read or not self.is_present or bool(self.hangs)
 
     def discard(self, name: str, proof: MemberFolder) -> None:
-        """Delete a folder that is set aside, if the proof allows that."""
+        """Ask the disk's thread to delete a member's folder that is set aside, if the proof allows that.  Does not
+        wait.
+        """
         self._unwanted[name] = proof
 
     async def erase(self, name: str, prove: Callable[[MemberLineage | None], DiscardedFolder]) -> Verdict:
-        """Delete a folder that is set aside, if the proof allows that.  Raises DiskError.
+        """Delete a member's folder that is set aside, if the proof allows that, and return the verdict.  Raises
+        DiskError.
 
         :param prove: gets the folder's lineage, which is read anew, in the disk's thread.
         """
@@ -169,7 +179,7 @@ class Disk:
         self._key_proof = proof
 
     def use(self, record: DiskRecord) -> None:
-        """Lock the folder, and keep this record in it."""
+        """Take the disk into use.  The next poll locks the folder and saves this record in it."""
         self.record = record
         self._last_seen = self._runtime.reactor.seconds()
 
@@ -185,7 +195,9 @@ class Disk:
         self.executor.run(self._close).addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
     def poll(self) -> None:
-        """Begin to save the record if it changed or is damaged, and to look at the folder if that is due."""
+        """Start the disk's next work in its thread: save the record if it has changed or is damaged, and read the
+        folder if that is due.
+        """
         now = self._runtime.reactor.seconds()
         is_unsaved = self.record is not None and (self.record, self._secrets()) != (self.saved, self._saved_secrets)
         has_log_to_read = self._wants_log and self.is_present
@@ -198,7 +210,9 @@ class Disk:
             polling.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
     def poll_for_changes(self) -> None:
-        """Stands in for :meth:`poll` while nothing is to be written: it looks only at a folder that has changed."""
+        """A cheaper :meth:`poll` for an idle machine with nothing to write: it reads the folder only if its fingerprint
+        has changed.
+        """
         now = self._runtime.reactor.seconds()
         if self._busy_since is None and now >= self._next_check:
             self._busy_since = now
@@ -251,7 +265,9 @@ class Disk:
             self._last_seen = self._runtime.reactor.seconds()
 
     async def _read_lineages(self, seen: FolderContents, is_new: bool) -> None:
-        """Each log is read at most once, unless its member runs.  A disk that is not in use stays as it is."""
+        """Bring :attr:`lineages` and :attr:`lengths` up to date with the members' folders on this disk.  Each log is
+        read at most once, unless its member runs.  A disk that is not in use stays as it is.
+        """
         if seen.folder is None or seen.record is None:
             return
         files = seen.folder.files
@@ -284,7 +300,9 @@ class Disk:
         self.is_log_read = (self.is_log_read and not is_new) or reads_log
 
     def _delete(self, name: str, proven: MemberLineage | None, proof: MemberFolder) -> None:
-        """The folder is read again, because the owner may have put another one there."""
+        """Delete a folder that is set aside, if it still has the ``proven`` lineage.  It is read again, because the
+        owner may have put another folder there.
+        """
         folder = self._folder
         if folder is None or proven is None:
             return
@@ -294,7 +312,7 @@ class Disk:
                 erase_member_folder(folder.files, path, proof)
 
     async def _save(self, seen: FolderContents, record: DiskRecord, secrets: Mapping[str, bytes]) -> str:
-        """Returns why it failed, or ""."""
+        """Write the record and the secrets in the disk's thread.  Returns why that failed, or ""."""
         try:
             await self.executor.run(self._write, seen, record, secrets, self._key_proof)
         except DiskError as error:

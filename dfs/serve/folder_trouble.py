@@ -1,4 +1,6 @@
-"""Why a named folder is not used, or not well.  Code decides by the cause; the words are only here.  Pure."""
+"""The reasons why a named folder is not used or not well, and their messages.  Code decides by the :class:`Cause`,
+never by the text.  Pure.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,9 @@ ANY_EMPTY_FOLDER = "(--any-folder uses the folder as it is, which may fill the s
 
 
 class Cause(enum.Enum):
-    """Each value is the end of a sentence that begins with the folder's path.  {path} is that path, for a shell."""
+    """A reason why a folder is not used.  Each value is the end of a message that begins with the folder's path. {path}
+    is that path, quoted for a shell.
+    """
 
     MISSING = "is missing: mount its disk there, or a new one"
     NO_FOLDER = (
@@ -47,7 +51,10 @@ NO_DISK_THERE = EMPTY_MOUNT_POINT | {Cause.MISSING, Cause.NO_FOLDER}
 
 @frozen
 class Trouble:
-    """:ivar detail: what fills the gap in the cause's words: another path, or what the disk has said."""
+    """Why one folder is not used or not well.
+
+    :ivar detail: fills the gap in the cause's message: another path, or the disk's own error.
+    """
 
     cause: Cause
     detail: str = ""

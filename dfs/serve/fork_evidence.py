@@ -1,4 +1,4 @@
-"""What on this machine shows that the cluster's history has forked, and how the leaders learn of it.
+"""Collects this machine's evidence that the cluster's history has forked, and reports it to the leaders.
 
 Evidence is a lineage with changes that a leader may lack: that of a member's folder, or the position that the machine
 has last served.  A leader that lacks it records a fork.  It then erases nothing, and tells the owner.
@@ -28,7 +28,8 @@ from dfs.serve.machine import Machine
 
 
 def of_folder(machine: Machine, disk: Disk, name: str, served: Lineage | None) -> Fork | None:
-    """The evidence of the member's folder with this name.  None if its lineage is not known.
+    """Return the fork evidence of the member's folder with this name: its lineage and where it lies.  None if its
+    lineage is not known.
 
     :param served: the lineage of the leader that it is compared with; None for a recovery, which has none yet.
     """
@@ -46,7 +47,7 @@ def _at(machine: Machine, disk: Disk, name: str, lineage: Lineage) -> Fork | Non
 
 
 def of_all_folders(machine: Machine) -> Iterator[Fork]:
-    """Of every member's folder on this machine, for a recovery."""
+    """Yield the fork evidence of every member's folder on this machine, for a recovery."""
     in_use = [disk for disk, _ in machine.in_use()]
     for disk in (*in_use, *machine.unused_clones()):
         yield from filter(None, (of_folder(machine, disk, name, None) for name in disk.lineages))
@@ -60,7 +61,7 @@ def _is_news(evidence: Fork, leader: LineageReport) -> bool:
 
 
 async def report_to_own_leader(machine: Machine, client: Client, served: LineageReport) -> None:
-    """Tell the leader of the states on this machine that have changes which it lacks."""
+    """Report to our leader each state on this machine that has changes which the leader lacks."""
     for evidence in list(filter(None, _of_other_states(machine, served.lineage))):
         if _is_news(evidence, served):
             with suppress(DFSError):  # it is told again, and the reconciler may have to replace a member first
@@ -98,7 +99,9 @@ async def report_to_foreign_leader(
 
 
 def _of_our_branch(machine: Machine, ours: Branch, theirs: Branch) -> Fork | None:
-    """The most changes of ours that they lack, with the folder from which the owner could go on if there is one."""
+    """Return evidence of our furthest state that their branch lacks, or None.  It names the folder from which the owner
+    could go on, if there is one.
+    """
     missing = ours.changes_missing_in(theirs)
     if not missing:
         return None

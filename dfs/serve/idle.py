@@ -1,6 +1,6 @@
 """While nothing changes, `dfs serve` only checks that this is still so (doc/adr/idle-servers.md).
 
-A round of the reconciler takes a dozen requests, and a look at a disk reads and decodes its files.  Both follow from
+A round of the reconciler takes a dozen requests, and a poll of a disk reads and decodes its files.  Both follow from
 little: the disks' files, the servers that run, and the leader's log and its opinion of the chunk servers.  The
 first difference in those brings the full work back.  Disks and servers are checked as often as before.  The leader is
 asked less often, because it deals with failures by itself, and the reconciler acts only on those that last.
@@ -25,13 +25,17 @@ IDLE_AFTER = 10.0
 ASK_INTERVAL = 2 * IDLE_TEMPO
 """Seconds between the questions to the leader."""
 
+# While idle, a round is still made for what falls due by time.  The interval is as long as nothing had changed before,
+# within these bounds.
 MIN_ROUND_INTERVAL = 15.0
 MAX_ROUND_INTERVAL = 45.0  # the leader keeps a round's report for 60
-"""A round is made all the same, for what falls due by time: after as many seconds as nothing had changed before."""
 
 
 class IdleWatch:
-    """:ivar is_idle: the checks stand in for the full work."""
+    """Notices when nothing has changed for a while, and then replaces polls and rounds with cheap checks.
+
+    :ivar is_idle: the checks stand in for the full work.
+    """
 
     def __init__(self, machine: Machine, servers: Servers, reconciler: Reconciler, runtime: Runtime) -> None:
         self.is_idle = False
@@ -44,7 +48,9 @@ class IdleWatch:
         self._same_since = self._round_due = self._question_due = self._seconds()
 
     def note_round(self) -> None:
-        """A round has ended, after the start was announced."""
+        """Compare the round that has just ended with the one before, and become idle if nothing has changed for long
+        enough.  Call it only after the start was announced.
+        """
         status = self._reconciler.status
         local = self._local_state()
         cluster = _summary(status) if status and self._is_healthy(status) else None
@@ -59,7 +65,9 @@ class IdleWatch:
         self._round_due = now + min(max(MIN_ROUND_INTERVAL, same_for), MAX_ROUND_INTERVAL)
 
     def check_machine(self) -> bool:
-        """Returns whether the disks and the servers need no poll.  Raises LauncherGone."""
+        """Check the disks and the servers cheaply.  Returns whether they are still idle, and so need no full poll.
+        Raises LauncherGone.
+        """
         if self.is_idle:
             self._servers.poll_launcher()
             self.is_idle = self._local_state() == self._local
@@ -69,7 +77,8 @@ class IdleWatch:
         return self.is_idle
 
     async def check_cluster(self) -> bool:
-        """Returns whether the next round can be left out."""
+        """Ask the leader for its status if that is due.  Returns whether the reconciler's next round can be left
+        out."""
         now = self._seconds()
         if now >= self._round_due:
             self.is_idle = False
@@ -104,7 +113,9 @@ class IdleWatch:
 
 
 def _summary(status: ClusterStatus) -> object:
-    """What the leader's own answer tells.  Free space is left out, because other programs change it."""
+    """Return the parts of the leader's own status whose change ends the idle state.  Free space is left out, because
+    other programs change it.
+    """
     nodes = [(each.name, each.state, each.disk) for each in status.chunk_servers]
     leader = next((each for each in status.members if each.name == status.leader), None)
     return leader, status.term, nodes

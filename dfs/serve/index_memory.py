@@ -21,12 +21,17 @@ REWORD_AFTER = 0.02  # of the bytes that a warning names; the leader logs each n
 
 
 def needed(pieces: int, length: int) -> int:
-    """The bytes of memory for so many copies and shards of this length together.  All count as packed in segments."""
+    """Return the bytes of memory that chunk servers need to index this many copies and shards, of ``length`` bytes in
+    all.  All count as packed in segments.
+    """
     return PER_PIECE * pieces + BYTES_PER_SEGMENT * length // SEGMENT_LENGTH
 
 
 class IndexMemory:
-    """:param available: the bytes that the processes and transfers leave for the indexes; None if that is not known."""
+    """Warns when the indexes of this machine's chunk servers approach the memory that is left for them.
+
+    :param available: the bytes that the processes and transfers leave for the indexes; None if that is not known.
+    """
 
     def __init__(self, available: int | None) -> None:
         self._available = available
@@ -34,7 +39,7 @@ class IndexMemory:
         self._reported = 0  # the bytes that it names
 
     def warning(self, machine_name: str, nodes: Iterable[NodeInfo]) -> str:
-        """The message for `dfs status`, or "" while there is enough.
+        """Return the warning for `dfs status`, or "" while there is enough memory.
 
         :param nodes: the chunk servers that run on this machine.
         """

@@ -17,11 +17,12 @@ REQUEST_TIMEOUT = 10.0
 
 
 class InvitationRefused(CommandFailed):
-    """Another invitation may work."""
+    """The invitation was used already or has expired.  Another one may work."""
 
 
 async def join(machine: Machine, login: Login, runtime: Runtime, disks: Collection[str] | None = None) -> None:
-    """Make the first folder a disk of that cluster. A machine that has joined already needs nothing.
+    """Join the cluster that has issued this invitation, and make the machine's first folder one of its disks.  A
+    machine that has joined already needs nothing.
 
     :param login: the invitation.
     :param disks: those that the machine had before, if its name is known to be its own.  It keeps that name then,

@@ -1,4 +1,4 @@
-"""What a machine tells the cluster about its disks and folders."""
+"""Builds the reports in which a machine describes its disks and unused folders to the cluster, for `dfs status`."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def report(
     kept: Collection[KeptFolder] = (),
     shortage: str = "",
 ) -> ReportDisks:
-    """What the cluster needs to name these disks, and to tell of the folders that are not used.
+    """Build the report of this machine's present and absent disks, and of the folders that it does not use.
 
     :param too_small: see MetadataDisks.
     :param shortage: see ReportDisks.
@@ -67,13 +67,15 @@ def report(
 
 
 def superseded(machine: Machine, kept: Collection[KeptFolder]) -> tuple[SupersededFolder, ...]:
-    """The folders of former members that nothing needs, and that only the owner may delete."""
+    """List the folders of former members whose changes the cluster has.  Nothing needs them, but only the owner may
+    delete them.
+    """
     folders = [folder for folder in kept if folder.standing is Standing.SUPERSEDED][:MAX_SUPERSEDED]
     return tuple(SupersededFolder(machine.shown_host, text(each.path), each.length) for each in folders)
 
 
 def outage(machine: Machine, cause: OutageCause, places: Iterable[str] = (), notes: Iterable[str] = ()) -> ServeOutage:
-    """An outage with how this machine runs, and with a note for each folder that is not used."""
+    """Describe an outage: its cause, this machine's command line, and a note for each folder that is not used."""
     options = machine.options
     line = ServeLine(
         machine=machine.name,
@@ -88,12 +90,12 @@ def outage(machine: Machine, cause: OutageCause, places: Iterable[str] = (), not
 
 
 def texts(places: Iterable[str]) -> tuple[str, ...]:
-    """Each once, and cut to fit a ServeOutage."""
+    """Drop duplicates, and cut the texts and their number to fit a ServeOutage."""
     return tuple(dict.fromkeys(map(text, places)))[:MAX_PLACES]
 
 
 def messages(notes: Iterable[str]) -> tuple[str, ...]:
-    """Cut to fit a ServeOutage."""
+    """Cut the messages and their number to fit a ServeOutage."""
     return tuple(text(note, MAX_MESSAGE_TEXT) for note in notes)[:MAX_PLACES]
 
 
@@ -126,7 +128,9 @@ def _unused_folders(machine: Machine, kept: Collection[KeptFolder]) -> Iterator[
 
 
 def _why_unused(path: str, trouble: Trouble, is_kept: bool) -> str:
-    """A running cluster is not told of --any-folder, which would fill the system's disk in the place of a lost one."""
+    """Return the message that says why a folder is not used.  It does not suggest --any-folder, which in a running
+    cluster would fill the system's disk in the place of a lost one.
+    """
     if is_kept:
         return f"{trouble.message(path)}. {KEPT_CLONE}"
     if trouble.cause is Cause.UNMOUNTED_ON_HOST:
@@ -152,7 +156,9 @@ def transient(machine: Machine) -> list[str]:
 
 
 def _passed_over(machine: Machine) -> Iterator[tuple[str, str]]:
-    """Volumes that are not named, while an earlier start has put the files where they do not last."""
+    """Yield the container's volumes that are not served, each with a message, if an earlier start has put the files
+    where they are deleted with the container.
+    """
     for path in transient(machine)[:1]:
         for volume in machine.volumes:
             if not any(is_within(disk.path, volume) for disk in machine.disks):
@@ -174,5 +180,7 @@ def _label(name: str, seen: FolderContents, drive: str, machine: str) -> DiskLab
 
 
 def text(value: str, limit: int = MAX_LABEL) -> str:
-    """Cut to fit a message.  Bytes of a path that are not UTF-8 are escaped."""
+    """Cut a text to ``limit`` bytes of UTF-8, so that it fits a message on the wire.  Bytes of a path that are not
+    UTF-8 are escaped.
+    """
     return value.encode(errors="backslashreplace")[:limit].decode(errors="ignore")

@@ -1,4 +1,4 @@
-"""What a machine remembers of the state that it has served.
+"""Remembers the state of the cluster that this machine has last served, to detect a rollback of all its disks.
 
 It is kept on none of the disks, so it shows when they have all been put back.  It may be lost, and no start needs it.
 Each entry names the disks' paths, because a copy that was served at another path says nothing about the originals.
@@ -29,7 +29,9 @@ class Served:
 
 
 class LastServed:
-    """:ivar latest: of these disks.  It may not be written yet.
+    """Reads and writes the machine's note of the epoch and position that it has last served from these disks.
+
+    :ivar latest: of these disks.  It may not be written yet.
     :ivar served_from: the paths that it had at the start.
     """
 
@@ -51,7 +53,7 @@ class LastServed:
         return self.latest.position if self.latest else Lineage()
 
     async def recall(self, cluster: str, named: Collection[str], former: Collection[str]) -> None:
-        """Take up the latest entry of these disks.  It follows them to the paths at which they are now.
+        """Load the latest entry for these disks, and add the paths at which they are now.
 
         :param former: the paths that their config has.
         """
@@ -64,7 +66,9 @@ class LastServed:
         self._written = entries[0] if entries else None
 
     async def remember(self, cluster: str, epoch: int, lineage: Lineage, paths: Collection[str]) -> None:
-        """Further changes within one run are written at intervals."""
+        """Note what is served now.  A new epoch, run or set of paths is written at once; further changes within one run
+        are written at intervals.
+        """
         self._cluster = cluster
         self.latest = latest = Served(epoch, lineage.position(), tuple(sorted(paths)))
         written = self._written

@@ -1,4 +1,6 @@
-"""What `dfs serve` needs of whoever runs its servers: the command's launcher, or the simulator."""
+"""The interfaces through which `dfs serve` starts and stops its servers.  The command's launcher provides them, and so
+does the simulator.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ EXIT_TIMEOUT = 50.0
 
 @define
 class Start:
-    """One start of a server. ``exit_message`` is the reason for its end.
+    """One run of a server, from its start to its end.  ``exit_message`` says why it has ended.
 
     :ivar host: the name of the process that runs it.
     :ivar is_stopping: its host has received the order to stop it.
@@ -39,7 +41,10 @@ class Start:
 
 class ILauncher(Protocol):
     def start(self, name: str, plugin: str, arguments: Sequence[str], requires: str = "") -> Start:
-        """:param requires: a path that must exist, or the server does not start."""
+        """Start a server with these arguments for its twistd plugin.  Does not wait.
+
+        :param requires: a path that must exist, or the server does not start.
+        """
 
     def stop(self, start: Start) -> None:
         """Ask the server to stop in order."""

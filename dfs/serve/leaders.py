@@ -1,4 +1,4 @@
-"""Which of the leaders that answer is this machine's, and what follows for the others.  Pure.
+"""Decides which of the leaders that answer this machine follows, and which it must avoid.  Pure.
 
 Problem: an address does not say which branch answers there.  A recovery keeps its member's port, and a member that was
 put back even keeps its name and epoch.
@@ -23,7 +23,7 @@ from dfs.serve.rollback import lacks
 
 @frozen
 class Observation:
-    """What a machine knows after it has asked the members.
+    """The branches on a machine's disks and the answers of the members, from which :func:`decide` chooses a leader.
 
     :ivar local: the branch that it follows, as its disks show it.  ``other_local`` are the other branches on them.
     :ivar own_members: those of our branch on this machine, with the lineages of their folders where these are known.
@@ -43,7 +43,9 @@ class Observation:
 
 @frozen
 class Decision:
-    """:ivar branch: the one that this machine follows from now on.
+    """The branch and the leader that a machine follows, and what it must do about the others.
+
+    :ivar branch: the one that this machine follows from now on.
     :ivar is_new: the machine has to take that branch's epoch and members.
     :ivar leader: the report of that branch's leader, or None if it has none.
     :ivar dismissed: the members here that cannot go on under that leader.
@@ -62,6 +64,7 @@ class Decision:
 
 
 def decide(seen: Observation) -> Decision:
+    """Sort the members' reports into branches, choose the one to follow, and mark the other leaders as foreign."""
     leaders = _one_leader_for_each_branch(seen.reports)
     led = {address: branch_of(leader, seen.reports.values()) for address, leader in leaders.items()}
 
@@ -105,7 +108,9 @@ def branch_of(leader: LineageReport, reports: Collection[LineageReport] = ()) ->
 
 
 def _one_leader_for_each_branch(reports: Mapping[str, LineageReport]) -> dict[str, LineageReport]:
-    """By address, the highest term first.  A leader that was deposed may not know it yet."""
+    """Return each branch's leader with the highest term, by address, the highest first.  A leader that was deposed may
+    not know it yet.
+    """
     claiming = [(address, report) for address, report in reports.items() if report.is_leader]
     found: dict[str, LineageReport] = {}
     for address, report in sorted(claiming, key=lambda each: -each[1].term):
@@ -135,7 +140,9 @@ def _is_ours(leader: LineageReport, seen: Observation) -> bool:
 
 
 def _own_lineages(seen: Observation) -> dict[str, Lineage]:
-    """Of the members here, by name.  What a member answers is newer than what was read from its folder."""
+    """Return the lineages of this machine's members, by name.  What a member answers is newer than what was read from
+    its folder.
+    """
     lineages = {name: lineage for name, lineage in seen.own_members.items() if lineage is not None}
     for report in seen.reports.values():
         if report.node in seen.own_members and epoch_of(report.term) == seen.local.epoch:
@@ -144,7 +151,7 @@ def _own_lineages(seen: Observation) -> dict[str, Lineage]:
 
 
 def _without_leader(seen: Observation, leaders: Collection[LineageReport]) -> Branch:
-    """Our branch while none of the leaders is its own, with what its members have answered."""
+    """Describe our branch while it has no leader, from this machine's disks and from what its members have answered."""
     local = seen.local
     rolled_back = [leader for leader in leaders if epoch_of(leader.term) == local.epoch]
     answering = {
@@ -164,7 +171,9 @@ def _without_leader(seen: Observation, leaders: Collection[LineageReport]) -> Br
 
 
 def _is_new(best: Branch, ours: Branch, seen: Observation, foreign: Collection[str]) -> bool:
-    """Whether the machine must take the branch's members from its leader's report, as status would not tell them."""
+    """Whether the machine must replace its list of members with that in the leader's report, because the ordinary
+    status would not show them.
+    """
     known = seen.local.members.keys()
     if best is not ours:
         return best.epoch != seen.local.epoch or best.members.keys() != known
@@ -178,7 +187,7 @@ def _is_new(best: Branch, ours: Branch, seen: Observation, foreign: Collection[s
 
 
 def _parted_from(leader: LineageReport, seen: Observation) -> frozenset[str]:
-    """The members here that have applied other entries than the leader."""
+    """Return this machine's members that have applied other log entries than the leader."""
     if epoch_of(leader.term) != seen.local.epoch:
         return frozenset()  # members of another epoch stop anyway
     answered = (report.node for report in seen.reports.values() if have_parted(report.lineage, leader.lineage))
@@ -187,7 +196,9 @@ def _parted_from(leader: LineageReport, seen: Observation) -> frozenset[str]:
 
 
 def _addresses_to_ask(seen: Observation, leaders: Collection[LineageReport]) -> tuple[str, ...]:
-    """Those that other machines have left with the members, and the members that a foreign one names."""
+    """Return the addresses at which another branch may answer: those that other machines have left with the members,
+    and those that a foreign member lists.
+    """
     addresses: list[str] = []
     for report in seen.reports.values():
         addresses += report.rivals

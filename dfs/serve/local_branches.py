@@ -1,4 +1,4 @@
-"""The branches that this machine's disks show.
+"""Finds the branches of the cluster's history that this machine's own disks hold.
 
 A disk with a member of another branch keeps that branch's config, and so the names and addresses of its members.
 """
@@ -32,12 +32,14 @@ def other_members(machine: Machine) -> Members:
 
 
 def ours(machine: Machine) -> Branch:
-    """The branch that this machine follows, without what its leader or other machines know."""
+    """Describe the branch that this machine follows, from its own disks only."""
     return _branch(machine, machine.config, our_members(machine))
 
 
 def others(machine: Machine) -> tuple[Branch, ...]:
-    """The other branches.  There are none until the logs of their members have been read."""
+    """Describe the other branches on this machine's disks.  There are none until the logs of their members have been
+    read.
+    """
     members = other_members(machine)
     if not all(disk.is_log_read for disk, _ in members):
         return ()
@@ -62,7 +64,7 @@ def _branch(machine: Machine, config: MachineConfig, members: Members) -> Branch
 
 
 def observe(machine: Machine, reports: Mapping[str, LineageReport], is_overdue: bool) -> Observation:
-    """All that :mod:`dfs.serve.leaders` needs."""
+    """Combine the members' reports with the branches on the disks, as the input of :func:`dfs.serve.leaders.decide`."""
     own_members = {
         record.member: disk.member_lineage.committed if disk.member_lineage else None
         for disk, record in our_members(machine)

@@ -1,4 +1,4 @@
-"""When `dfs serve` replays the log onto the backup by itself, because no member has tables.
+"""Rebuilds the metadata tables automatically when no member has any, by replaying the log onto the latest backup.
 
 See doc/adr/damaged-tables.md.  The work is that of `--recover`, without the steps that can lose a change.
 """
@@ -22,13 +22,16 @@ ANSWER_TIMEOUT = 3.0
 STALE_AFTER = 30.0
 """Seconds in which a member that answers with tables must lead or catch up.  After them its tables may be too old."""
 
+# Seconds until the next try.  They double, because each try may search all files for a backup.
 FIRST_DELAY = 30.0
 MAX_DELAY = 86_400.0
-"""Seconds until the next try.  They double, because each try may search all files for a backup."""
 
 
 class LostTables:
-    """:ivar obstacle: why the last try has failed, or ""."""
+    """Decides when to replay the log onto the backup, and retries with exponential backoff.
+
+    :ivar obstacle: why the last try has failed, or "".
+    """
 
     def __init__(
         self, machine: Machine, servers: Servers, reconciler: Reconciler, runtime: Runtime, log: Callable[[str], None]
@@ -55,7 +58,9 @@ class LostTables:
         return self._may_help and set(self._damaged().values()) == {True}
 
     async def poll(self) -> bool:
-        """Call it after each round of the reconciler.  Returns whether it has made a try."""
+        """Try to rebuild the tables, if no member can lead without that and a try is due.  Call it after each round of
+        the reconciler.  Returns whether it has made a try.
+        """
         machine = self._machine
         servers = self._servers
         view = self._reconciler.view
@@ -119,7 +124,9 @@ class LostTables:
         self._delay = min(MAX_DELAY, 2 * self._delay)
 
     def _may_lead(self, applied: dict[str, int]) -> bool:
-        """Whether one of these members with tables leads, or may soon.  Each of a pair has every change."""
+        """Whether a member that has tables leads, or may soon.  In a cluster of two members either has every change,
+        and so may always lead.
+        """
         status = self._reconciler.status
         now = self._runtime.reactor.seconds()
         if not applied.items() <= self._applied.items() or (status and status.leader in applied):

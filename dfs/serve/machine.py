@@ -1,4 +1,4 @@
-"""The disks of this machine, and what they know together."""
+"""This machine's disks as a whole: which folders are in use, their shared config, and how disks come and go."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ SSD_NUMBERS = range(1000, 10_000)
 
 @frozen
 class ServeOptions:
-    """What the command line says. An empty ``address`` or ``name`` is found out.
+    """The options of `dfs serve`.  An empty ``address`` or ``name`` is determined automatically.
 
     :ivar hints: addresses of members on other machines, for when those have moved.
     :ivar disk_keys: new disks are encrypted with these, and the cluster's key is sealed on all disks.
@@ -93,7 +93,9 @@ class ServeOptions:
 
 
 def host_name() -> str:
-    """This machine's name, as far as it suits a disk's name.  It keeps a number at its end, by which pods differ."""
+    """Return the host name, cut and cleaned so that it can be part of a disk's name.  It keeps a number at its end, by
+    which pods differ.
+    """
     name = re.sub(r"[^a-z0-9-]", "", socket.gethostname().lower().partition(".")[0])
     found = re.search(r"-\d{1,3}$", name)
     number = found[0] if found else ""
@@ -118,7 +120,9 @@ def _are_clones(one: Disk, other: Disk) -> bool:
 
 
 class Machine:
-    """:ivar key: the newest cluster key of any disk.
+    """The named folders of one `dfs serve`, and the config and the cluster key that its disks share.
+
+    :ivar key: the newest cluster key of any disk.
     :ivar host: the address under which others reach this machine.
     :ivar branch_changes: counts how often its servers have had to forget the members that they knew.
     :ivar avoided: the addresses at which members of a foreign branch answer.  Its servers are not given them.
@@ -166,7 +170,7 @@ class Machine:
 
     @property
     def interface(self) -> str:
-        """Where the servers listen."""
+        """The IP address on which the servers listen."""
         return self.options.address or ("::" if ":" in self.host else network.EVERYWHERE)
 
     @property
@@ -175,7 +179,7 @@ class Machine:
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """Of the cluster's metadata members."""
+        """The addresses at which this machine looks for the cluster's metadata members, hints included."""
         own = [record for _, record in self.in_use() if self.has_current_member(record)]  # the config may be older
         here = (str(Address(self.host, record.member_port)) for record in own)
         hints = (*self.options.hints, *self.peer_members.values())
@@ -184,21 +188,23 @@ class Machine:
 
     @property
     def branch_addresses(self) -> tuple[str, ...]:
-        """The addresses without the hints, which may lead to another branch."""
+        """The addresses of the members in the config, without the hints, which may lead to another branch."""
         return tuple(map(self.unless_avoided, self.config.members.values()))
 
     def unless_avoided(self, address: str) -> str:
-        """The address, or else one on the same host at which nobody answers."""
+        """Return the address unchanged, unless a foreign member answers there.  Then return one on the same host at
+        which nobody answers.
+        """
         return str(Address(parse_address(address).host, network.NO_PORT)) if address in self.avoided else address
 
     @property
     def shown_host(self) -> str:
-        """As in an address, where IPv6 has brackets."""
+        """This machine's host as it is written in an address, with brackets for IPv6."""
         return str(Address(self.host, 0)).rpartition(":")[0]
 
     @property
     def highest_epoch(self) -> int:
-        """Of all branches that this machine knows of."""
+        """The highest epoch of all branches that this machine knows of."""
         records = [record for _, record in self.in_use()]
         epochs = [max(each.member_epoch, each.recovery.epoch if each.recovery else 0) for each in records]
         return max(self.config.epoch, self.last_served.epoch or 0, *epochs)
@@ -229,7 +235,7 @@ class Machine:
         return trouble is not None and trouble.cause in NO_DISK_THERE
 
     def is_named(self, path: str) -> bool:
-        """Whether the command line has this real path."""
+        """Whether this real path is one of the folders on the command line."""
         return any(path in (disk.path, disk.contents and disk.contents.path) for disk in self.disks)
 
     def left_out(self) -> list[str]:
@@ -239,12 +245,12 @@ class Machine:
         return [path for path in paths if not self.is_named(path)]
 
     def read_unnamed_folder(self, path: str) -> Deferred[FolderContents]:
-        """What a folder holds that is not named."""
+        """Read a folder that is not on the command line, in a thread of its own."""
         executor = self._runtime.threads.serial_executor(f"disk {path}")
         return executor.run(read_folder, self._system, path, self._runtime, self.options.disk_keys)
 
     def path_of(self, name: str) -> str:
-        """What the owner calls a disk: its mount point if it is of this machine, and else its name."""
+        """Return a disk as the owner knows it: by its path if it is of this machine, and else by its name."""
         return self.config.disks[name].path if name in self.config.disks else name
 
     def is_local(self, member: str) -> bool:
@@ -253,7 +259,9 @@ class Machine:
     # ---- the start
 
     async def find_disks(self) -> bool:
-        """Take up the disks among the folders. Returns whether there is any. Raises CommandFailed."""
+        """Read the named folders, and take those into use that are disks of a cluster.  Returns whether there is any.
+        Raises CommandFailed.
+        """
         seconds = self._runtime.reactor.seconds
         begun = seconds()
         while any(disk.contents is None for disk in self.disks) and seconds() - begun <= HANGS_AFTER + 1:
@@ -297,7 +305,9 @@ class Machine:
             raise CommandFailed(f"{locked[0].path} {locked[0].problem}", "nothing was changed", 2)
 
     def encryption_notes(self) -> list[str]:
-        """What a start with a disk key has to say. Ask before the disks are written."""
+        """Return the warnings about encryption that a start with a disk key prints.  Call it before the disks are
+        written.
+        """
         keys = self.options.disk_keys
         found = self._with_keys()
         if keys is None:
@@ -356,14 +366,18 @@ class Machine:
             await pause(self._runtime.reactor, POLL_INTERVAL)
 
     def first_disk(self) -> Disk:
-        """The folder for the first disk of a new machine. Raises CommandFailed if a cluster may be there already."""
+        """Return the folder that becomes the first disk of a new machine.  Raises CommandFailed if any folder has a
+        trouble, because a cluster may be there already.
+        """
         for disk in self.disks:
             if trouble := self.trouble(disk):
                 raise CommandFailed(trouble.message(disk.path), "nothing was changed", 2)
         return self.disks[0]
 
     def bootstrap(self) -> None:
-        """Make a new cluster on the first disk. The reconciler adds the others, as it adds any new disk."""
+        """Make a new cluster, with its first member on the first disk.  The reconciler adds the others, as it adds any
+        new disk.
+        """
         disk = self.first_disk()
         self.key = new_cluster_key(self._runtime.entropy)
         self.find_address()
@@ -376,7 +390,9 @@ class Machine:
     # ---- changes
 
     def update_config(self, **changes: Any) -> None:
-        """Change the config.  A disk with a member of another branch keeps its own, by which that branch is found."""
+        """Change fields of the machine's config, and have it saved on the disks.  A disk with a member of another
+        branch keeps that branch's config, by which the branch is found.
+        """
         if evolve(self.config, **changes) != self.config:
             self.config = evolve(self.config, **changes, revision=self.config.revision + 1)
         for disk, record in self.in_use():
@@ -401,7 +417,7 @@ class Machine:
         self._use(disk, DiskRecord(self.cluster, name, 0, self.config))
 
     def note_lost(self, names: Collection[str]) -> None:
-        """This machine has returned with empty folders.  They replace these former disks."""
+        """Record the former disks of a machine that has returned with empty folders, as absent and replaced."""
         paths = cycle(self.options.paths)
         self.update_config(disks={name: KnownDisk(next(paths), "/", is_replaced=True) for name in names})
 
@@ -413,7 +429,9 @@ class Machine:
         return f"{self.name}-{number}"
 
     def _highest_number(self, names: Iterable[str]) -> int:
-        """Of this machine's data disks among these, and of those that it has forgotten."""
+        """Return the highest number in the names of this machine's data disks, among ``names`` and those that it has
+        forgotten.
+        """
         numbers = (name.rpartition("-")[2] for name in names if machine_of(name) == self.name)
         return max([self.config.last_number, *(int(each) for each in numbers if each.isdecimal())])
 
@@ -429,13 +447,16 @@ class Machine:
         disk.record = evolve(disk.record, member_number=number, member_port=port, member_epoch=self.config.epoch)
 
     def drop_member(self, disk: Disk) -> None:
-        """Its member has ended, and the cluster does not list it.  See :mod:`dfs.serve.set_aside` for its folder."""
+        """Remove the member from a disk's record, after it has ended and the cluster no longer lists it.  See
+        :mod:`dfs.serve.set_aside` for its folder.
+        """
         assert disk.record is not None
         disk.record = evolve(disk.record, member_port=0, recovery=None, config=self.config)
 
     def follow(self, epoch: int, members: Mapping[str, str]) -> None:
-        """Go over to another branch.  Our members of other branches stop.  Their folders stay as they are until this
-        one has a leader, because they may be all that is left."""
+        """Switch this machine to another branch of the cluster's history.  Our members of other branches stop.  Their
+        folders stay as they are until this one has a leader, because they may be all that is left.
+        """
         disks = ", ".join(self.path_of(disk_of(member)) for member in members)
         self._log(f"the cluster goes on with the metadata on {disks}; this machine follows it")
         self.branch_changes += 1
@@ -443,7 +464,9 @@ class Machine:
         self.update_config(members=self.with_local_addresses(members))
 
     def change_branch(self, epoch: int, members: Mapping[str, str]) -> None:
-        """The former members are asked for a while, so that their machines learn of it."""
+        """Save the epoch and the members of another branch in the config.  The former members are still asked for a
+        while, so that their machines learn of the change.
+        """
         self._note_former_members(self.config.members.values())
         self.peer_members = {}
         self.avoided = frozenset()
@@ -453,13 +476,13 @@ class Machine:
         self._former_members = [*self._former_members, *addresses][-2 * MAX_META_MEMBERS :]
 
     def take_former_members(self) -> list[str]:
-        """The addresses of other branches' members that have come to light since this was last called."""
+        """Return and forget the addresses of other branches' members that were found since the last call."""
         taken = self._former_members
         self._former_members = []
         return taken
 
     def avoid(self, addresses: Collection[str]) -> None:
-        """Keep this machine's servers from these addresses, and from no others."""
+        """Set the addresses of foreign members, which this machine's servers must not contact."""
         known = {*self.config.members.values(), *self.options.hints, *self.peer_members.values()}
         avoided = frozenset(known.intersection(addresses))
         if not avoided <= self.avoided:
@@ -467,7 +490,7 @@ class Machine:
         self.avoided = avoided
 
     async def remember(self, epoch: int, lineage: Lineage) -> None:
-        """So that a start does not serve an older state from these disks."""
+        """Note which state is served, so that a later start does not serve an older one from these disks."""
         paths = [disk.contents.path for disk, _ in self.in_use() if disk.contents]
         await self.last_served.remember(self.cluster, epoch, lineage, paths)
 
@@ -492,7 +515,9 @@ class Machine:
         self.update_config(disks=others, last_number=self._highest_number([name]))
 
     def _member_port(self) -> int:
-        """Members have different ports even on different machines, so a disk can move to any of them."""
+        """Choose a free port for a new member.  Members have different ports even on different machines, so a disk can
+        move to any of them.
+        """
         taken = {parse_address(address).port for address in self.config.members.values()}
         taken |= {record.member_port for _, record in self.in_use()}
         return self._free_port(network.MEMBER_PORTS, taken)
@@ -561,7 +586,7 @@ class Machine:
     # ---- while it runs
 
     def poll(self, held_back: Collection[str] = ()) -> None:
-        """Follow the disks as they fail, leave and return.
+        """Poll the disks: release those that have failed or left, and take up those that have returned.
 
         :param held_back: the members that must not start, because they hold an old state.
         """
@@ -582,7 +607,8 @@ class Machine:
                 disk.poll()
 
     def _has_left(self, disk: Disk) -> bool:
-        """Whether a disk in use is not worth waiting for any longer."""
+        """Whether a disk in use should be released, because it has been away too long or another disk is at its
+        path."""
         seen = disk.contents
         if disk.record is None or seen is None or disk.is_present:
             return False
@@ -593,8 +619,10 @@ class Machine:
         return is_another_disk_there or is_overdue
 
     def _awaits_its_name(self, disk: Disk) -> bool:
-        """A new disk is written after another one has noted its name, which could otherwise be given twice.  Full disks
-        and those with a member of another branch cannot note it, and must not stand in the way."""
+        """Whether a new disk must wait with its first write until another disk has saved its name, which could
+        otherwise be given twice.  Full disks and those with a member of another branch cannot save it, and are not
+        waited for.
+        """
         if disk.record is None or disk.saved is not None or not (disk.contents and disk.contents.is_empty):
             return False
         others = [(other, other.saved) for other, _ in self.in_use() if other.saved is not None]
@@ -622,12 +650,14 @@ class Machine:
                 self._log(f"{' and '.join(disk.mended)} on {disk.path} was missing or damaged, and is written anew")
 
     def _let_go(self, disk: Disk) -> None:
-        """A retired disk can be unmounted then."""
+        """Release a retired disk, so that it can be unmounted."""
         self._note_retired(disk)
         disk.release()
 
     def _note_retired(self, disk: Disk) -> None:
-        """The empty mount point that it will leave is no new disk, and is not missed."""
+        """Remember that this path held a retired disk.  The empty mount point that it leaves is then neither taken for
+        a new disk nor reported as missing.
+        """
         if disk.contents is not None and disk.contents.record is not None:
             self._mount_points.add(disk.contents.file_system.mount)
         self._retired.add(disk.path)
@@ -648,7 +678,9 @@ class Machine:
                 self._use(disk, seen.record)
 
     def _swap_clones(self, held_back: Collection[str]) -> None:
-        """Let go of a disk whose clone goes before it.  One whose member runs stays, as it may have gone on since."""
+        """Release a disk in use if an unused clone of it should be served instead.  A disk whose member runs stays
+        unless the owner has chosen the clone, because that member may have newer changes.
+        """
         for disk in self.unused_clones():
             disk.read_log()
             used = self._clone_in_use(disk)
@@ -661,7 +693,7 @@ class Machine:
         return disk.contents is not None and disk.contents.path in (self.chosen, os.path.dirname(self.chosen))
 
     def _clone_in_use(self, disk: Disk) -> Disk | None:
-        """Another folder that holds the same disk, as after it was cloned."""
+        """Return the folder in use that holds the same disk as this one, as after cloning, or None."""
         return next((each for each, _ in self.in_use() if _are_clones(each, disk)), None)
 
     def unused_clones(self) -> list[Disk]:

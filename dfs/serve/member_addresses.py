@@ -1,4 +1,4 @@
-"""Where the members are, when machines change their addresses and disks move.  Pure.
+"""Finds the addresses of the metadata members when machines change their addresses and disks move.  Pure.
 
 A member is where the chunk server of its disk has registered with the present leader.  An older registration may be of
 another machine, to which the disk was lent.  Until the leader has seen a move, a hint from the owner or from a peer
@@ -22,7 +22,9 @@ from dfs.serve.plan import host_of
 
 @frozen
 class Located:
-    """:ivar members: their addresses, by name.
+    """The result of :func:`locate`.
+
+    :ivar members: their addresses, by name.
     :ivar hints: those that the leader has not confirmed yet.
     """
 
@@ -31,7 +33,8 @@ class Located:
 
 
 def locate(status: ClusterStatus, former: Mapping[str, str], hints: Mapping[str, str]) -> Located:
-    """Find the members of a status.  Without a leader they stay the same, and only hints move them.
+    """Work out the present address of each member.  Without a leader the set of members stays the same, and only hints
+    change their addresses.
 
     :param former: the addresses that were known so far, by member.
     :param hints: hosts, by member.
@@ -57,7 +60,7 @@ def locate(status: ClusterStatus, former: Mapping[str, str], hints: Mapping[str,
 
 
 def _registered_hosts(status: ClusterStatus) -> dict[str, str]:
-    """Of the living chunk servers that this leader has heard, by name."""
+    """Return the hosts of the living chunk servers that have reported to the present leader, by name."""
     if not status.leader:
         return {}
     heard = (server for server in status.chunk_servers if server.free or server.disk)
@@ -65,7 +68,8 @@ def _registered_hosts(status: ClusterStatus) -> dict[str, str]:
 
 
 def host_of_member(member: str, former: str, hosts: Mapping[str, str]) -> str:
-    """Where the member of a metadata disk is: where it was, until the data disks of its machine have left that address.
+    """Return the host of a member on a metadata disk.  It stays the ``former`` one until the data disks of its machine
+    have moved to another address.
 
     :param hosts: of the chunk servers that are alive, by name.
     """

@@ -14,7 +14,9 @@ from dfs.serve.servers import Servers
 
 
 class MemberStarts:
-    """Keeps ``cleared`` and ``held_back`` of the servers."""
+    """Decides which of this machine's members may start, and keeps that in ``Servers.cleared`` and
+    ``Servers.held_back``.
+    """
 
     def __init__(self, machine: Machine, servers: Servers) -> None:
         self._machine = machine
@@ -46,9 +48,11 @@ class MemberStarts:
         return not unread
 
     def clear(self, has_leader: bool) -> bool:
-        """Let the members start, but for those that were put back and could make an older state the present.
+        """Allow the members to start, except those that were restored to an older state and could elect a leader with
+        it.
 
-        Returns False while it waits for a log to be read."""
+        Returns False while it waits for a log to be read.
+        """
         machine = self._machine
         servers = self._servers
         members = local_branches.our_members(machine)

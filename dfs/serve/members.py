@@ -1,9 +1,9 @@
-"""Where the metadata members belong, and the next step to get them there. Pure.
+"""Decides on which disks the metadata members belong, and the next change of membership that gets them there.  Pure.
 
 There are three voters, or as many as there are disks. Each lies on a disk of its own, and they are spread over as many
 machines as possible. A member is added and has caught up before the one that it replaces is removed.  A member leaves a
-disk that another program has filled, if its machine has a disk with room.  A metadata disk gets a member in the place
-of a data disk, if the members are then spread as well as before.
+disk that another program has filled, if its machine has a disk with free space.  A metadata disk gets a member in the
+place of a data disk, if the members are then spread as well as before.
 
 Every machine computes the same step from what the leader says: that of the first of the :data:`RULES` that has one. The
 machine of the disk adds a member; the machine of the leader promotes and removes. Raft refuses any step that would cost
@@ -30,7 +30,9 @@ replacement uses up a name for good, so a reboot should not cause one."""
 
 @frozen
 class DiskView:
-    """A disk. ``is_leaving``: it is being drained or removed. ``is_excused``: its absence was announced."""
+    """A disk, as the placement of members sees it.  ``is_leaving``: it is being drained or removed. ``is_excused``: its
+    absence was announced.
+    """
 
     machine: str
     is_alive: bool = True
@@ -49,7 +51,8 @@ FORGOTTEN_DISK = DiskView("", is_alive=False, is_leaving=True)
 
 @frozen
 class MemberView:
-    """A member. ``silent_for`` is in seconds, and None while it answers."""
+    """A metadata member, as the placement of members sees it.  ``silent_for`` is in seconds, and None while it
+    answers."""
 
     name: str
     is_voter: bool = True
@@ -77,7 +80,7 @@ class Remove:
 
 @frozen
 class Wait:
-    """A learner is catching up."""
+    """The step of doing nothing while a learner catches up."""
 
 
 Step = Add | Promote | Remove | Wait | None
@@ -86,7 +89,7 @@ Step = Add | Promote | Remove | Wait | None
 def next_step(
     disks: Mapping[str, DiskView], members: Collection[MemberView], dead_after: float, prepared: Container[str] = ()
 ) -> Step:
-    """The next change of the members.  None if they are where they belong, or if somebody added one by hand.
+    """Return the next change of membership.  None if they are where they belong, or if somebody added one by hand.
 
     :param dead_after: seconds of silence after which a member counts as lost.
     :param prepared: this machine's disks that have a member's folder.  One of them is taken before an equally good
@@ -167,7 +170,7 @@ def _can_take_a_member(disk: DiskView) -> bool:
 
 
 def _remove_surplus_voter(placement: Placement) -> Step:
-    """A successor has been promoted, so the voter goes that is needed least."""
+    """With more than three voters, as after a successor was promoted, remove the one that is needed least."""
     if len(placement.voters) <= VOTERS:
         return None
 
@@ -185,7 +188,9 @@ def _remove_surplus_voter(placement: Placement) -> Step:
 
 
 def _settle_learner(placement: Placement) -> Step:
-    """A learner is promoted or removed before any other change."""
+    """Promote a learner that has caught up, remove one whose disk is gone, or wait.  This comes before any member is
+    added.
+    """
     for learner in placement.learners:
         disk = placement.disk(learner)
         is_lost = placement.is_lost(learner)
@@ -199,8 +204,9 @@ def _settle_learner(placement: Placement) -> Step:
 
 
 def _leave_full_metadata_disk(placement: Placement) -> Step:
-    """The member goes before it has a successor.  Only its own machine knows that the disk is full, so another machine
-    would remove that successor."""
+    """Remove the member of a full metadata disk before it has a successor.  Only its own machine knows that the disk is
+    full, so another machine would remove that successor.
+    """
     if not placement.is_healthy or len(placement.voters) == 1:
         return None
     return next(
@@ -209,7 +215,8 @@ def _leave_full_metadata_disk(placement: Placement) -> Step:
 
 
 def _remove_voter_without_successor(placement: Placement) -> Step:
-    """No disk is free, and the cluster is still better off without this voter."""
+    """Remove a leaving or lost voter although no disk is free for a successor, if the cluster is better off without
+    it."""
     voters = placement.voters
     if placement.free or len(voters) == 1:
         return None
@@ -227,17 +234,21 @@ def _will_not_return(disk: DiskView) -> bool:
 
 
 def _is_given_up(voter: MemberView, placement: Placement) -> bool:
-    """Whether this is one of three members on one machine, and stays away.  The cluster then goes on with two.
+    """Whether this is one of three voters on one machine, and has been silent for so long that it is given up.  The
+    cluster then goes on with two.
 
     One of two may go on alone by itself.  One of three may not, because the other two could return without it and be a
-    majority."""
+    majority.
+    """
     is_one_machine = len({placement.disk(each).machine for each in placement.voters}) == 1
     is_away = voter.is_silent_beyond(MACHINE_TIMEOUT) and not placement.disk(voter).is_excused
     return is_one_machine and is_away
 
 
 def _replace_unwanted_voter(placement: Placement) -> Step:
-    """A successor is added.  For the voter of a machine that may only be rebooting, it must not crowd another one."""
+    """Add a successor for a lost or leaving voter.  If the voter's machine may only be rebooting, the successor must be
+    on a machine without a voter.
+    """
     if placement.best is None:
         return None
 
@@ -251,7 +262,7 @@ def _replace_unwanted_voter(placement: Placement) -> Step:
 
 
 def _grow_or_spread(placement: Placement) -> Step:
-    """There are fewer than three voters, or one could move to a machine that has fewer of them."""
+    """Add a member if there are fewer than three voters, or if one could move to a machine that has fewer of them."""
     if placement.best is None or not placement.is_healthy:
         return None
     is_short = len(placement.voters) < VOTERS
@@ -260,7 +271,7 @@ def _grow_or_spread(placement: Placement) -> Step:
 
 
 def _move_to_metadata_disk(placement: Placement) -> Step:
-    """A metadata disk gets a member, if the voter that is then surplus lies on a data disk."""
+    """Add a member on a metadata disk, if the voter that would then be removed lies on a data disk."""
     if not placement.is_healthy:
         return None
 
@@ -276,7 +287,9 @@ def _move_to_metadata_disk(placement: Placement) -> Step:
 
 
 def _leave_full_data_disk(placement: Placement) -> Step:
-    """The member moves within its machine, so that the members stay as far apart."""
+    """Add a successor for a voter on a full data disk.  It stays on the same machine, so that the members stay as far
+    apart.
+    """
     if not placement.is_healthy:
         return None
 

@@ -21,18 +21,18 @@ from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
 from dfs.serve.members import DiskView
 
+# A disk gets its second member after ADD_PAUSE times DFS_DEAD_AFTER.  Each further pause is ADD_GROWTH times as long,
+# up to a month.  Each member uses up a name for good, so a disk that fails again and again must not get one each time.
 ADD_PAUSE = 4
 ADD_GROWTH = 3
 MAX_ADDS = 10
-"""A disk gets its second member after so many times DFS_DEAD_AFTER, and each pause is longer by this factor, up to a
-month.  Each member uses up a name for good, so a disk that fails again and again must not get one each time."""
 
 LEAD_PAUSE = 5
 """Times DFS_DEAD_AFTER between two requests to lead.  A member that keeps losing the lead causes few elections so."""
 
 
 def _beside(host: str, disks: Collection[DiskView]) -> DiskView:
-    """A metadata disk leaves with the last data disk of its machine."""
+    """Derive the state of a metadata disk from the data disks of its machine.  It leaves with the last of them."""
     return DiskView(
         host,
         is_alive=any(disk.is_alive for disk in disks),
@@ -43,7 +43,11 @@ def _beside(host: str, disks: Collection[DiskView]) -> DiskView:
 
 
 class MetadataDisks:
-    """:ivar too_small: by path, why a disk gets no member, as the end of a message that begins with the path."""
+    """Tracks the disks of --metadata for the reconciler: their state, their free space, and how often they got a
+    member.
+
+    :ivar too_small: by path, why a disk gets no member, as the end of a message that begins with the path.
+    """
 
     def __init__(
         self, machine: Machine, seconds: Callable[[], float], dead_after: float, log: Callable[[str], None]
@@ -92,13 +96,15 @@ class MetadataDisks:
         return is_begun or (disk.path not in self.too_small and self._seconds() >= self._add_after.get(name, 0.0))
 
     def note_new_member(self, name: str) -> None:
-        """A member was made on this disk."""
+        """Note that a member was made on this disk, and lengthen the pause before it may get another."""
         pause = ADD_PAUSE * self._dead_after * ADD_GROWTH ** min(self._adds[name], MAX_ADDS - 1)
         self._add_after[name] = self._seconds() + pause
         self._adds[name] += 1
 
     def check_free_space(self, files: int, pieces: int) -> None:
-        """A member would fill a disk that is too small, and that may be the system's."""
+        """Update :attr:`too_small` with the disks that lack the space for the tables.  A member would fill such a disk,
+        which may be the system's.
+        """
         former = self.too_small
         self.too_small = {}
         tables = tables_length(files, pieces)

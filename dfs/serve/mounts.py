@@ -1,4 +1,6 @@
-"""Which file system and device a folder is on, and where file systems should be mounted. Everything here blocks."""
+"""Finds the file system and the device that a folder is on, and where file systems should be mounted.  Everything here
+blocks.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +35,9 @@ MAX_REMEMBERED = 256
 
 @frozen
 class FileSystem:
-    """:ivar device: equal for folders that fail together: those of one file system, one drive or one ZFS pool.
+    """The mounted file system that holds a folder.
+
+    :ivar device: equal for folders that fail together: those of one file system, one drive or one ZFS pool.
     :ivar root: which folder of the file system or subvolume is mounted.  Only a bind mount has another one than "/".
     :ivar kind: as in the mount table.
     :ivar risk: why it may lose what was synced, or None.
@@ -69,12 +73,12 @@ def file_system_of(path: str) -> FileSystem:
 
 
 def mount_points() -> set[str]:
-    """Raises OSError."""
+    """Return all present mount points.  Raises OSError."""
     return {mount.point for mount in mounts_in(read_mount_table())}
 
 
 def find(table: str, path: str, system: str = "/sys") -> FileSystem:
-    """Like :func:`file_system_of`, by this mount table."""
+    """Find the file system that holds a real path in the text of a mount table."""
     mount = mount_of(table, path)
     subvolume = next((each.removeprefix("subvol=") for each in mount.options if each.startswith("subvol=/")), "")
     root = mount.root.removeprefix(subvolume.rstrip("/")) or "/"
@@ -117,14 +121,16 @@ def _whole_drive(block: str) -> str:
 
 
 def _drives_below(device: str) -> set[str]:
-    """The drives that an encrypted volume, a logical volume or a RAID lies on.  Of any other device, itself."""
+    """Return the physical drives below an encrypted volume, a logical volume or a RAID.  Any other device is its own
+    drive.
+    """
     names = _names(f"{device}/slaves") if os.path.isabs(device) else []
     below = (_whole_drive(os.path.realpath(f"{device}/slaves/{name}")) for name in names)
     return {drive for each in below for drive in _drives_below(each)} or {device}
 
 
 class Hardware(NamedTuple):
-    """What is printed on a drive, and whether it spins.  Each text is "" where the system does not tell it."""
+    """A drive's model and serial number, and whether it spins.  Each text is "" where the system does not tell it."""
 
     model: str = ""
     serial: str = ""
@@ -132,7 +138,9 @@ class Hardware(NamedTuple):
 
 
 def hardware_of(device: str, udev: str = "/run/udev/data") -> Hardware:
-    """Of a FileSystem's ``device``.  It reads only what the kernel and udev have cached, so no drive is woken."""
+    """Return the model and serial number of a FileSystem's ``device``.  It reads only what the kernel and udev have
+    cached, so no drive is woken.
+    """
     if not os.path.isabs(device):
         return Hardware()
     below = _drives_below(device)
@@ -177,7 +185,8 @@ def _config_path(name: str) -> str:
 
 
 def remembered(name: str = MOUNTS) -> dict[str, str]:
-    """What this user's earlier starts have noted, by default the mount points of the disks by path.
+    """Read a file in which this user's earlier starts have kept notes: by default the mount points of the disks, by
+    path.
 
     It only keeps `dfs serve` from a wrong start while disks are unmounted. No start needs it.
     """
@@ -189,7 +198,9 @@ def remembered(name: str = MOUNTS) -> dict[str, str]:
 
 
 def remember(values: Mapping[str, str], name: str = MOUNTS) -> None:
-    """Add to :func:`remembered`, unless the home folder cannot be written."""
+    """Add these entries to the file that :func:`remembered` reads.  Nothing happens if the home folder cannot be
+    written.
+    """
     known = remembered(name)
     path = _config_path(name)
     if any(known.get(key) != value for key, value in values.items()):

@@ -56,13 +56,14 @@ def why_not_free(address: Address) -> str:
 
 
 def free_address(host: str) -> Address:
-    """With a port that the kernel chooses, so none of those above."""
+    """Return an address on this host with a free port that the kernel chooses, and so none of the fixed ports of
+    dfs."""
     with socket.socket(_family(host)) as probe:
         probe.bind((host, 0))
         return Address(host, probe.getsockname()[1])
 
 
 def endpoint(address: Address) -> str:
-    """The description that the plugins' --listen takes."""
+    """Return the Twisted endpoint description of an address, for the --listen of a server."""
     escaped = address.host.replace(":", r"\:")
     return f"{'tcp6' if ':' in address.host else 'tcp'}:{address.port}:interface={escaped}"

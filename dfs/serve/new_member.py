@@ -1,4 +1,6 @@
-"""The steps of :mod:`dfs.serve.restore` on this machine's disks."""
+"""Runs a recovery on this machine: chooses the disk for the new only member, and takes the steps of
+:mod:`dfs.serve.restore` there.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +41,7 @@ def _member_folder(machine: Machine, disk: Disk) -> restore.Destination:
 
 
 def base_at(disk: Disk, name: str = METADATA) -> restore.Base:
-    """The member's folder with this name on a disk that is present."""
+    """Describe the member's folder with this name as a base for a recovery.  The disk must be present."""
     assert disk.contents is not None and disk.contents.folder is not None
     folder = disk.contents.folder
     member = disk.lineages.get(name)
@@ -53,13 +55,16 @@ def cluster_of(machine: Machine) -> restore.Cluster:
 
 
 def _unfitness(disk: Disk, record: DiskRecord) -> tuple[bool, ...]:
-    """A metadata disk comes first if it had a member.  Otherwise it comes last, because it may be too small."""
+    """A sort key for the disk of the new member: the lowest is best.  A metadata disk comes first if it had a member.
+    Otherwise it comes last, because it may be too small.
+    """
     return bool(disk.contents and disk.contents.is_full), not record.member, record.has_chunks == bool(record.member)
 
 
 def doubts(machine: Machine) -> list[str]:
-    """The named folders in which a member may still lie.  It would know more than a backup, so the owner must give
-    each of them up first."""
+    """Return a message for each named folder that cannot be used, and in which a member may still lie.  Such a member
+    would know more than a backup, so the owner must give each folder up first.
+    """
     found = []
     for disk in machine.disks:
         is_known_disk = disk.contents is not None and disk.contents.record is not None
@@ -84,7 +89,8 @@ def _choose_disk(
 async def make(
     machine: Machine, runtime: Runtime, log: Callable[[str], None], bases: restore.Bases, with_log: Disk | None
 ) -> str:
-    """Make the only member, while no member runs.  Raises CommandFailed.
+    """Make the cluster's new only member from the best of the bases.  No member may run meanwhile.  Raises
+    CommandFailed.
 
     :param with_log: the disk of a member that lacks only its tables.  If its log goes on from the backup, no member is
         made, and the result says so.  Otherwise the result is "".
@@ -134,7 +140,9 @@ async def make(
 
 
 async def _unless_one_hangs(work: Deferred[T], disks: Sequence[Disk], runtime: Runtime) -> T:
-    """Large tables take long, so there is no deadline.  Raises CommandFailed."""
+    """Wait for ``work``, but give up as soon as one of the disks hangs.  Large tables take long, so there is no
+    deadline.  Raises CommandFailed.
+    """
     ended: list[T | Failure] = []
     work.addBoth(ended.append)  # type: ignore[unused-awaitable]
     while not ended:
@@ -175,10 +183,12 @@ async def _saved(machine: Machine, disk: Disk) -> None:
 
 
 async def finish(machine: Machine, servers: Servers, runtime: Runtime, log: Callable[[str], None]) -> str:
-    """Returns what may be missing, or "" if no restore is unfinished.  Raises CommandFailed.
+    """Finish a restore that has a running member, by adding the files that are newer than its base.  Returns a message
+    on what may be missing, or "" if no restore is unfinished.  Raises CommandFailed.
 
     The cluster may have gained members while it was unfinished.  Then a failure is only told, because it must not stand
-    in the way of a start, or of a recovery from the loss of those members."""
+    in the way of a start, or of a recovery from the loss of those members.
+    """
     for disk, record in _sound_disks(machine):
         if not machine.config.epoch or not machine.has_current_member(record):
             continue

@@ -1,4 +1,4 @@
-"""Finds out why the cluster has no leader.  The words for each cause are in :mod:`dfs.client.health.outages`."""
+"""Finds out why the cluster has no leader.  The message for each cause is in :mod:`dfs.client.health.outages`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from dfs.serve.servers import Servers
 
 
 class Diagnosis:
-    """Finds the cause in the state of one moment.
+    """Finds the cause of an outage from the present state of the disks, the servers and the members.
 
     :param is_starting: the machine has not served since its start.
     """
@@ -37,7 +37,7 @@ class Diagnosis:
         self._silent = [name for name in machine.config.members if name not in self._answering]
 
     def outage(self) -> ServeOutage:
-        """That of the first cause which holds."""
+        """Try the possible causes in order, and describe the first one that holds."""
         causes = (
             self._full_disks,
             self._too_old,
@@ -60,7 +60,10 @@ class Diagnosis:
     # ---- what the causes share
 
     def _outage(self, cause: Cause, places: Iterable[str] = (), needs_proof: bool = False) -> ServeOutage:
-        """:param needs_proof: name as the base of a recovery only a member that is known to have applied something."""
+        """Describe an outage with this cause, the silent members, and a member from which a recovery could start.
+
+        :param needs_proof: name as the base of a recovery only a member that is known to have applied something.
+        """
         machine = self._machine
         is_base = _has_state if needs_proof else _may_have_state
         with_state = (disk for disk, _ in local_branches.our_members(machine) if is_base(disk))
@@ -73,7 +76,7 @@ class Diagnosis:
         )
 
     def _exits(self) -> list[str]:
-        """Why members have ended whose disks are there."""
+        """Return a message for each member that has ended although its disk is present."""
         return [
             f"the metadata server on {disk.path} has ended: {message}"
             for disk, record in self._machine.in_use()
@@ -84,7 +87,7 @@ class Diagnosis:
         return f"{path} on {self._machine.name}"
 
     def _place_of(self, member: str) -> str:
-        """A member's disk as the owner knows it, or its machine if no member there answers."""
+        """Name a member's place for the owner: its disk, or its whole machine if no member there answers."""
         config = self._machine.config
         disk = disk_of(member)
         if disk in config.disks:
@@ -107,7 +110,7 @@ class Diagnosis:
 
     @property
     def _silent_disks(self) -> list[Disk]:
-        """Those here whose member does not answer."""
+        """The disks of this machine whose member does not answer."""
         in_use = self._machine.in_use()
         return [disk for disk, record in in_use if record.member and record.member not in self._answering]
 
@@ -129,7 +132,7 @@ class Diagnosis:
         return self._outage(Cause.TOO_OLD, (machine_of(disk_of(name)) for name in status.too_old))
 
     def _interrupted_recovery(self) -> ServeOutage | None:
-        """Only 0.4.0 has left a disk so."""
+        """Find a disk on which a --recover was interrupted.  Only release 0.4.0 left disks in that state."""
         for disk, record in self._machine.in_use():
             if record.recovery and record.recovery.continues is None:
                 return evolve(self._outage(Cause.INTERRUPTED_RECOVERY, [self._here(disk.path)]), missing=self._away())
@@ -186,7 +189,9 @@ class Diagnosis:
 
 
 def _has_state(disk: Disk) -> bool:
-    """Whether a recovery could go on from its member.  One whose folder was lost starts empty."""
+    """Whether the disk's member is known to hold state that a recovery could go on from.  One whose folder was lost
+    starts empty.
+    """
     return disk.is_present and disk.member_lineage is not None and disk.member_lineage.logged.has_runs
 
 

@@ -1,4 +1,4 @@
-"""Tells everybody why nothing is served: the log, the members that run, and this machine's commands and gateway."""
+"""Reports why nothing is served: to the log, to the members that run, and to this machine's commands and gateway."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ANSWERS_AGAIN = "the cluster answers again"
 
 
 async def wait_for_disks(machine: Machine, log: Callable[[str], None]) -> None:
-    """Until one of the folders holds a disk that can be used.  Raises CommandFailed."""
+    """Wait until one of the folders holds a disk that can be used.  Raises CommandFailed."""
     log(f"waiting for a disk of the cluster at {', '.join(machine.options.paths)}")
     while not await machine.find_disks():
         machine.log_troubles()
@@ -35,7 +35,7 @@ async def wait_for_disks(machine: Machine, log: Callable[[str], None]) -> None:
 
 
 class OutageReporter:
-    """Gets the outcome of each round of the reconciler."""
+    """Gets the outcome of each round of the reconciler, and reports an outage once it has lasted long enough."""
 
     def __init__(self, machine: Machine, runtime: Runtime, log: Callable[[str], None]) -> None:
         self._machine = machine
@@ -51,13 +51,15 @@ class OutageReporter:
         return float(self._runtime.reactor.seconds())
 
     def _duration(self) -> float:
-        """It counts from the first failure, not from the last success: the whole machine may have been paused."""
+        """Return the seconds since the first failed round.  It does not count from the last success, because the whole
+        machine may have been paused.
+        """
         if self._failing_since is None:
             self._failing_since = self._now()
         return self._now() - self._failing_since
 
     def restart_clock(self) -> None:
-        """The members were just stopped on purpose, and get time to start."""
+        """Count the outage from now, because the members were just stopped on purpose and need time to start."""
         self._failing_since = self._now()
 
     async def note_success(self) -> None:
@@ -69,7 +71,8 @@ class OutageReporter:
         await self._machine.publish(None)
 
     def note_error(self, message: str) -> None:
-        """The members answer, but a request of the round has failed."""
+        """Note a round in which the members answered but a request failed.  The message is logged once, if that
+        lasts."""
         is_explained = self._has_logged_error or (
             self._logged is not None and self._logged.cause not in TRANSIENT_CAUSES
         )
@@ -78,7 +81,10 @@ class OutageReporter:
             self._log(message)
 
     async def note_outage(self, outage: ServeOutage, members: Iterable[str]) -> None:
-        """:param members: the addresses of those that answer."""
+        """Note a round without a leader.  Once the outage has lasted, log it and send it to the members.
+
+        :param members: the addresses of those that answer.
+        """
         duration = self._duration()
         is_still_passing = self._logged is not None and {self._logged.cause, outage.cause} <= TRANSIENT_CAUSES
         if is_still_passing:  # what follows it may be a mere election, and gets its time too
@@ -108,7 +114,7 @@ class OutageReporter:
 
 
 def _is_news(outage: ServeOutage, logged: ServeOutage | None) -> bool:
-    """Whether it is worth another message, because the advice that was given before no longer holds."""
+    """Whether an outage is worth another log message, because the advice of the ``logged`` one no longer holds."""
     if logged is None or logged.cause in TRANSIENT_CAUSES:
         return True
     if OutageCause.FORKED in (outage.cause, logged.cause):

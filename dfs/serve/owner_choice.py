@@ -38,7 +38,9 @@ ASK_INTERVAL = 0.5
 
 
 async def choose(machine: Machine, servers: Servers, runtime: Runtime, log: Callable[[str], None], path: str) -> str:
-    """Go on from the metadata at this real path.  Returns what to tell the owner.  Raises CommandFailed."""
+    """End a fork by going on from the metadata at this real path, which the owner has named with --from.  Returns what
+    to tell the owner.  Raises CommandFailed.
+    """
     disk, name = await _folder_at(machine, runtime, path)
     record = disk.record
     if name == METADATA and record and (machine.is_on_our_branch(record) or not record.member):
@@ -60,7 +62,9 @@ async def choose(machine: Machine, servers: Servers, runtime: Runtime, log: Call
 
 
 async def _folder_at(machine: Machine, runtime: Runtime, path: str) -> tuple[Disk, str]:
-    """The disk and the name of the metadata that --from means.  A clone of a disk in use takes its place."""
+    """Find the disk and the name of the metadata folder that --from means.  If that is on a clone of a disk in use,
+    wait until the clone has taken its place.
+    """
     named = {each.contents.path: each for each in machine.disks if each.contents and each.contents.record}
     root, name = (path, "") if path in named else os.path.split(path)
     disk = named.get(root)
@@ -95,7 +99,7 @@ async def _check_usable(machine: Machine, runtime: Runtime, disk: Disk, name: st
 
 
 async def _our_leader(machine: Machine, servers: Servers, runtime: Runtime) -> LineageReport | None:
-    """None if the branch that this machine follows elects none."""
+    """Wait for the leader of the branch that this machine follows, and return its report.  None if it elects none."""
     end = runtime.reactor.seconds() + LEADER_TIMEOUT
     while runtime.reactor.seconds() < end and len(servers.held_back) < len(machine.config.members):
         reports = await ask_widely(machine, runtime)
@@ -108,7 +112,7 @@ async def _our_leader(machine: Machine, servers: Servers, runtime: Runtime) -> L
 
 
 async def _recovered_branches(machine: Machine, runtime: Runtime) -> list[Fork]:
-    """Those of other epochs that have a leader.  The owner chooses against them too."""
+    """Return a fork for each branch of another epoch that has a leader.  The owner's choice gives these up too."""
     reports = await ask_widely(machine, runtime)
     return [
         Fork(report.lineage.tail(), report.node, has_member=True)
@@ -150,7 +154,9 @@ async def _keep_served(machine: Machine, runtime: Runtime, log: Callable[[str], 
 
 
 async def _chunk_servers_to_ask(machine: Machine, runtime: Runtime, nodes: Sequence[NodeInfo]) -> tuple[str, ...]:
-    """Their addresses.  Those of a machine that follows another branch count as dead here, but they answer."""
+    """Return the addresses of the chunk servers that may hold files of the other branches.  Those of a machine that
+    follows another branch count as dead here, but they answer.
+    """
     here = {record.name for disk, record in machine.in_use() if disk.is_present and not disk.problem}
     others = [node for node in nodes if node.name not in here]
     living = [node.address for node in others if node.state is not NodeState.DEAD]

@@ -1,4 +1,5 @@
-"""`dfs serve --peers`: machines that share a secret invite each other, and tell each other where their members are.
+"""`dfs serve --peers`: automatic bootstrap of a cluster.  Machines that share a secret invite each other, and tell each
+other where their members are.
 
 A machine without disks of a cluster joins any peer that has some.  It makes a new cluster only if *all* peers say that
 they have none, and its name sorts first.  Silence never counts, so a machine that returns empty cannot make a
@@ -49,7 +50,9 @@ OTHER_LIST = "has other --peers: give all machines the same list"
 
 
 def obstacle(own: PeerState, answers: Mapping[str, PeerState], silent: Mapping[str, DFSError]) -> str:
-    """Why a new machine must wait.  If that is "", it joins the cluster in the answers, or else makes one.  Pure."""
+    """Return why a new machine must wait before it enters a cluster.  With "" it joins the cluster in the answers, or
+    else makes one.  Pure.
+    """
     for host, answer in answers.items():
         if answer.name == own.name and answer.start != own.start:
             return f"{host} is called {own.name} too: give each machine its own --name"
@@ -80,7 +83,9 @@ class Peers:
         self._identity = Identity(Role.META, machine.name, b"", b"", KeyRing(hashlib.sha256(secret).digest()))
 
     def listen(self) -> None:
-        """Answer until the process ends.  Call it after the disks were looked for.  Raises CommandFailed."""
+        """Start to answer the peers, until the process ends.  Call it after the disks were looked for.  Raises
+        CommandFailed.
+        """
         machine = self._machine
         listener = ServerFactory(self._runtime, self._identity, self, max_connections=MAX_CONNECTIONS)
         if not machine.key:
@@ -124,7 +129,7 @@ class Peers:
             await pause(self._runtime.reactor, ASK_INTERVAL)
 
     async def _try_to_enter(self) -> str:
-        """Returns why it has to be tried again, or ""."""
+        """Try once to join the peers' cluster or to make it.  Returns why that has to be tried again, or ""."""
         answers, silent = await self._ask_all()
         if reason := obstacle(self._state(), answers, silent):
             return reason
@@ -142,7 +147,7 @@ class Peers:
         return reason
 
     async def _ask(self, host: str, wants_invitation: bool = False) -> PeerState:
-        """Raises DFSError."""
+        """Ask one peer for its state, and for an invitation if one is wanted.  Raises DFSError."""
         address = str(Address(host, PEER_PORT))
         dialing = dial.connect(self._runtime, address, self._identity, Purpose.CONTROL, timeout=CONNECT_TIMEOUT)
         try:
@@ -154,7 +159,7 @@ class Peers:
         return answer
 
     async def _ask_all(self) -> tuple[dict[str, PeerState], dict[str, DFSError]]:
-        """The answers, and why the other hosts gave none."""
+        """Ask all peers at once.  Returns the answers, and the errors of the other hosts, both by host."""
 
         async def one(host: str) -> tuple[str, PeerState | DFSError]:
             try:
@@ -188,7 +193,9 @@ class Peers:
     # ---- IService
 
     def handle(self, connection: IConnection, request: object) -> Deferred[object]:
-        """The table of messages lets AskPeer through only from those who have proven the secret."""
+        """Answer a peer's request.  The table of messages lets AskPeer through only from those who have proven the
+        secret.
+        """
         if not isinstance(request, AskPeer):
             self._refuse()
         return Deferred.fromCoroutine(self._answer(connection.peer.name, request))

@@ -1,4 +1,4 @@
-"""What a machine does in one round under a leader.  Pure.
+"""Plans what a machine does in one round of the reconciler, while the cluster has a leader.  Pure.
 
 Problem: disks come, fail and leave, and nobody is there to tell the cluster.
 
@@ -29,7 +29,7 @@ LEAVING = (NodeState.DRAINING, NodeState.DRAINED)
 
 @frozen
 class LocalDisk:
-    """A disk that this machine uses.
+    """The state of a disk that this machine uses, as the plan sees it.
 
     :ivar record: what it should say.  ``saved`` is what it is known to say.
     :ivar has_ended: its chunk server has stopped with an error.
@@ -74,7 +74,9 @@ class AbsentDisk:
 
 @frozen
 class Observation:
-    """:ivar new_folders: the paths of the empty folders that may become disks.
+    """The state of the cluster and of this machine's disks in one round, from which :func:`make_plan` decides.
+
+    :ivar new_folders: the paths of the empty folders that may become disks.
     :ivar listed: all chunk servers, also a dead one whose name another one has taken.
     :ivar disk_views: of all disks that have a member or may get one, by name.
     :ivar backups: None if the leader could not tell.
@@ -107,7 +109,7 @@ class Observation:
 
     @property
     def scheme(self) -> Scheme:
-        """The cluster's default."""
+        """The cluster's default redundancy scheme."""
         policy = self.default_policy
         return policy.scheme if policy else Scheme.copies(DEFAULT_COPIES)
 
@@ -119,7 +121,7 @@ class Observation:
 
 
 def nodes_by_name(listed: tuple[NodeInfo, ...]) -> dict[str, NodeInfo]:
-    """A living chunk server hides a dead one of its name."""
+    """Index the chunk servers by name.  Of a living and a dead one with the same name, the living one is kept."""
     return {node.name: node for node in sorted(listed, key=lambda node: node.state is not NodeState.DEAD)}
 
 
@@ -165,7 +167,7 @@ class ForgetDisk:
 
 @frozen
 class RetireDisk:
-    """Take the key from a disk that the cluster has removed, if dfs.erasing allows that."""
+    """Erase the cluster key from a disk that the cluster has removed, if dfs.erasing allows that."""
 
     path: str
 
@@ -180,7 +182,7 @@ class RemoveNode:
 
 @frozen
 class RenewPolicy:
-    """Set a folder's scheme again, so that its limit for a machine fits the disks."""
+    """Set a folder's scheme again, so that its limit of pieces on one machine fits the present disks."""
 
     folder: str
     scheme: Scheme
@@ -188,7 +190,10 @@ class RenewPolicy:
 
 @frozen
 class SetDefaultScheme:
-    """:ivar present: None if the cluster has no default yet."""
+    """Change the cluster's default redundancy scheme.
+
+    :ivar present: None if the cluster has no default yet.
+    """
 
     scheme: Scheme
     present: Scheme | None
@@ -208,7 +213,7 @@ class CreateMember:
 
 @frozen
 class AddLearner:
-    """Have the cluster let in the member that was created on this disk."""
+    """Add the member that was created on this disk to the cluster, as a Raft learner."""
 
     path: str
     member: str
@@ -216,7 +221,7 @@ class AddLearner:
 
 @frozen
 class DismissMember:
-    """Have the cluster confirm that this is no member, and then stop it."""
+    """Stop a member on this machine, after the cluster has confirmed that it is no longer one of its members."""
 
     path: str
     member: str
@@ -248,7 +253,9 @@ Action = DiskAction | SettingAction | MemberAction | Rebalance
 
 @frozen
 class Plan:
-    """:ivar is_adding: new disks of this machine have not registered yet, so the scheme may still change.
+    """The actions of one round, and whether the machine has more to do.
+
+    :ivar is_adding: new disks of this machine have not registered yet, so the scheme may still change.
     :ivar is_settled: nothing is under way on this machine.
     :ivar pair: the only two members, if both are here and stay; else empty.  None if this round cannot tell.
     """
@@ -314,7 +321,9 @@ def _is_serving(disk: LocalDisk, node: NodeInfo | None, host: str) -> bool:
 
 
 def _has_reported(node: NodeInfo) -> bool:
-    """After a restart the leader calls every recorded disk alive, but knows its space only from its first heartbeat."""
+    """Whether a chunk server has sent a heartbeat to the present leader.  After a restart the leader calls every
+    recorded disk alive, but knows its space only from its first heartbeat.
+    """
     return node.total > 0
 
 
@@ -344,8 +353,9 @@ def _is_replaced(node: NodeInfo, seen: Observation) -> bool:
 
 
 def _release_metadata_disks(seen: Observation) -> Iterator[Action]:
-    """Of those on which the cluster has no member: forget the absent ones that are not expected back, and retire the
-    others with the machine's last data disk."""
+    """Give up metadata disks on which the cluster has no member: forget the absent ones that are not expected back, and
+    retire the others with the machine's last data disk.
+    """
     with_member = {disk_of(member.name) for member in seen.members.members}
     own = [*seen.absent, *(disk.name for disk in seen.disks)]
     has_data_disk = not all(map(is_metadata_disk, own))
@@ -382,7 +392,9 @@ def _choose_schemes(seen: Observation, backups: Backups) -> Iterator[Action]:
 
 
 def _may_be_gone(node: NodeInfo, seen: Observation) -> bool:
-    """Whether the leader counts a disk that may be lost.  It does until that is dead, also beside its replacement."""
+    """Whether the leader still counts a disk that may be lost.  It counts a disk until that is declared dead, even
+    beside its replacement.
+    """
     if node.state is NodeState.ALIVE:
         return node.name in seen.absent
     return node.state in (NodeState.SUSPECT, NodeState.MAINTENANCE)
@@ -397,7 +409,9 @@ def _next_member_step(seen: Observation) -> Step:
 
 
 def _member_without_folder(seen: Observation) -> Remove | None:
-    """A member whose disk is here without it, as after that disk was put back, will never answer."""
+    """Remove a silent member whose disk is here but does not hold it, as after that disk was restored from a snapshot.
+    It will never answer.
+    """
     here = {disk.name: disk.record.member for disk in seen.disks if disk.is_present}
     for member in seen.member_views:
         disk = disk_of(member.name)
@@ -424,14 +438,18 @@ def _own_members(seen: Observation, step: Step) -> Iterator[Action]:
 
 
 def _add_member(disk: LocalDisk) -> Iterator[Action]:
-    """Each step waits until the one before it is on the disk, or the new member would get a former one's folder."""
+    """Yield the next step of adding a member on this disk: create it, then add it as a learner.  Each step waits until
+    the one before is saved, or the new member would get a former one's folder.
+    """
     member = disk.record.member
     if disk.saved is not None and disk.saved.member == member:
         yield AddLearner(disk.path, member) if member else CreateMember(disk.path)
 
 
 def _change_members(seen: Observation, step: Step) -> Iterator[Action]:
-    """The leader's machine promotes and removes, unless only this machine knows the reason."""
+    """Yield the promotion, removal or transfer of leadership that this machine has to request.  The leader's machine
+    promotes and removes, unless only this machine knows the reason.
+    """
     leads = seen.is_own_member(seen.members.node)
     if isinstance(step, Promote) and leads:
         yield step
@@ -444,7 +462,9 @@ def _change_members(seen: Observation, step: Step) -> Iterator[Action]:
 
 
 def _better_leader(seen: Observation) -> str | None:
-    """The member on this machine's metadata disk, unless one on such a disk leads already."""
+    """Return the member on this machine's metadata disk if it should take over as leader, or None.  It does not if a
+    member on such a disk leads already.
+    """
     if not seen.may_ask_to_lead or is_metadata_disk(disk_of(seen.members.node)):
         return None
     fast = {disk.name for disk in seen.disks if not disk.record.has_chunks and not disk.has_problem}

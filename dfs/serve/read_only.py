@@ -56,7 +56,9 @@ COUNT_TIMEOUT = 30.0
 
 @frozen
 class NamedDisk:
-    """:ivar is_plain: see FolderContents.
+    """A disk that `dfs serve --read-only` serves.
+
+    :ivar is_plain: see FolderContents.
     :ivar folder_name: of its member, or of the folder that --from names.
     """
 
@@ -80,7 +82,7 @@ class Member:
 
 
 def newest_first(members: Sequence[Member]) -> list[Member]:
-    """The order in which they are tried."""
+    """Sort members in the order in which they are tried: those with sound tables first, and among them the newest."""
     left = sorted(members, key=lambda each: (each.end.term, each.end.index), reverse=True)
     found = []
     while left:
@@ -89,7 +91,9 @@ def newest_first(members: Sequence[Member]) -> list[Member]:
 
 
 def inspect(disk: NamedDisk) -> Member:
-    """Blocks.  Raises RaftError, DiskError."""
+    """Read the end of the log and the lineage of a disk's member, which may be running.  Blocks.  Raises RaftError,
+    DiskError.
+    """
     for _ in range(MAX_TRIES - 1):
         with suppress(StorageCorrupt, NotFound):  # a log that is being written may look so
             return _inspect(disk)
@@ -108,10 +112,12 @@ def _inspect(disk: NamedDisk) -> Member:
 
 
 def copy_member(disk: NamedDisk, scratch: IDisk, target: str, name: str, is_stopping: Callable[[], bool]) -> None:
-    """Make ``target`` the folder of an only member with this name.  Blocks.  Raises RaftError, DiskError.
+    """Copy a disk's member to ``target``, and make the copy the only voter, under this name.  Blocks.  Raises
+    RaftError, DiskError.
 
     The original may run.  The copy of its tables is what a kill would have left at one moment, because a pass has found
-    no file changed.  The log is copied after them, so it has all that they lack."""
+    no file changed.  The log is copied after them, so it has all that they lack.
+    """
     files = disk.folder.files
     source = disk.member_folder
 
@@ -150,7 +156,7 @@ def copy_member(disk: NamedDisk, scratch: IDisk, target: str, name: str, is_stop
 
 
 def _versions(files: IDisk, root: str, folder: str) -> Iterator[tuple[str, tuple[int, float, int]]]:
-    """The files below a folder, each with what changes when it is written."""
+    """Yield each file below a folder with its length and modification time, which change when it is written."""
     for name in files.list_folder(f"{root}/{folder}"):
         found = files.stat(f"{root}/{folder}/{name}")
         if found.is_folder:
@@ -163,7 +169,8 @@ def _versions(files: IDisk, root: str, folder: str) -> Iterator[tuple[str, tuple
 
 
 class ReadOnlyCluster:
-    """No server is started again.  The end of the member or of the gateway ends all.
+    """Runs a copied member, read-only chunk servers and a gateway.  No server is restarted.  If the member or the
+    gateway ends, all end.
 
     :ivar disks: those that are served.
     :ivar source: the path of the disk whose metadata is served.
@@ -198,7 +205,7 @@ class ReadOnlyCluster:
         return evolve(admin_login(self._key), meta=(self._meta,))
 
     async def find_disks(self) -> None:
-        """Raises CommandFailed."""
+        """Read the named folders, and find the disks to serve and the cluster's key.  Raises CommandFailed."""
         found = await self._with_disk_of_base([await self._read_folder(path) for path in self._options.folders])
         messages = []
         for seen in found:
@@ -224,7 +231,9 @@ class ReadOnlyCluster:
             self._log(message)
 
     async def _with_disk_of_base(self, named: list[FolderContents]) -> list[FolderContents]:
-        """The disk that --from lies on need not be named, and takes the place of its clone."""
+        """Add the disk that --from lies on to the ``named`` ones.  It need not be on the command line, and replaces its
+        clone.
+        """
         base = self._options.base
         for path in (base, os.path.dirname(base)) if base else ():
             own = next((seen for seen in named if seen.path == path), None) or await self._read_folder(path)
@@ -246,7 +255,9 @@ class ReadOnlyCluster:
         return seen
 
     async def start_member(self, scratch: IDisk, folder: str, key_file: IKeyFile) -> None:
-        """On a copy, in this folder, of the newest one that can be used.  Raises CommandFailed, LauncherGone."""
+        """Copy the newest usable member into this folder, and start a metadata server on the copy.  Raises
+        CommandFailed, LauncherGone.
+        """
         key_file.put(self._key)
         self._key_path = key_file.path
         members = []
@@ -265,7 +276,8 @@ class ReadOnlyCluster:
         raise CommandFailed("none of these disks has metadata that can be served", hint, 3)
 
     def _with_metadata(self) -> list[NamedDisk]:
-        """Raises CommandFailed."""
+        """Return the disks whose metadata may be served: that of --from, or all with a member.  Raises
+        CommandFailed."""
         if not (base := self._options.base):
             return [each for each in self.disks if each.record.member]
         for disk in self.disks:
@@ -274,7 +286,7 @@ class ReadOnlyCluster:
         raise CommandFailed(f"{base} is on none of these disks", "name its disk too", 2)
 
     async def _try(self, disk: NamedDisk, scratch: IDisk, target: str) -> str:
-        """Returns why it failed, or ""."""
+        """Copy this disk's member and start it.  Returns why that failed, or ""."""
         name = member_name(disk.record.name, disk.record.member_number + 1)
         try:
             await self._runtime.threads.run(copy_member, disk, scratch, target, name, lambda: bool(self._signals))
@@ -300,7 +312,8 @@ class ReadOnlyCluster:
         return self._launcher.start(name, plugin, (*own, f"--key-file={self._key_path}", "--read-only", *flags))
 
     async def serve(self, gateway_addresses: GatewayAddresses, host: str, announce: Callable[[Health], None]) -> None:
-        """Until a signal comes.  Raises CommandFailed, LauncherGone.
+        """Start the chunk servers and the gateway, announce the start, and serve until a signal comes.  Raises
+        CommandFailed, LauncherGone.
 
         :param host: the address under which others reach the gateway.
         """
@@ -353,7 +366,7 @@ class ReadOnlyCluster:
         self._launcher.poll()
 
     async def _watch(self, seconds: float = POLL_INTERVAL) -> None:
-        """Raises CommandFailed."""
+        """Pause, and then check for servers that have ended.  Raises CommandFailed if the member or the gateway has."""
         await self._pause(seconds)
         for start in [each for each in self._starts if each.has_ended and not self._signals]:
             if start is self._starts[0] or start.name == GATEWAY:
@@ -362,7 +375,7 @@ class ReadOnlyCluster:
             self._starts.remove(start)
 
     async def stop(self) -> None:
-        """The gateway first, and the member last.  Raises LauncherGone."""
+        """Stop the servers: the gateway first, and the member last.  Raises LauncherGone."""
         end = self._runtime.reactor.seconds() + STOP_TIMEOUT
         for start in reversed(self._starts):
             if not start.has_ended:

@@ -52,7 +52,9 @@ REMOVAL_TIMEOUT = 5.0
 
 @frozen
 class View:
-    """The outcome of a round under a leader.  See :class:`dfs.serve.plan.Plan` for the last two."""
+    """The state of the cluster after a round in which it had a leader.  See :class:`dfs.serve.plan.Plan` for the last
+    two.
+    """
 
     nodes: Mapping[str, NodeInfo]
     members: Members
@@ -63,14 +65,16 @@ class View:
 
 @frozen
 class Pair:
-    """The only two members of an epoch, both on this machine."""
+    """The members of a cluster that has only two, both on this machine, and the epoch in which that was seen."""
 
     epoch: int
     members: frozenset[str]
 
 
 class Reconciler:
-    """:param dead_after: seconds of silence after which a member counts as lost.
+    """Runs the rounds that keep the cluster's disks, members and redundancy in step with this machine.
+
+    :param dead_after: seconds of silence after which a member counts as lost.
 
     :ivar status: of the latest round, None if no member answered.
     :ivar view: of the latest round, None if there was no leader.
@@ -264,7 +268,9 @@ class Reconciler:
         machine.update_config(members=machine.with_local_addresses(members))
 
     async def _ask_hinted_members(self) -> None:
-        """When all machines have moved at once, only the owner or the peers can say where the others are."""
+        """Ask the addresses of --meta which members are there.  When all machines have moved at once, only the owner or
+        the peers can say where the others are.
+        """
         for address in self._machine.options.hints:
             with suppress(DFSError):  # that machine is down
                 status = await ask(self._runtime, address, GetStatus(), Status, self._machine.login)
@@ -282,11 +288,13 @@ class Reconciler:
     # ---- without a leader
 
     def lone_survivor(self) -> str:
-        """The member that may go on alone without anybody's decision, or "".
+        """Return the one working member of a pair, if it may go on alone without the owner's decision (failover), or
+        else "".
 
         The cluster had just two members when it was last seen with a leader, both on this machine, and no change of
         members was under way.  So each has every acknowledged change, and the other can do nothing without this one.
-        A new start cannot know that: the other may have gone on alone meanwhile."""
+        A new start cannot know that: the other may have gone on alone meanwhile.
+        """
         if self.status is None or self._pair is None or not self.has_pair or not self.is_leaderless:
             return ""
         working = self.status.working
@@ -294,26 +302,30 @@ class Reconciler:
 
     @property
     def has_pair(self) -> bool:
-        """Whether :meth:`lone_survivor` may name a member."""
+        """Whether the cluster was last seen with just two members, both here, so that :meth:`lone_survivor` may name
+        one.
+        """
         return self._pair is not None and self._pair.epoch == self._machine.config.epoch
 
     @property
     def is_leaderless(self) -> bool:
-        """Whether no leader was seen for so long that its members count as lost."""
+        """Whether the cluster has been without a leader for longer than ``dead_after``."""
         return self._now() - self._led_at > self._dead_after
 
     def wait_for_leader(self) -> None:
-        """Begin the time anew for which the cluster must be without one."""
+        """Restart the timer after which the cluster counts as leaderless."""
         self._led_at = self._now()
 
     # ---- for the service
 
     def has_joined(self) -> None:
-        """This machine is new, so stored data spreads to it."""
+        """Note that this machine is new in the cluster, so that stored data is rebalanced onto its disks."""
         self._actor.has_grown = True
 
     async def confirm_leader(self) -> ClusterStatus | None:
-        """Between two rounds: the status of the latest leader alone.  None unless it says at once that it leads."""
+        """Ask only the latest leader for its status, between two rounds.  Returns None unless it says at once that it
+        still leads.
+        """
         known = self.status
         if known is None or known.leader is None or self._client is None:
             return None
@@ -325,12 +337,14 @@ class Reconciler:
         return status if status.leader == known.leader else None
 
     def note_leader(self) -> None:
-        """Between two rounds: nothing says that the latest leader is gone, so no time without one has begun."""
+        """Note between two rounds that the latest leader still seems to lead, which restarts the timers for a lost
+        leader.
+        """
         self.wait_for_leader()
         self.branches.note_leader()
 
     async def served_now(self) -> LineageReport:
-        """Ask the leader of the latest round what it serves.  Raises DFSError."""
+        """Ask the leader of the latest round for its present lineage and forks.  Raises DFSError."""
         known = self.branches.served
         if self.view is None or known is None:
             raise Unavailable("the cluster does not answer")
@@ -341,12 +355,12 @@ class Reconciler:
         return served
 
     async def health(self, replication: int | None) -> Health:
-        """Raises DFSError."""
+        """Ask the cluster for its health, as `dfs status` shows it.  Raises DFSError."""
         client = await self._connect()
         return await client.monitor.health(replication=replication)
 
     async def finish(self) -> None:
-        """Before the members stop: remember how far the cluster has come."""
+        """Save how far the cluster has come.  Call it before the members stop."""
         reactor = self._runtime.reactor
         if self._client is not None and self.branches.served is not None:
             with suppress(DFSError, DeadlineExceeded):  # the answer of the last round will do

@@ -1,4 +1,4 @@
-"""What `dfs serve` keeps on each disk, beside the folders of the servers.
+"""The record that `dfs serve` keeps on each disk, and the other files beside the folders of the servers.
 
 ::
 
@@ -85,7 +85,7 @@ class MachineConfig:
 
 @frozen
 class Recovery:
-    """It was decided that one member of a pair goes on alone, in this epoch.
+    """The saved decision that one member of a pair goes on alone, in this new epoch.
 
     :ivar continues: the epoch of the pair.  0.4.0 left None after a `--recover` that was interrupted.
     """
@@ -96,7 +96,7 @@ class Recovery:
 
 @frozen
 class DiskRecord:
-    """One disk.
+    """The content of a disk's disk.json: its identity, its ports, its member, and a copy of the machine's config.
 
     :ivar cluster: the cluster's id in hex.
     :ivar name: of the disk and of its chunk server: the machine's name, a dash and a number.  The number of a
@@ -139,7 +139,9 @@ def encode(record: DiskRecord) -> bytes:
 
 
 def decode(content: bytes) -> DiskRecord:
-    """Version 1 has no checksum. Raises ValueError with the end of a message that begins with the file's name."""
+    """Parse and verify the content of a disk.json.  Version 1 has no checksum. Raises ValueError with the end of a
+    message that begins with the file's name.
+    """
     damaged = ValueError(f"is damaged: {KEEP}")
     try:
         fields = json.loads(content)
@@ -195,7 +197,7 @@ def secret_paths(root: str, names: Iterable[str]) -> list[str]:
 
 
 def _leftovers(root: str, name: str) -> tuple[str, str]:
-    """What `dfs serve` or `dfs key` leaves if it is killed while it replaces this secret."""
+    """Return the temporary files that `dfs serve` or `dfs key` leaves if it is killed while it replaces this secret."""
     return f"{root}/{name}.new", f"{root}/{name}{ROTATION_SUFFIX}"
 
 

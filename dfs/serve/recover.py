@@ -41,7 +41,8 @@ NOT_NEEDED = "nothing was changed; leave out --recover"
 async def go_on(
     machine: Machine, servers: Servers, runtime: Runtime, log: Callable[[str], None], base: str = ""
 ) -> str:
-    """Returns what to tell the owner.  Raises CommandFailed.
+    """Recover the cluster for `dfs serve --recover`, unless it needs no recovery.  Returns the message for the owner.
+    Raises CommandFailed.
 
     :param base: the real path of --from, or "" for the newest base.
     """
@@ -66,7 +67,7 @@ async def go_on(
 
 
 async def _read_stopped_members(machine: Machine, servers: Servers, runtime: Runtime) -> None:
-    """Wait until their lineages are known to the ends of their logs."""
+    """Wait until the logs of this machine's stopped members have been read, so that their lineages are complete."""
     for disk, record in local_branches.our_members(machine):
         while servers.has_ended(record.member) and not disk.read_log():
             await pause(runtime.reactor, POLL_INTERVAL)
@@ -75,7 +76,9 @@ async def _read_stopped_members(machine: Machine, servers: Servers, runtime: Run
 async def _views_unless_served(
     machine: Machine, runtime: Runtime, reports: Mapping[str, LineageReport]
 ) -> list[Status]:
-    """The views of our branch's members.  Raises CommandFailed if there is a leader that this machine would follow."""
+    """Ask our branch's members for their status.  Raises CommandFailed if there is a leader that this machine would
+    follow.
+    """
     epoch = machine.config.epoch
     decision = leaders.decide(local_branches.observe(machine, reports, is_overdue=True))
     foreign = {reports[address].node for address in decision.foreign}
@@ -99,14 +102,17 @@ async def _views(machine: Machine, runtime: Runtime) -> list[Status]:
 
 
 def _serving_leader(views: list[Status]) -> str | None:
-    """A member without tables leads only to hand its log over."""
+    """Return the leader's name if it has tables, or else None.  A member without tables leads only to hand its log
+    over.
+    """
     leader = leader_of(views) if views else None
     return leader if any(view.node == leader and view.applied for view in views) else None
 
 
 async def _refuse_to_leave_out(machine: Machine, runtime: Runtime) -> None:
-    """Raises CommandFailed if --metadata was only forgotten, and its member may have changes that would be lost.  The
-    other one of two members has them all."""
+    """Raise CommandFailed if --metadata was only forgotten, and the member there may have changes that would be lost.
+    In a cluster of two members the other one has them all.
+    """
     if len(machine.config.members) == 2 and any(machine.has_current_member(record) for _, record in machine.in_use()):
         return
     for path in machine.left_out():
@@ -122,7 +128,8 @@ async def _refuse_to_leave_out(machine: Machine, runtime: Runtime) -> None:
 async def _make_member(
     machine: Machine, others: list[Status], reports: list[LineageReport], runtime: Runtime, log: Callable[[str], None]
 ) -> str:
-    """Returns "" if it has made a member, which is still to be finished.
+    """Collect the states that a recovery may start from, check that one is needed, and make the new member.  Returns ""
+    if it has made one, which is still to be finished, or else the message for the owner.
 
     :param others: the views of our branch's members on other machines.
     """
@@ -200,7 +207,9 @@ def _refuse_if_majority(machine: Machine, current: list[Survivor], others: list[
 
 
 def _without_parted(current: list[Survivor], others: list[Status], reports: list[LineageReport]) -> list[Status]:
-    """The members elsewhere that ours could go on with.  Raises CommandFailed if one of the rest is ahead of ours."""
+    """Drop the members on other machines whose history has parted from ours.  Raises CommandFailed if a dropped one is
+    ahead of ours.
+    """
     own = next((each.lineage for each in current if each.has_tables), None)
     if own is None:
         return others
@@ -225,14 +234,15 @@ def _base_of(survivor: Survivor, served: Lineage, is_forked: bool) -> Base:
 
 
 def _current(machine: Machine, found: list[Survivor]) -> list[Survivor]:
-    """Those of the branch that this machine follows, the longest log first."""
+    """Return the survivors of the branch that this machine follows, the longest log first."""
     current = (each for each in found if each.disk.record and machine.has_current_member(each.disk.record))
     return sorted(current, key=lambda each: (each.end.term, each.end.index), reverse=True)
 
 
 def _usable_voters(machine: Machine, best: Survivor, current: list[Survivor], others: list[Status]) -> set[str]:
-    """The voters in the log of ``best`` that could go on with it.  None can, if it lacks what was served.  Nor can one
-    whose longer log has other voters."""
+    """Return the voters in the log of ``best`` that could form a majority with it.  There are none if ``best`` lacks
+    changes that were served.  A voter whose longer log has other voters does not count.
+    """
     served = machine.last_served.position
     known = {each.name: each.lineage for each in current if each.lineage is not None}
     own = known.get(best.name)
@@ -252,7 +262,7 @@ def _usable_voters(machine: Machine, best: Survivor, current: list[Survivor], ot
 
 
 def _refuse_restore(machine: Machine, others: list[Status], errors: Mapping[str, Exception]) -> None:
-    """Raises CommandFailed if a member may be left somewhere."""
+    """Refuse to restore a backup, by raising CommandFailed, if a member with newer metadata may be left somewhere."""
     answering = [disk_of(view.node) for view in others if view.applied]
     may_open = {path: error for path, error in errors.items() if not isinstance(error, NotFound | StorageCorrupt)}
     reasons = [f"run this on the machine of {name}, whose metadata server answers" for name in answering]
@@ -269,7 +279,8 @@ def _refuse_restore(machine: Machine, others: list[Status], errors: Mapping[str,
 async def replay_by_itself(
     machine: Machine, servers: Servers, runtime: Runtime, elsewhere: tuple[str, ...], log: Callable[[str], None]
 ) -> str:
-    """If no member with tables can lead, give one those of the backup.  Its log and vote stay, so no change is lost.
+    """If no member with tables can lead, give one member the tables of the backup, onto which it replays its log.  Its
+    log and vote stay, so no change is lost.
 
     Returns what to tell the owner, or "" if tables are not what the cluster lacks.  Raises CommandFailed.
 
@@ -294,9 +305,11 @@ async def replay_by_itself(
 
 
 def _replayable(machine: Machine, found: list[Survivor], others: list[Status]) -> list[Survivor]:
-    """The voter with the longest log, and then those that can get the rest of it.
+    """Return the members whose tables may be replaced with the backup: the voter with the longest log, and then those
+    that can catch up from it.
 
-    A minority gets no tables, because a restore would find files that its log lacks.  One of two has every change."""
+    A minority gets no tables, because a restore would find files that its log lacks.  One of two has every change.
+    """
     current = _current(machine, found)
     if not current or any(each.has_tables for each in current) or any(view.applied for view in others):
         return []
@@ -306,7 +319,7 @@ def _replayable(machine: Machine, found: list[Survivor], others: list[Status]) -
 
 
 def _voters_within_reach(current: list[Survivor]) -> list[Survivor]:
-    """The voters that can get the rest of the longest log."""
+    """Return the voters that can catch up from the longest log, because it still has the entries that they lack."""
     end = current[0].end
     near = (each for each in current if each.end.term == end.term and each.end.index >= end.base)
     return [each for each in near if each.name in end.configuration.voters]
@@ -315,9 +328,11 @@ def _voters_within_reach(current: list[Survivor]) -> list[Survivor]:
 def _without_stale_tables(
     machine: Machine, found: list[Survivor], others: list[Status]
 ) -> tuple[list[Survivor], list[Status]]:
-    """The same members.  If they are a majority but none with tables can ever lead, they count as having no tables.
+    """Return the same members, but marked as having no tables if they are a majority and none with tables can ever
+    lead.
 
-    A learner cannot lead, nor can a voter that needs entries which the others have compacted away."""
+    A learner cannot lead, nor can a voter that needs entries which the others have compacted away.
+    """
     current = _current(machine, found)
     if _with_log(machine, current, others) is None:
         return found, others
@@ -331,7 +346,9 @@ def _without_stale_tables(
 
 
 def _with_log(machine: Machine, current: list[Survivor], others: list[Status]) -> Disk | None:
-    """That of the longest log, if the members could go on as they are once it has tables."""
+    """Return the disk of the member with the longest log, if the members could go on as they are once it has tables.
+    Otherwise None.
+    """
     if not current:
         return None
     best = current[0]

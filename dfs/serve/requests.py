@@ -58,7 +58,7 @@ async def send_recover(machine: Machine, runtime: Runtime) -> str:
 
 
 async def _served_disk(machine: Machine) -> Disk | None:
-    """One that a running `dfs serve` has locked.  Raises CommandFailed."""
+    """Return a disk that a running `dfs serve` has locked, or None.  Raises CommandFailed."""
     for disk, _ in machine.in_use():
         folder = disk.contents.folder if disk.contents and not disk.problem else None
         if folder is not None and await disk.executor.run(_is_served, folder):
@@ -67,7 +67,7 @@ async def _served_disk(machine: Machine) -> Disk | None:
 
 
 def _is_served(folder: Folder) -> bool:
-    """Blocks.  Raises CommandFailed."""
+    """Whether a running `dfs serve` holds the lock of this folder.  Blocks.  Raises CommandFailed."""
     return _is_locked(Path(folder.path)) and not RealSystem().is_left_locked(folder)
 
 
@@ -96,7 +96,7 @@ async def send_discard(folder: str, runtime: Runtime) -> str:
 
 
 def _is_locked(disk: Path) -> bool:
-    """Raises CommandFailed."""
+    """Whether another process holds the lock of this folder.  Raises CommandFailed."""
     try:
         descriptor = os.open(disk, os.O_RDONLY | os.O_DIRECTORY)
     except OSError as error:
@@ -113,7 +113,8 @@ def _is_locked(disk: Path) -> bool:
 async def _send(
     asking: Path, argument: str, runtime: Runtime, is_running: Callable[[], Awaitable[bool]], if_silent: str
 ) -> str:
-    """Returns the answer.  Raises CommandFailed.
+    """Leave a request in the file ``asking``, wait for the running `dfs serve`, and return its answer.  Raises
+    CommandFailed.
 
     :param if_silent: the hint for a `dfs serve` that does not take the request.
     """
@@ -145,7 +146,9 @@ async def _send(
 
 
 def _leave_request(asking: Path, argument: str) -> None:
-    """Root gives the file to the disk's owner, whose `dfs serve` writes the answer into it.  Raises OSError."""
+    """Write a request file atomically.  Root gives the file to the disk's owner, whose `dfs serve` writes the answer
+    into it.  Raises OSError.
+    """
     owner = asking.with_name(DISK_FILE).stat().st_uid
     draft = _draft(asking)
     try:
@@ -163,7 +166,7 @@ def _leave_request(asking: Path, argument: str) -> None:
 
 
 async def answer(machine: Machine, runtime: Runtime, handlers: Mapping[str, Handler]) -> None:
-    """Do what commands have asked for.
+    """Carry out the requests that commands have left on the disks, and write the answers there.
 
     :param handlers: by the name of the request's file.
     """
@@ -187,7 +190,9 @@ async def _answer(disk: Disk, asking: Path, handler: Handler, runtime: Runtime) 
 
 
 def _take(asking: Path) -> str | None:
-    """What the request says, or None if nobody waits for it any more."""
+    """Read a request file and mark it as taken.  Returns its argument, or None if it is so old that nobody waits any
+    more.
+    """
     age = time.time() - asking.stat().st_mtime
     argument = os.fsdecode(asking.read_bytes())
     if abs(age) >= REQUEST_TIMEOUT:

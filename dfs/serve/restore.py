@@ -1,4 +1,5 @@
-"""The one recovery: a new only member, from another member's folder or from a backup (doc/adr/lineage.md).
+"""Disaster recovery of the metadata: makes a new only member from another member's folder or from a backup
+(doc/adr/lineage.md).
 
 1. :func:`prepare` copies the newest base into a new member's folder, beside the usual one.
 2. The caller records that member on its disk, and calls :func:`install`.  Then the member can run.
@@ -56,7 +57,7 @@ AGAIN = "nothing was deleted; run this command again, without any disk that is b
 
 @frozen
 class Destination:
-    """The folder of a member, and the executor on which its disk is touched.
+    """The folder into which a member is restored, and the executor that does the work on its disk.
 
     :ivar has_log: a member without tables lies there, and its log may be replayed.
     """
@@ -74,7 +75,10 @@ class Destination:
 
 @frozen
 class Cluster:
-    """:ivar chunk_servers: the addresses of those that must answer.  Those that only the backup knows may be away."""
+    """The cluster's key and the chunk servers that a restore reads from.
+
+    :ivar chunk_servers: the addresses of those that must answer.  Those that only the backup knows may be away.
+    """
 
     key: bytes
     chunk_servers: tuple[str, ...]
@@ -83,7 +87,7 @@ class Cluster:
 
 @frozen
 class Base:
-    """The folder of a stopped member.
+    """The folder of a stopped member, from which a recovery may start.
 
     :ivar path: what the owner calls it.
     :ivar lineage: None if it is not known.
@@ -101,7 +105,7 @@ class Base:
 
 @frozen
 class Bases:
-    """What a recovery may go on from, besides the backups.
+    """The members' folders from which a recovery may start, besides the backups.
 
     :ivar current: those of the branch that was served.  They go before the backups, and these before the ``others``.
     :ivar served: the position that this machine remembers.
@@ -121,7 +125,7 @@ class Bases:
 
 @frozen
 class Progress:
-    """What step 3 needs of step 1.
+    """The facts that :func:`prepare` saves in the new member's folder for :func:`finish`.
 
     :ivar wall_ms: the time of the base, or 0.
     :ivar path: of the base, or "" unless that was a member.
@@ -155,7 +159,9 @@ async def prepare(
     log: Callable[[str], None],
     bases: Bases = Bases(),
 ) -> Restored | None:
-    """Step 1.  Returns None if the log goes on.  Raises CommandFailed."""
+    """Step 1: build the new member's folder from the best base.  Returns None if an existing member only got new
+    tables, and goes on with its log.  Raises CommandFailed.
+    """
     is_optional = bool(bases.current)  # a member needs no chunk server to go on
     lists = ReplicaLists(runtime, cluster.key, REQUEST_TIMEOUT)
     try:
@@ -219,7 +225,8 @@ async def _compare_with_indexes(folder: RestoredFolder, lists: ReplicaLists, tar
 
 
 def _refuse_nothing(cluster: Cluster, bases: Bases) -> None:
-    """Raises CommandFailed unless the names are to be rebuilt from the chunks alone."""
+    """Called when no base is usable.  Raises CommandFailed, unless the names are to be rebuilt from the chunks
+    alone."""
     if bases.is_named:
         raise CommandFailed(f"the metadata in {bases.current[0].path} cannot be used", "nothing was changed", 3)
     if cluster.has_other_machines:
@@ -234,8 +241,10 @@ def _choice(lineage: Lineage, bases: Bases) -> Choice:
 
 
 async def replay(runtime: Runtime, cluster: Cluster, target: Destination, log: Callable[[str], None]) -> None:
-    """Step 1 only where the log goes on, so that nobody has to decide.  Chunk servers may be away, because any backup
-    that the log reaches back to gives the same tables.  Raises CommandFailed."""
+    """Give a member the tables of a backup that its log reaches back to.  That loses no change, so the owner is not
+    asked.  Chunk servers may be away, because any backup that the log reaches back to gives the same tables.  Raises
+    CommandFailed.
+    """
     lists = ReplicaLists(runtime, cluster.key, REQUEST_TIMEOUT)
     try:
         replays = await target.executor.run(recent_replays, target.disk, target.folder, runtime.wall_time())
@@ -312,7 +321,9 @@ class _UntriedBases:
 async def _load_newest(
     search: BackupSearch, bases: Bases, cluster: Cluster, target: Destination, log: Callable[[str], None]
 ) -> tuple[RestoredFolder, Base | None, int]:
-    """The folder with the newest base that is sound, that base if it is a member, and its time; or else it is empty."""
+    """Load the newest sound base into a draft folder.  Returns that folder, the base if it is a member's, and the
+    base's time in ms.  Without a sound base the folder is empty.
+    """
     ring = Ring.decode(cluster.key)
     untried = _UntriedBases(search, bases, target.executor)
     while True:
@@ -340,7 +351,9 @@ async def _load_newest(
 
 
 async def _position(search: BackupSearch, backup: FoundBackup) -> Lineage | None:
-    """None if it has none, or is damaged.  The attempt to load it tells the owner of that."""
+    """Read the lineage in a backup's header.  Returns None if it has none or is damaged; the attempt to load it reports
+    that.
+    """
     with suppress(BadBackup):
         if backup.file.whole and (head := read_head(await search.read_chunk(backup, backup.file.chunks[0]))):
             return head.position
@@ -350,7 +363,7 @@ async def _position(search: BackupSearch, backup: FoundBackup) -> Lineage | None
 async def _load_backup(
     search: BackupSearch, backup: FoundBackup, ring: Ring, folder: RestoredFolder, target: Destination
 ) -> int:
-    """Returns its time.  Raises ValueError."""
+    """Decrypt a backup into the new member's tables, and return the backup's time in ms.  Raises ValueError."""
 
     def key_of(head: BackupHead) -> bytes:
         for key in ring.keys:
@@ -370,7 +383,7 @@ async def _load_backup(
 
 
 def _leave_to_the_log(folder: RestoredFolder, target: Destination, unasked_at: float | None = None) -> bool:
-    """Whether the log can go on from the backup.  The member then has its tables.
+    """Give the existing member the backup's tables, if its log can be replayed onto them.  Returns whether it did.
 
     :param unasked_at: the wall time, if no person has asked for this.
     """
@@ -399,13 +412,13 @@ def _write_progress(target: Destination, progress: Progress) -> None:
 
 
 def install(target: Destination) -> None:
-    """Step 2.  Blocks; raises DiskError."""
+    """Step 2: rename the prepared folder into the member's place, durably.  Blocks; raises DiskError."""
     target.disk.rename(target.draft, target.folder)
     target.disk.sync_folder(dirname(target.folder))
 
 
 def is_unfinished(target: Destination) -> bool:
-    """Whether step 3 is due.  Blocks; raises DiskError."""
+    """Whether the restored member still needs :func:`finish`.  Blocks; raises DiskError."""
     return bool(target.disk.exists(f"{target.folder}/{UNFINISHED}"))
 
 
@@ -427,7 +440,8 @@ async def finish(
     client: Client,
     log: Callable[[str], None],
 ) -> str:
-    """Step 3, once the member and the chunk servers run.  Returns what may be missing.  Raises CommandFailed.
+    """Step 3: add the files that are newer than the base, once the member and the chunk servers run.  Returns what may
+    be missing.  Raises CommandFailed.
 
     :param client: logged in as admin.
     :param log: gets a message for each file that did not come back.
@@ -465,7 +479,7 @@ def _when(wall_ms: int) -> str:
 
 
 def findings_logger(log: Callable[[str], None]) -> Callable[[Finding], None]:
-    """Gives ``log`` a message for each file that did not come back."""
+    """Return a callback for a rebuild that logs a message for each file that did not come back."""
 
     def show(finding: Finding) -> None:
         if finding.verdict is Verdict.INCOMPLETE:

@@ -1,4 +1,5 @@
-"""Which members may start, when some were rolled back to an older state.  Pure.
+"""Decides which members may start when some were rolled back to an older state, as by restoring a snapshot of their
+disks.  Pure.
 
 Raft assumes that no member forgets.  A member that was put back catches up like any other, but a majority of them would
 elect one of themselves and make the past the present.  So such members start only while they stay a minority.
@@ -34,7 +35,8 @@ def _goes_on_from(later: Lineage, earlier: Lineage) -> bool:
 
 
 def held_back(behind: Mapping[str, MemberLineage], running: Mapping[str, MemberLineage]) -> set[str]:
-    """Those of the members that are behind which must not start, because they could elect one of themselves.
+    """Return the rolled-back members that must not start, because together they could elect one of themselves as
+    leader.
 
     :param behind: the members that wait, in the order in which they are let in.
     :param running: further members that are behind, and have been started.

@@ -42,7 +42,7 @@ class GatewayAddresses:
         return f"--listen={network.endpoint(self.http)}", *https, *self.flags
 
     def urls(self, host: str) -> list[str]:
-        """For people: the external URL, or those of HTTP and HTTPS."""
+        """Return the URLs to show to people: the external URL, or those of HTTP and HTTPS."""
         if self.external_url:
             return [self.external_url]
         return [
@@ -69,7 +69,7 @@ class Wanted:
 
 @define
 class Running:
-    """A server for the supervisor."""
+    """A server that `dfs serve` has started, in the form in which the supervisor watches and restarts it."""
 
     launcher: ILauncher
     wanted: Wanted
@@ -107,7 +107,8 @@ class Running:
         self.wanted = wanted
 
     def stop(self, now: float) -> None:
-        """Ask its host to stop it. A host that does not even confirm that in time is killed."""
+        """Ask the process that hosts this server to stop it.  A host that does not even confirm that in time is
+        killed."""
         if self.latest is None or self.latest.has_ended:
             return
         if self.kill_at is None:
@@ -119,13 +120,15 @@ class Running:
 
 
 class Servers:
-    """:ivar has_gateway: the gateway is held back until the reconciler has seen the cluster.
+    """Starts, restarts and stops this machine's servers, so that they match its disks.
+
+    :ivar has_gateway: the gateway is held back until the reconciler has seen the cluster.
     :ivar has_members: the members are held back while one of them is made the survivor.
     :ivar cleared: the members that may run.  Those that are ``held_back`` were put back to an older state.
     :ivar dismissed: members that are stopped, so that their folders can be set aside.
     :ivar restarts: how often each server has ended by itself and was started again, since this was cleared.
-    :ivar is_terse: an end that was told lately is not told again, because the owner knows its cause.
-    :ivar mirrors: the words of `dfs mirror run` for each.  They start with the gateway.
+    :ivar is_terse: a server's end that was logged lately is not logged again, because the owner knows its cause.
+    :ivar mirrors: the arguments of `dfs mirror run` for each.  They start with the gateway.
     :ivar ledger: there the gateway says which further gateway processes it wants.
     """
 
@@ -166,7 +169,9 @@ class Servers:
             self._log(message)
 
     def restart_others(self) -> None:
-        """Chunk servers and the gateway forget members that were given up, and that may still run elsewhere."""
+        """Restart the chunk servers and the gateway at the next poll, so that they forget members that were given up
+        and may still run elsewhere.
+        """
         self._other_starts += 1
 
     @property
@@ -186,7 +191,7 @@ class Servers:
         return name not in self._running or self._running[name].has_ended
 
     def is_removed(self, name: str) -> bool:
-        """Whether it has ended for good, because the cluster has removed it."""
+        """Whether this server has ended for good, because the cluster has removed it."""
         return name in self._running and self._running[name].is_removed
 
     def exit_message(self, name: str) -> str:
@@ -200,7 +205,7 @@ class Servers:
         return [name for name, running in self._running.items() if running.has_ended]
 
     def poll_launcher(self) -> None:
-        """Only learn which servers have ended. Raises LauncherGone."""
+        """Find out which servers have ended, without starting or stopping any.  Raises LauncherGone."""
         self._launcher.poll()
 
     def poll(self) -> None:
@@ -236,8 +241,9 @@ class Servers:
         self._supervisor.keep(each for each in self._running.values() if each.kill_at is None)
 
     def follow_members(self, answering: Iterable[str]) -> None:
-        """Call it under a leader, with the addresses of the members that answer.  The chunk servers and the gateway
-        learn of new members from one that they know, and start again if none of those is left."""
+        """Restart the chunk servers and the gateway if none of the members that they know answers, since they learn of
+        new members only from a known one.  Call it under a leader, with the addresses of the members that answer.
+        """
         version, known = self._known
         if known and version == self._others_version and known.isdisjoint(answering):
             self.restart_others()

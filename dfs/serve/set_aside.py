@@ -1,4 +1,4 @@
-"""What becomes of the folder of a member that no longer runs.
+"""Decides whether the folder of a former metadata member is kept or erased.
 
 Such a folder is renamed, and so *set aside*.  dfs.erasing lets it be deleted only if the member has applied its own
 removal.  Every other one stays until the owner types `dfs meta discard`, which status prints.
@@ -41,7 +41,10 @@ class Standing(enum.Enum):
 
 @frozen
 class KeptFolder:
-    """:ivar length: the bytes that it takes on its disk, or 0 if that is not known."""
+    """A former member's folder, or an unused clone, that stays on its disk.
+
+    :ivar length: the bytes that it takes on its disk, or 0 if that is not known.
+    """
 
     path: str
     standing: Standing
@@ -49,7 +52,7 @@ class KeptFolder:
 
 
 def standing_of(member: MemberLineage | None, served: LineageReport) -> Standing:
-    """Pure.
+    """Classify a former member's folder by comparing its lineage with the served one.  Pure.
 
     :param member: None if the lineage of the folder is not known.
     """
@@ -87,7 +90,7 @@ def kept_folders(machine: Machine, served: LineageReport) -> list[KeptFolder]:
 
 
 def discard_removed_members(machine: Machine, served: LineageReport) -> None:
-    """Have the folders deleted that dfs.erasing lets go."""
+    """Have the disks delete those folders of former members that dfs.erasing allows to be deleted."""
     for disk, _ in machine.in_use():
         for name in _names(disk):
             proof = folder_proof(disk.lineages[name], served)
@@ -96,7 +99,9 @@ def discard_removed_members(machine: Machine, served: LineageReport) -> None:
 
 
 def folder_proof(member: MemberLineage | None, served: LineageReport) -> MemberFolder:
-    """Pure."""
+    """Collect the facts from which dfs.erasing decides whether a former member's folder is deleted automatically.
+    Pure.
+    """
     return MemberFolder(
         has_entries=member is None or member.logged.index > 0,
         has_applied_removal=member is not None and member.is_removed,
@@ -126,7 +131,7 @@ async def discard(machine: Machine, path: str, served: LineageReport, runtime: R
 
 
 def discard_proof(member: MemberLineage | None, served: LineageReport) -> DiscardedFolder:
-    """Pure."""
+    """Collect the facts from which dfs.erasing decides whether `dfs meta discard` may erase a folder.  Pure."""
     acknowledged = None if member is None else member.acknowledged(served.lineage).tail()
     evidence = None if acknowledged is None else Fork(acknowledged, "", has_member=True)
     is_given_up = evidence is not None and any(fork.settles(evidence) for fork in served.forks)
@@ -134,7 +139,9 @@ def discard_proof(member: MemberLineage | None, served: LineageReport) -> Discar
 
 
 def key_proof(disk: Disk, served: LineageReport) -> DiskKey | None:
-    """For a disk that the cluster has removed.  None until all members' folders on it are set aside and read."""
+    """Collect the facts from which dfs.erasing decides whether a removed disk's key may be erased.  None until all
+    members' folders on it are set aside and read.
+    """
     seen = disk.contents
     if seen is None or not disk.is_present or disk.saved is None or disk.saved.member:
         return None

@@ -1,7 +1,8 @@
-"""Looks at the machines whose disks are all dead, in case one serves a state of the cluster by itself.
+"""Detects a split brain: a machine whose disks all count as dead here, but which serves a state of the cluster by
+itself.
 
 Such a machine has no address of ours: it was put back to before it knew of us, or both have recovered alone and were
-started again since.  It is only looked at, and is not told where our members are, because this machine may be a laptop
+started again since.  It is only asked, and is not told where our members are, because this machine may be a laptop
 with an old disk, which must not disturb the real cluster.  What it lists decides (doc/adr/lineage.md):
 
 - one of our disks on this host: it is a former partner, so the two branches meet as usual;
@@ -29,7 +30,10 @@ SEARCH_INTERVAL = 30.0
 
 
 class SplitBrainSearch:
-    """:param add_addresses: takes the addresses of members on a former partner."""
+    """Asks the machines whose disks are all dead whether they have a leader of their own.
+
+    :param add_addresses: takes the addresses of members on a former partner.
+    """
 
     def __init__(self, machine: Machine, runtime: Runtime, add_addresses: Callable[[Iterable[str]], None]) -> None:
         self._machine = machine
@@ -39,7 +43,7 @@ class SplitBrainSearch:
         self._next_search = 0.0
 
     async def find(self, nodes: Mapping[str, NodeInfo]) -> str:
-        """The host of a split brain, as in an address, or ""."""
+        """Search if that is due.  Returns the host that serves by itself, with brackets for IPv6, or ""."""
         reactor = self._runtime.reactor
         living = {host_of(node.address) for node in nodes.values() if node.state is not NodeState.DEAD}
         dead = {host_of(node.address) for node in nodes.values()} - living - {self._machine.host}

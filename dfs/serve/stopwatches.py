@@ -1,4 +1,4 @@
-"""For how long a condition has held without a break, for each of several names.  Pure."""
+"""Measures for how long a condition has held without a break, for each of several names.  Pure."""
 
 from __future__ import annotations
 

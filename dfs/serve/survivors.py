@@ -1,4 +1,5 @@
-"""This machine's members while they are stopped, and how one of a pair goes on by itself.
+"""Inspects this machine's members while they are stopped, and fails over to the survivor when one of two members is
+lost (failover).
 
 That loses no change, so its log is continued where it lies.  A `--recover` may, and is :mod:`dfs.serve.recover`.
 """
@@ -35,7 +36,9 @@ AGAIN = "check the disk, then run this command again"
 
 @asynccontextmanager
 async def members_stopped(servers: Servers, runtime: Runtime) -> AsyncIterator[None]:
-    """One that hangs on its disk is not waited for longer.  Its folder stays locked, so it is no survivor."""
+    """Keep this machine's members stopped within the block.  One that hangs on its disk is waited for only a while.
+    Its folder stays locked, so it is no survivor.
+    """
     servers.has_members = False
     try:
         end = runtime.reactor.seconds() + DISK_TIMEOUT / 2
@@ -59,7 +62,9 @@ class Survivor:
 
 
 async def find(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list[Survivor], dict[str, Exception]]:
-    """Also those of other branches. Returns why the other members are unusable too, by path."""
+    """Inspect the stopped members on this machine, also those of other branches.  Returns the usable ones, and the
+    errors of the others by path.
+    """
     survivors = []
     errors = dict[str, Exception]()
     for disk, record in machine.in_use():
@@ -107,7 +112,9 @@ async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, 
 
 
 async def _decide(machine: Machine, survivor: Survivor, runtime: Runtime) -> None:
-    """The decision is saved first.  The other member does not run again, and the reconciler clears its folder."""
+    """Save on the survivor's disk that it goes on alone, and then carry that out.  The other member does not run again,
+    and the reconciler clears its folder.
+    """
     disk = survivor.disk
     if disk.record is None or disk.record.member != survivor.name:
         raise CommandFailed(f"{disk.path} has gone just now", "mount it, then run this command again")
@@ -122,7 +129,7 @@ async def _decide(machine: Machine, survivor: Survivor, runtime: Runtime) -> Non
 
 
 async def _carry_out(machine: Machine, disk: Disk, folder: Folder, recovery: Recovery, runtime: Runtime) -> None:
-    """It may be repeated after a crash at any step."""
+    """Make the disk's member the only voter, in the recovery's epoch.  It may be repeated after a crash at any step."""
     assert disk.saved is not None
     former = machine.config.epoch
     number = disk.saved.member_number + 1
@@ -147,9 +154,10 @@ async def _carry_out(machine: Machine, disk: Disk, folder: Folder, recovery: Rec
 
 
 async def resume(machine: Machine, runtime: Runtime) -> str:
-    """Finish what a crash has interrupted, unless the other member has gone on since.
+    """Finish a failover that a crash has interrupted, unless the other member has gone on since.
 
-    Returns what to tell the owner, or "" if there was nothing. Raises CommandFailed."""
+    Returns what to tell the owner, or "" if there was nothing. Raises CommandFailed.
+    """
     for disk, record in machine.in_use():
         folder = disk.contents.folder if disk.contents and disk.is_present and not disk.hangs else None
         recovery = record.recovery if disk.saved and disk.saved.recovery == record.recovery else None

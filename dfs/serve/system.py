@@ -1,4 +1,6 @@
-"""What `dfs serve` asks of the operating system.  The simulator gives it another :class:`ISystem`."""
+"""The interface through which `dfs serve` uses the operating system, and its real implementation.  The simulator gives
+it another :class:`ISystem`.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +49,9 @@ class Folder:
 
 @frozen
 class LockedFolder:
-    """``root`` leads to this very folder, even after its disk was unmounted, and never to the empty mount point."""
+    """A disk's folder that this process has locked.  ``root`` leads to this very folder, even after its disk was
+    unmounted, and never to the empty mount point.
+    """
 
     inode: tuple[int, int]
     files: IDisk
@@ -56,19 +60,23 @@ class LockedFolder:
 
 
 class ISystem(Protocol):
-    """The calls about folders block."""
+    """The operating system's folders, mounts and network, as `dfs serve` needs them.  The calls about folders block."""
 
     def find(self, path: str) -> Folder:
-        """Raises DiskError."""
+        """Resolve a path, and find its inode and file system.  The folder need not exist.  Raises DiskError."""
 
     def fingerprint(self, path: str, names: Iterable[str]) -> object:
-        """A cheap value that changes with the folder, its mount, and these entries of it.  None if there is none."""
+        """Return a cheap value that changes when the folder, its mount or one of these entries does.  None if it cannot
+        be taken.
+        """
 
     def lock(self, folder: Folder) -> LockedFolder:
-        """Make the folder if it is missing.  Raises DiskError, with EAGAIN if another process has it."""
+        """Lock a folder for this process, and make it first if it is missing.  Raises DiskError, with EAGAIN if another
+        process has it.
+        """
 
     def is_left_locked(self, folder: Folder) -> bool:
-        """Whether the process that has its lock has ended."""
+        """Whether the folder's lock is held by a process that has ended."""
 
     def hardware(self, device: str) -> Hardware: ...
 
@@ -82,12 +90,16 @@ class ISystem(Protocol):
         """In a container, the mount points that outlive it and may be meant for files."""
 
     def recall(self, cluster: str) -> str:
-        """What :meth:`remember` was told last, or "".  It is kept on none of the disks."""
+        """Return the text that :meth:`remember` has last saved for this cluster, or "".  It is kept on none of the
+        disks.
+        """
 
     def remember(self, cluster: str, text: str) -> None: ...
 
     def publish(self, cluster: bytes, outage: ServeOutage | None) -> None:
-        """See :mod:`dfs.client.outage_file`."""
+        """Let this machine's commands and gateway know of an outage, or with None of its end.  See
+        :mod:`dfs.client.outage_file`.
+        """
 
     def own_address(self, peers: Iterable[str]) -> str:
         """The address from which this machine reaches these members."""
@@ -97,7 +109,7 @@ class ISystem(Protocol):
 
 
 class RealSystem:
-    """See :class:`ISystem`."""
+    """The :class:`ISystem` of a real Linux machine."""
 
     def __init__(self) -> None:
         self._outage_file = OutageFile()
@@ -118,7 +130,7 @@ class RealSystem:
         try:
             present = os.listdir(path)  # a file system that has shut down may still answer stat
             found = [os.stat(f"{path}/{name}") for name in (".", *names) if name == "." or name in present]
-        except OSError:  # a full look will tell what is wrong
+        except OSError:  # a full read will show what is wrong
             return None
         return present, [(each.st_dev, each.st_ino, each.st_size, each.st_ctime_ns) for each in found]
 
@@ -140,7 +152,9 @@ class RealSystem:
         return LockedFolder((status.st_dev, status.st_ino), RealDisk(), root, lambda: os.close(descriptor))
 
     def is_left_locked(self, folder: Folder) -> bool:
-        """A process that has exited keeps its locks for as long as one of its threads hangs in the kernel."""
+        """Whether the folder's lock is held by a process that has ended.  A process that has exited keeps its locks for
+        as long as one of its threads hangs in the kernel.
+        """
         with suppress(OSError), open("/proc/locks", encoding="ascii") as file:
             rows = [line.split() for line in file]
             # The roots of many file systems have the same inode, and btrfs shows another device here than to stat.

@@ -1,4 +1,6 @@
-"""What to name in the place of a folder whose file system is unsafe, and which disks share a drive.  Pure."""
+"""Advises what to use instead of a folder on an unsafe file system, and finds which disks share a physical drive.
+Pure.
+"""
 
 from __future__ import annotations
 
@@ -35,13 +37,16 @@ def _alternative(path: str, found: FileSystem, is_in_use: bool) -> str:
 
 
 def is_part_of(path: str, pooled_path: str, pool: FileSystem) -> bool:
-    """Whether the pool shows the files of the first folder in the second.  Both are real paths."""
+    """Whether ``path`` is where a pool such as mergerfs keeps the files that it shows at ``pooled_path``.  Both are
+    real paths.
+    """
     inner = os.path.relpath(pooled_path, pool.mount)
     return any(os.path.normpath(os.path.join(branch, inner)) == path for branch in pool.branches)
 
 
 def drive_names(file_systems: Mapping[str, FileSystem]) -> dict[str, str]:
-    """A drive's name for each of a machine's disks, equal for all that one failing drive could take together.
+    """Name the physical drive of each of a machine's disks.  Disks that one failing drive could take together get the
+    same name.
 
     A pool whose branches are not known, as in a container, may lie on the drive of any other disk.
     """

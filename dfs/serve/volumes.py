@@ -1,4 +1,6 @@
-"""The volumes of a container: which of them outlive it, and which wait for files.  Everything here blocks."""
+"""Finds out which volumes of a container outlive it, and which of those may be meant for files.  Everything here
+blocks.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ NOT_FOR_FILES = re.compile(r"/(dev|etc|proc|root|run|sys|tmp|usr|var/(run|tmp|lo
 
 
 def goes_with_container(found: FileSystem) -> bool:
-    """Whether what is stored there is deleted with the container."""
+    """Whether files on this file system are deleted with the container."""
     return bool(platform()) and (found.mount == "/" or found.is_tmpfs or ANONYMOUS.search(found.root) is not None)
 
 
