@@ -40,14 +40,16 @@ OTHER_FLAGS = {
 
 
 class Parser(argparse.ArgumentParser):
-    """A mistake is a UsageError; no option may be abbreviated, so that a new one never changes what a script means."""
+    """An argument parser that raises UsageError for a mistake.  No flag may be abbreviated, so that a new flag never
+    changes what a script means.
+    """
 
     def __init__(self, **keywords: Any) -> None:
         super().__init__(**{"allow_abbrev": False, "formatter_class": argparse.RawDescriptionHelpFormatter, **keywords})
         self._takes_names = False
 
     def take_names(self, usage: str, examples: str = "") -> None:
-        """Plain names may stand anywhere among the flags; they become ``names``."""
+        """Accept positional names anywhere among the flags.  They become ``options.names``."""
         self._takes_names = True
         self.usage = f"{self.prog} {usage}"
         if examples:
@@ -57,12 +59,13 @@ class Parser(argparse.ArgumentParser):
         return flag in self._option_string_actions
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
-        """As argparse does it, but what is left over is a plain name or a mistake."""
+        """Parse as argparse does, but take leftover arguments as plain names, or else raise UsageError."""
         words = list(args)
         after = []
         if self._takes_names and "--" in words:
             cut = words.index("--")
-            words, after = words[:cut], words[cut + 1 :]
+            after = words[cut + 1 :]
+            words = words[:cut]
         options, rest = super().parse_known_args(words, namespace)
         flags = [word for word in rest if word.startswith("-") and word != "-"]
         if flags or (rest and not self._takes_names):
@@ -72,7 +75,9 @@ class Parser(argparse.ArgumentParser):
         return options, []
 
     def _match_arguments_partial(self, actions: Any, arg_strings_pattern: str) -> list[int]:
-        """An optional name may follow a flag, as in `quota set FOLDER --json SIZE`.  Python 3.13 does this itself."""
+        """Let an optional positional argument follow a flag, as in `quota set FOLDER --json SIZE`.  Python 3.13 does
+        this itself.
+        """
         counts = super()._match_arguments_partial(actions, arg_strings_pattern)
         if arg_strings_pattern[sum(counts) :].startswith("O"):
             while counts and not counts[-1]:
@@ -80,7 +85,7 @@ class Parser(argparse.ArgumentParser):
         return counts
 
     def unknown(self, word: str) -> NoReturn:
-        """A word that means nothing here."""
+        """Raise UsageError for an unknown flag or argument, with the flag that was probably meant."""
         if not word.startswith("-"):
             raise UsageError(f"unexpected argument {word!r}", f"see {self.prog} --help")
         from difflib import get_close_matches
@@ -101,7 +106,7 @@ class Parser(argparse.ArgumentParser):
 
 
 class Command(NamedTuple):
-    """What a command takes, and what it does.
+    """The declaration of a command: its flags, its checks, and the function that runs it.
 
     :ivar run: returns the exit code.  It gets what its parameters name: ``options``, ``settings``, ``client``,
         ``monitor``, ``addresses`` (of the metadata servers), ``runtime``, ``reactor``, ``threads``, ``bar``, ``say``.

@@ -31,14 +31,14 @@ REMOTE_FLAGS = ("--name", "--prefix", "--to")
 
 
 class Question(NamedTuple):
-    """What may stand at a place: ``words``, or with ``remote`` a name of the cluster that begins as it was typed."""
+    """The possible completions at the cursor: ``words``, and with ``remote`` also the names of files in the cluster."""
 
     words: list[str]
     remote: bool = False
 
 
 def question(before: Sequence[str], typed: str) -> Question:
-    """What may follow ``before``, where ``typed`` is the beginning of it.  Pure."""
+    """Work out the possible completions of the partial word ``typed``, which follows the words ``before``.  Pure."""
     commands: Sequence[Row | Action] = ROWS
     parser = Parser(add_help=True, parents=[common()])
     command = ""
@@ -74,7 +74,7 @@ def question(before: Sequence[str], typed: str) -> Question:
 
 
 def complete(words: Sequence[str]) -> int:
-    """`dfs complete WORD...`: the last word is the one that is being typed; one possible word a line."""
+    """`dfs complete WORD...`: print the completions of the last word, one a line."""
     *before, typed = [word for word in words if word != "="] or [""]  # bash splits --name=x at its =
     asked = question(before, typed)
     found = [word for word in asked.words if word.startswith(typed)]
@@ -85,7 +85,7 @@ def complete(words: Sequence[str]) -> int:
 
 
 def remote_names(before: Sequence[str], typed: str) -> list[str]:
-    """Names of the cluster; none where it does not answer at once."""
+    """Ask the cluster for the names that begin with ``typed``.  Returns none if it does not answer at once."""
     from dfs.cli.connect import meta_addresses, open_client, settings_of
     from dfs.cli.errors import CommandFailed, UsageError
     from dfs.cli.run import run_command
@@ -116,7 +116,7 @@ def remote_names(before: Sequence[str], typed: str) -> list[str]:
 
 
 async def collect(client: Client, typed: str, found: list[str]) -> None:
-    """One level of names."""
+    """Append the files and folders that begin with ``typed`` to ``found``, one level deep and up to MAX_COMPLETIONS."""
     async for entry in client.level(typed):
         found.append(entry.name)
         if len(found) == MAX_COMPLETIONS:

@@ -15,7 +15,9 @@ def yes_flag(parser: Parser) -> None:
 
 
 async def confirm(options: argparse.Namespace, runtime: Runtime, consequence: str) -> None:
-    """Return if the user agrees.  Raises UsageError where nobody can be asked, and CommandFailed for a no."""
+    """Ask the user whether to go ahead, unless --yes was given, and return if so.  Raises UsageError where nobody can
+    be asked, and CommandFailed for a no.
+    """
     if options.yes:
         return
     if options.json or not sys.stdin.isatty():

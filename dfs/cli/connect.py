@@ -1,4 +1,4 @@
-"""Which cluster is meant, and with which settings."""
+"""Works out which cluster a command means, with which login and settings, and opens a client for it."""
 
 from __future__ import annotations
 
@@ -33,7 +33,9 @@ def flag(options: argparse.Namespace, setting: Setting[Any]) -> str | None:
 
 
 def settings_of(options: argparse.Namespace) -> Settings:
-    """Flags, then DFS_*, then ``--config``, then defaults.  Raises SettingError."""
+    """Resolve the command's settings: flags go before DFS_* variables, these before ``--config``, and that before the
+    defaults.  Raises SettingError.
+    """
     text = ""
     if options.config:
         try:
@@ -69,7 +71,9 @@ def open_client(addresses: list[str], settings: Settings, runtime: Runtime, logi
 
 
 def folder_login(options: argparse.Namespace, addresses: list[str]) -> Login | None:
-    """DFS_LOGIN, else the login for the local cluster if that is meant.  With None the client looks for one."""
+    """Return the login in DFS_LOGIN, or else that for the local cluster if it is the one meant.  With None the client
+    looks for a saved one.
+    """
     from dfs.client import logins
 
     if (given := logins.given()) is not None:
@@ -84,7 +88,9 @@ def folder_login(options: argparse.Namespace, addresses: list[str]) -> Login | N
 
 
 def _sealed_disk_login(folder: str, addresses: list[str]) -> Login | None:
-    """An encrypted disk has no login.  Without a saved one, the disk key gives admin's."""
+    """Derive admin's login for an encrypted disk, which holds none, with the disk key.  None if a login is saved or no
+    disk key is set.
+    """
     from dfs.client import logins
 
     if logins.saved_for(addresses) is not None or not os.environ.get(DISK_KEY_FILE.name):
@@ -93,7 +99,7 @@ def _sealed_disk_login(folder: str, addresses: list[str]) -> Login | None:
 
 
 def disk_keys(path: str) -> DiskKeys | None:
-    """None if no file is named.  Raises CommandFailed."""
+    """Read the disk key file at ``path``, or return None if the path is empty.  Raises CommandFailed."""
     from dfs.disk.keys import DiskKeys, WrongKey
     from dfs.disk.real import RealDisk
 
@@ -104,8 +110,9 @@ def disk_keys(path: str) -> DiskKeys | None:
 
 
 def _read_key(path: str) -> bytes:
-    """A cluster's key file, which DFS_DISK_KEY_FILE opens if it is sealed.  Raises CommandFailed, DiskError,
-    Forbidden."""
+    """Read a cluster's key file, and open it with DFS_DISK_KEY_FILE if it is sealed.  Raises CommandFailed, DiskError,
+    Forbidden.
+    """
     from dfs.disk.keys import WrongKey
     from dfs.protocol.security import sealing
 
@@ -119,7 +126,9 @@ def _read_key(path: str) -> bytes:
 
 
 def cluster_key(options: argparse.Namespace) -> tuple[str, bytes]:
-    """The path and the content of --key-file, DFS_KEY_FILE or the local cluster's.  Raises CommandFailed, Forbidden."""
+    """Read the cluster key from --key-file, DFS_KEY_FILE or the local cluster.  Returns its path and its content.
+    Raises CommandFailed, Forbidden.
+    """
     from dfs.disk.errors import DiskError
 
     named = options.key_file or os.environ.get("DFS_KEY_FILE")
@@ -131,7 +140,7 @@ def cluster_key(options: argparse.Namespace) -> tuple[str, bytes]:
 
 
 def key_login(key_file: str) -> Login:
-    """That of admin, from the cluster's key.  Raises CommandFailed, Forbidden."""
+    """Derive admin's login from the cluster's key file.  Raises CommandFailed, Forbidden."""
     from dfs.disk.errors import DiskError
     from dfs.protocol.security.logins import admin_login
 
@@ -144,8 +153,9 @@ def key_login(key_file: str) -> Login:
 
 
 def save_admin(login: Login) -> None:
-    """Where this person's commands and programs find it, unless they logged in with another key there.  A home that
-    cannot be written stops no cluster."""
+    """Save admin's login where this user's commands and programs find it, unless the user has logged in to that cluster
+    with another key.  If the home folder cannot be written, only a warning is printed.
+    """
     from dfs.client import logins
     from dfs.client.errors import LocalFileError
     from dfs.protocol.security.logins import FIRST_USER_KEY
@@ -164,7 +174,7 @@ def cluster_folder(options: argparse.Namespace) -> str:
 
 
 def read_cluster_file(folder: str) -> dict[str, Any] | None:
-    """cluster.toml, or None where there is none."""
+    """Read the cluster.toml in a folder; None if there is none."""
     try:
         return local_cluster.read_cluster_file(folder)
     except SettingError as error:
@@ -174,9 +184,11 @@ def read_cluster_file(folder: str) -> dict[str, Any] | None:
 def meta_addresses(
     options: argparse.Namespace, settings: Settings, meta: Setting[Any], login: Login | None = None
 ) -> list[str]:
-    """--meta or DFS_META, else those of this login or DFS_LOGIN, of the local cluster, of the last `dfs login`.
+    """Return the addresses of the metadata servers: --meta or DFS_META, else those of this login or DFS_LOGIN, of the
+    local cluster, or of the last `dfs login`.
 
-    Raises CommandFailed: none is named, or it is stopped."""
+    Raises CommandFailed: none is named, or it is stopped.
+    """
     from dfs.client import logins
 
     named = [str(address) for address in settings[meta]] or logins.addresses_of(logins.given(login))
@@ -231,7 +243,7 @@ def disk_addresses(folder: str) -> list[str]:
 
 
 def no_cluster(folder: str, exit_code: int) -> CommandFailed:
-    """The error of a folder that is none of a cluster."""
+    """Return the error for a folder that holds no local cluster, with a hint on what was probably meant."""
     if is_served_disk(folder):
         return CommandFailed(f"{folder} is a disk of `dfs serve`", "`dfs cluster` does not work on those", exit_code)
     below = os.path.join(folder, local_cluster.DEFAULT_FOLDER)
@@ -245,7 +257,7 @@ def no_cluster(folder: str, exit_code: int) -> CommandFailed:
 
 
 def is_starting(folder: str) -> bool:
-    """Whether `dfs cluster up` or `restart` is at work there."""
+    """Whether `dfs cluster up` or `restart` is starting servers in this folder now."""
     try:
         with open(os.path.join(folder, LOCK_FILE), "rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -1,4 +1,4 @@
-"""What a command itself has to complain of; all else is dfs.client.errors."""
+"""The errors that a command raises itself.  All others are in dfs.client.errors."""
 
 from __future__ import annotations
 

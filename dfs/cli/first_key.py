@@ -34,7 +34,8 @@ REQUEST_TIMEOUT = 10.0
 
 @frozen
 class FirstKey:
-    """``keys`` are an access key and its secret; ``buckets`` tells of each whether anyone may read it.
+    """The S3 key, buckets and webhooks that the environment asks for.  ``keys`` are an access key and its secret;
+    ``buckets`` tells of each whether anyone may read it.
 
     :ivar new_buckets: MinIO's, with what anyone may do.  They get that, and ``cors``, only when they are created.
     :ivar variables: the names of those that all this comes from.
@@ -91,8 +92,9 @@ class FirstKey:
 
 
 async def _provide_keys(admin: Login, runtime: Runtime, access_key: str, secret: str, padded: str) -> None:
-    """Machines that start together may each revoke the key, and each add it.  Each try needs a new client, because a
-    client remembers the signing key of the former secret."""
+    """Give admin this S3 key, with up to three tries.  Machines that start together may each revoke the key, and each
+    add it.  Each try needs a new client, because a client remembers the signing key of the former secret.
+    """
     day = f"{datetime.fromtimestamp(runtime.wall_time(), UTC):%Y%m%d}"
     for tries_left in (2, 1, 0):
         try:
@@ -104,7 +106,9 @@ async def _provide_keys(admin: Login, runtime: Runtime, access_key: str, secret:
 
 
 async def _set_keys(client: Client, access_key: str, secret: str, padded: str, day: str) -> None:
-    """A changed secret replaces the former one.  One that was stored with its spaces stays, because clients have it."""
+    """Add the access key to admin, unless admin has it already with this secret.  A changed secret replaces the former
+    one.  One that was stored with its spaces stays, because clients have it.
+    """
     same = [signing_key(each, day, "", "s3") for each in (secret, padded or secret)]
     for account in await client.users.list():
         for key in account.keys:
@@ -119,7 +123,8 @@ async def _set_keys(client: Client, access_key: str, secret: str, padded: str, d
 
 
 def from_environment(environment: Mapping[str, str], of_minio: Mapping[str, str] = MappingProxyType({})) -> FirstKey:
-    """Call it before anything is started.  Blocks; raises UsageError.
+    """Read and check the S3 key, buckets and webhooks that the environment asks for.  Call it before anything is
+    started.  Blocks; raises UsageError.
 
     :param of_minio: MinIO's variables, from :func:`dfs.cli.minio_environment.read_variables`.
     """
@@ -140,7 +145,9 @@ def from_environment(environment: Mapping[str, str], of_minio: Mapping[str, str]
 
 
 def _keys(environment: Mapping[str, str], of_minio: Mapping[str, str]) -> tuple[tuple[str, str] | None, str, list[str]]:
-    """Both are ours, or both MinIO's.  With FirstKey's ``padded``, and the names of their variables."""
+    """Read the access key and its secret, both from our variables or both from MinIO's.  Returns the pair or None,
+    FirstKey's ``padded``, and the names of the variables.
+    """
     names = ["DFS_ACCESS_KEY", "DFS_SECRET_KEY"]
     access_key, secret = (environment.get(name, "") for name in names)
     try:

@@ -12,7 +12,9 @@ from dfs.runtime.units import parse_age, parse_duration, parse_size
 
 
 def size(text: str) -> int:
-    """A size for argparse, which shows only its own sentence on a ValueError."""
+    """Parse a size such as 4MiB, for argparse.  The error is converted because argparse hides the message of a
+    ValueError.
+    """
     try:
         return parse_size(text)
     except ValueError as error:
@@ -20,7 +22,7 @@ def size(text: str) -> int:
 
 
 def duration(text: str) -> float:
-    """Seconds, more than none."""
+    """Parse a positive duration such as 10m into seconds, for argparse."""
     try:
         seconds = parse_duration(text)
     except ValueError as error:
@@ -31,7 +33,7 @@ def duration(text: str) -> float:
 
 
 def age(text: str) -> float:
-    """A duration that decides how long files live, for argparse."""
+    """Parse a duration that decides how long files live into seconds, for argparse."""
     try:
         return parse_age(text)
     except ValueError as error:
@@ -39,21 +41,21 @@ def age(text: str) -> float:
 
 
 def at_least_one(text: str) -> int:
-    """A whole number from 1 on."""
+    """Parse a whole number of at least 1, for argparse."""
     if not (text.isascii() and text.isdigit()) or int(text) < 1:
         raise argparse.ArgumentTypeError(f"{text!r} must be a whole number, at least 1")
     return int(text)
 
 
 def not_negative(text: str) -> int:
-    """A whole number from 0 on."""
+    """Parse a whole number of at least 0, for argparse."""
     if not (text.isascii() and text.isdigit()):
         raise argparse.ArgumentTypeError(f"{text!r} must be a whole number, at least 0")
     return int(text)
 
 
 def positive(text: str) -> float:
-    """A number above 0."""
+    """Parse a number above 0, for argparse."""
     try:
         number = float(text)
     except ValueError:
@@ -64,7 +66,7 @@ def positive(text: str) -> float:
 
 
 def file_id(text: str) -> int:
-    """The number of a file: 64 bits."""
+    """Parse a file id, which has at most 64 bits, for argparse."""
     number = not_negative(text)
     if number >= 1 << 64:
         raise argparse.ArgumentTypeError(f"{text!r} is not a file id: it has more than 64 bits")
@@ -72,7 +74,7 @@ def file_id(text: str) -> int:
 
 
 def prefix(text: str) -> str:
-    """The beginning of a name: UTF-8, no longer than a name."""
+    """Check for argparse that a name or prefix is valid UTF-8 and not too long."""
     from dfs.protocol.values import MAX_NAME
 
     try:
@@ -85,18 +87,18 @@ def prefix(text: str) -> str:
 
 
 def local_path(text: str) -> str:
-    """A path of this machine that the command may create."""
+    """Check a path of this machine that the command may create, for argparse."""
     check_local(text)
     return text
 
 
 def recursive(parser: Parser, text: str) -> None:
-    """--recursive."""
+    """Declare the flag --recursive, with this help text."""
     parser.add_argument("-r", "--recursive", action="store_true", help=text)
 
 
 def transfer(parser: Parser) -> None:
-    """The flags of both put and get."""
+    """Declare --parallel and --skip-same, the flags of both put and get."""
     parser.add_argument(
         "--parallel", type=at_least_one, metavar="N", help="how many chunks or small files to transfer at once"
     )
@@ -106,19 +108,19 @@ def transfer(parser: Parser) -> None:
 
 
 def read_from(parser: Parser) -> None:
-    """--read-from."""
+    """Declare the flag --read-from."""
     parser.add_argument(
         "--read-from", choices=("leader", "any"), help="which metadata servers answer reads (DFS_READ_FROM)"
     )
 
 
 def key_file(parser: Parser) -> None:
-    """--key-file."""
+    """Declare the flag --key-file."""
     parser.add_argument("--key-file", metavar="PATH", help="the cluster key file (default: that of the local cluster)")
 
 
 def replication(parser: Parser) -> None:
-    """--replication."""
+    """Declare the flag --replication."""
     parser.add_argument(
         "--replication",
         type=at_least_one,
@@ -128,12 +130,14 @@ def replication(parser: Parser) -> None:
 
 
 def exact_name(parser: Parser) -> None:
-    """--name."""
+    """Declare the flag --name, which takes a name that is never read as a pattern."""
     parser.add_argument("--name", action="append", help="the exact name of a file; it is not read as a pattern")
 
 
 def needs_names(example: str = "", flag: str = "name", instead: str = "") -> Callable[[argparse.Namespace], None]:
-    """A check that a file is named: plainly, by ``flag``, or by the flag ``instead``, which excludes plain names."""
+    """Return a check for a Command that a file is named: by a plain name, by ``flag``, or by the flag ``instead``,
+    which excludes plain names.
+    """
 
     def check(options: argparse.Namespace) -> None:
         other = getattr(options, instead, None)
@@ -147,7 +151,9 @@ def needs_names(example: str = "", flag: str = "name", instead: str = "") -> Cal
 
 
 def common(default: object = argparse.SUPPRESS) -> Parser:
-    """Options that stand before or after the subcommand: the inner ones leave no default behind."""
+    """Return a parser of the flags that every command takes, before or after its name.  The parsers of subcommands
+    suppress the defaults, so that they do not overwrite what was given earlier.
+    """
     parser = Parser(add_help=False)
     parser.add_argument("--meta", metavar="HOST:PORT[,...]", default=default, help="the metadata servers (DFS_META)")
     parser.add_argument(

@@ -67,7 +67,7 @@ async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime,
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The console script."""
+    """Parse the command line, run the chosen command, and return its exit code."""
     words = sys.argv[1:] if arguments is None else arguments
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
@@ -112,7 +112,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if code is not None:
             sys.stdout.flush()
             return code
-    except (Exception, KeyboardInterrupt) as error:  # noqa: BLE001 - turned into a sentence and an exit code
+    except (Exception, KeyboardInterrupt) as error:  # noqa: BLE001 - turned into a message and an exit code
         code = exit_code_of(error, options.json)
         flush()
         return code

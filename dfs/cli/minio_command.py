@@ -1,4 +1,4 @@
-"""The command line of a MinIO container, as that of `dfs serve`."""
+"""Translates the command line of a MinIO container into that of `dfs serve`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore", ".DS_Store"}
 
 @frozen
 class Translation:
-    """:ivar dropped: flags that ask for what dfs does anyway."""
+    """The flags and folders for `dfs serve` that a MinIO command line means.
+
+    :ivar dropped: flags that ask for what dfs does anyway.
+    """
 
     flags: list[str]
     folders: list[str]
@@ -34,7 +37,8 @@ class Translation:
 
 
 def translate(words: Sequence[str], volumes: str = "", base: str = "/") -> Translation:
-    """Raises UsageError for what dfs cannot obey.
+    """Translate the arguments of ``minio server`` into flags and folders of `dfs serve`.  Raises UsageError for what
+    dfs cannot obey.
 
     :param words: what follows ``minio server``.
     :param volumes: MINIO_VOLUMES, which counts if no folder is named.
@@ -68,7 +72,8 @@ def translate(words: Sequence[str], volumes: str = "", base: str = "/") -> Trans
 
 
 def listen_address(address: str) -> str:
-    """MinIO's ``[HOST]:PORT`` for a flag of `dfs serve`, which takes no host name.  Blocks."""
+    """Convert MinIO's ``[HOST]:PORT`` for a flag of `dfs serve`, which takes an IP address but no host name.
+    Blocks."""
     host, _, port = address.strip("\"'").rpartition(":")
     if host in ("", "0.0.0.0", "[::]"):
         return port
@@ -81,7 +86,7 @@ def listen_address(address: str) -> str:
 
 
 def prepared_buckets(volume: str) -> list[str] | None:
-    """The empty folders of a volume, which scripts make for MinIO to take as buckets.  Blocks.
+    """Return the empty folders in a volume, which scripts make so that MinIO takes them as buckets.  Blocks.
 
     None if the volume is empty, or holds more than those, placeholders and the disk of dfs beside them.
     """

@@ -1,4 +1,4 @@
-"""The variables of a MinIO container, so that a compose file needs only another image.
+"""Reads the environment variables of a MinIO container, so that a compose file needs only another image.
 
 :func:`read_variables` is the only function that takes them from the environment.  All others are given its result.
 """
@@ -93,9 +93,11 @@ def _read_env_file(path: str) -> dict[str, str] | None:
 
 
 def read_key(variables: Mapping[str, str], name: str) -> tuple[str, str]:
-    """The value of USER or PASSWORD, and the variable that gave it.  Blocks; raises UsageError.
+    """Return the value of the variable ``name`` (USER or PASSWORD) or of its _FILE variant, and which of the two gave
+    it.  Blocks; raises UsageError.
 
-    A file wins, and may be named as a Docker secret.  MinIO's image names files that need not exist."""
+    A file wins, and may be named as a Docker secret.  MinIO's image names files that need not exist.
+    """
     plain = variables.get(name, "")
     variable = f"{name}_FILE"
     if not (given := variables.get(variable)):
@@ -115,7 +117,7 @@ def read_key(variables: Mapping[str, str], name: str) -> tuple[str, str]:
 
 
 def default_buckets(text: str) -> dict[str, int]:
-    """Of Bitnami's ``NAME[:POLICY],...``: what anyone may do in each.  Raises UsageError."""
+    """Parse Bitnami's ``NAME[:POLICY],...`` into the public rights of each bucket.  Raises UsageError."""
     buckets: dict[str, int] = {}
     for word in re.findall(r"[^\s,;]+", text):
         name, _, policy = word.partition(":")
@@ -143,7 +145,7 @@ def webhooks(variables: Mapping[str, str]) -> tuple[list[NotifyTarget], list[str
             targets.append(NotifyTarget(variables.get(address, ""), name=ending[1:] or "_", token=secret))
             try:
                 check_target(targets[-1])
-            except BadRequest:  # its sentence would show the URL, which may hold a password
+            except BadRequest:  # its message would show the URL, which may hold a password
                 hint = "give an http:// or https:// URL, a token in ASCII, and a name of letters, digits, _ and -"
                 raise UsageError(f"{variable} is on, but {address} or {token} cannot be used", hint) from None
             used += [name for name in (variable, address, token) if name in variables]
@@ -151,7 +153,9 @@ def webhooks(variables: Mapping[str, str]) -> tuple[list[NotifyTarget], list[str
 
 
 def notes(variables: Mapping[str, str], used: Collection[str]) -> list[str]:
-    """Sentences that name MinIO's variables.  They have no value, since many are secrets."""
+    """Return messages that list which of MinIO's variables are used and which are not.  They show no values, since many
+    are secrets.
+    """
     names = sorted(name for name, value in variables.items() if value)
     groups = {"used": [n for n in names if n in used], "not used": [n for n in names if n not in used]}
     return [f"variables of MinIO that are {how}: {printable(', '.join(own))}" for how, own in groups.items() if own]

@@ -71,7 +71,7 @@ EXAMPLES = """examples:
 
 
 class Journal(Printer):
-    """What a running mirror prints: a line for each round that did something, and each problem once.
+    """Prints the progress of a running mirror: a line for each round that did something, and each problem once.
 
     :param reports_all: also the rounds in which nothing changed.
     """
@@ -120,7 +120,9 @@ OwnLogin = Callable[[], logins.Login] | None
 def _client(
     options: argparse.Namespace, settings: Settings, runtime: Runtime, own: OwnLogin, path: str | None
 ) -> Client:
-    """For the cluster of the login in this file, or else for the command's own.  Raises CommandFailed, SettingError."""
+    """Open a client for the cluster of the login in the file ``path``, or else for the command's own cluster.  Raises
+    CommandFailed, SettingError.
+    """
     if not path and own is None:
         addresses = meta_addresses(options, settings, META)
         return open_client(addresses, settings, runtime, folder_login(options, addresses))
@@ -131,7 +133,7 @@ def _client(
 
 
 def _logins(options: argparse.Namespace) -> tuple[str | None, str | None]:
-    """The files with the logins for the folder's cluster, and for that of the copy."""
+    """Return the login files that the flags name: for the cluster of the mirrored folder, and for that of the copy."""
     return (None, options.source_login) if options.action == "restore" else (options.source_login, options.target_login)
 
 
@@ -209,7 +211,7 @@ async def _restore_all(options: argparse.Namespace, setup: Setup, printer: Print
 
 
 def _read_key(path: str) -> BackupKey:
-    """Raises CommandFailed."""
+    """Read the backup key from this file.  Raises CommandFailed."""
     try:
         with open(path, encoding="ascii", errors="replace") as file:
             return BackupKey.parse(file.read(MAX_KEY_FILE))
@@ -300,7 +302,7 @@ def _name(text: str) -> str:
 
 
 def _folder(text: str) -> str:
-    """As ``dfs:FOLDER/``."""
+    """Check a folder of the form ``dfs:FOLDER`` for argparse, and add its final ``/``."""
     if text.startswith(SCHEME):
         text = SCHEME + under(flags.prefix(text.removeprefix(SCHEME)))
     prefix_of(text)
@@ -308,7 +310,7 @@ def _folder(text: str) -> str:
 
 
 def _bucket(text: str) -> str:
-    """A top folder, or "" for the files outside buckets."""
+    """Parse a bucket's name for argparse.  ``/`` becomes "", for the files outside buckets."""
     return "" if text == "/" else shared.top(text)
 
 
@@ -320,7 +322,7 @@ def _place(text: str) -> str:
 
 
 def _rate(text: str) -> int:
-    """Bytes a second."""
+    """Parse a rate such as 5MB or 40Mbit into bytes a second, for argparse."""
     bits = re.fullmatch(r"(.*?[kmg]?)bit", text := text.removesuffix("/s"), re.IGNORECASE)
     rate = flags.size(f"{bits[1]}B") // 8 if bits else flags.size(text)
     if rate < MIN_RATE_LIMIT:

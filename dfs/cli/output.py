@@ -1,4 +1,4 @@
-"""What the command prints: text for people, JSON for scripts, errors as one sentence and a hint."""
+"""The output of the commands: text for people, JSON for scripts, and errors as one message and a hint."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from dfs.runtime.units import SIZES, format_duration, format_size
 
 
 def print_json(document: dict[str, Any]) -> None:
-    """One document on one line of stdout, in ASCII: it is the same whatever the locale."""
+    """Print a document on one line of stdout, in ASCII, so that it is the same in every locale."""
     sys.stdout.write(json.dumps(document) + "\n")
 
 
 def printable(name: str) -> str:
-    """A name for a terminal: control characters and line ends escaped, so that a name is never an instruction (S44)."""
+    """Escape the control characters and line ends in a name, so that printing it cannot instruct a terminal (S44)."""
     return "".join(letter if letter.isprintable() else letter.encode("unicode_escape").decode() for letter in name)
 
 
 def print_error(code: int, message: str, hint: str, as_json: bool) -> None:
-    """On stderr."""
+    """Print an error or a warning with its hint on stderr, as text or as JSON."""
     if as_json:
         document = {"error": {"code": code, "message": message, "hint": hint}}
         sys.stderr.write(json.dumps(document) + "\n")
@@ -35,22 +35,26 @@ def print_error(code: int, message: str, hint: str, as_json: bool) -> None:
 
 
 def count(number: int, noun: str) -> str:
-    """``1 chunk``, ``2 chunks``."""
+    """Format a number with its noun: ``1 chunk``, ``2 chunks``."""
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
 
 
 def speed(size: int, seconds: float) -> str:
-    """``, 24.7 MiB/s``, to follow a size; nothing below a MiB, where it would tell how long one request takes."""
+    """Format a transfer's speed to follow its size, as in ``, 24.7 MiB/s``.  It is "" below a MiB, where it would only
+    show the latency of one request.
+    """
     return f", {format_size(int(size / seconds))}/s" if size >= SIZES["mib"] and seconds > 0 else ""
 
 
 def show_time(milliseconds: int) -> str:
-    """UTC as RFC 3339 has it, to the second: `date -d`, jq's fromdate and datetime.fromisoformat read it."""
+    """Format a Unix time in UTC as RFC 3339 has it, to the second.  `date -d`, jq's fromdate and datetime.fromisoformat
+    read it.
+    """
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(milliseconds // 1000))
 
 
 def table(rows: list[tuple[str, ...]], indent: str = "") -> str:
-    """Columns as wide as they must be; the last one unpadded."""
+    """Format rows as aligned columns, without spaces at the ends of the lines."""
     widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))] if rows else []
     lines = []
     for row in rows:
@@ -73,7 +77,7 @@ class Bar:
         self.show(lambda: describe(progress), progress.done == progress.total)
 
     def show(self, text: Callable[[], str], is_last: bool = False) -> None:
-        """Draw this now, unless something was drawn a moment ago."""
+        """Draw the progress line with this text, unless it was drawn a moment ago."""
         now = time.monotonic()
         if not self._wanted or (now - self._drawn < 0.1 and not is_last):
             return
@@ -84,7 +88,7 @@ class Bar:
         self._width = len(line)
 
     def end(self) -> None:
-        """Leave the terminal on a fresh line (S48)."""
+        """End the progress line, so that the next output begins on a fresh line (S48)."""
         if self._width:
             self._stream.write("\n")
             self._stream.flush()
@@ -92,7 +96,7 @@ class Bar:
 
 
 def columns(stream: TextIO) -> int:
-    """How wide its terminal is: a longer line could not be drawn over."""
+    """Return the width of the stream's terminal, or 80.  A longer progress line could not be drawn over."""
     try:
         return os.get_terminal_size(stream.fileno()).columns or 80
     except (OSError, ValueError):
@@ -100,7 +104,7 @@ def columns(stream: TextIO) -> int:
 
 
 def describe(progress: Progress) -> str:
-    """As in ``45%  12.0 MiB of 64.0 MiB  110.2 MiB/s  3 s to go``."""
+    """Format a transfer's progress, as in ``45%  12.0 MiB of 64.0 MiB  110.2 MiB/s  3 s to go``."""
     parts = []
     if progress.total is None:
         parts.append(format_size(progress.done))

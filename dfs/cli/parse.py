@@ -1,4 +1,4 @@
-"""From the words of the command line to a command and its options."""
+"""Parses the command line into a command and its options, and builds the help of `dfs` itself."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ MORE = "`dfs --help all` lists all commands, `dfs COMMAND --help` the flags of o
 
 
 def overview(commands: Iterable[Row | Action]) -> str:
-    """A line for each."""
+    """Format a list of commands for the help, one line each."""
     shown = [(f"{each.short}, {each.name}" if each.short else each.name, each.text) for each in commands]
     return "\n".join(f"  {names:<17} {text}" for names, text in shown)
 
 
 def short_help() -> str:
-    """What `dfs --help` prints."""
+    """Return the text of `dfs --help`, which lists the everyday commands."""
     texts = {row.short or row.name: row.text for row in ROWS}
     groups = (
         "\n".join([f"{title}:", *(f"  {name:<11} {texts[name]}" for name in names.split())])
@@ -82,13 +82,15 @@ def _choose(prog: str, name: str, commands: Sequence[Row | Action]) -> Row | Act
 
 
 def _refuse_off(prog: str, name: str, words: Sequence[str]) -> None:
-    """Raises UsageError with the line that was probably meant, if the words have --off."""
+    """Raise UsageError if --off was given to a command that does not take it, with the line that was probably meant."""
     if "--off" in words and name in ENDINGS:
         raise UsageError(f"`{prog}` takes no --off", f"did you mean {ENDINGS[name]}?")
 
 
 def parse(arguments: Sequence[str]) -> argparse.Namespace:
-    """The options; ``chosen`` is the Command.  Raises UsageError, or SystemExit(0) after --help and --version."""
+    """Parse the command line, and return the options.  Their ``chosen`` is the Command to run.  Raises UsageError, or
+    SystemExit(0) after --help and --version.
+    """
     top = _top_menu()
     options = top.parse_args(arguments)
     words = options.__dict__.pop("words") or []

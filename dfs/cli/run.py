@@ -40,7 +40,9 @@ def _report(code: int, message: str, hint: str, as_json: bool) -> None:
 
 
 def exit_code_of(error: BaseException, as_json: bool, if_interrupted: str = "") -> int:
-    """Print what the user should know; the code to exit with.  ``if_interrupted`` is the hint after Ctrl-C."""
+    """Print the error that has ended a command, and return the exit code for it.  ``if_interrupted`` is the hint after
+    Ctrl-C.
+    """
     if isinstance(error, KeyboardInterrupt | CancelledError):
         _report(INTERRUPTED, "interrupted", if_interrupted, as_json)
         return INTERRUPTED
@@ -69,7 +71,7 @@ def exit_code_of(error: BaseException, as_json: bool, if_interrupted: str = "") 
 
 @provider(ILogObserver)
 def log_nothing(event: Any) -> None:
-    """A command speaks for itself; its libraries' log would only disturb."""
+    """Discard a log event.  A command prints its own messages, and the log of its libraries would only disturb."""
 
 
 def run_command(
@@ -78,7 +80,9 @@ def run_command(
     at_end: Callable[[], None],
     if_interrupted: str = "",
 ) -> int:
-    """Run ``begin(reactor)`` to its end; its exit code.  ``at_end`` runs last (it ends a progress line)."""
+    """Run the coroutine ``begin(reactor)`` on the reactor, with handlers for Ctrl-C, and return its exit code.
+    ``at_end`` runs last (it ends a progress line).
+    """
     from twisted.internet import reactor as global_reactor
 
     reactor: Any = global_reactor
@@ -134,7 +138,9 @@ def run_command(
 
 
 def flush() -> None:
-    """What was printed is out, or nobody takes it; the interpreter does not try again."""
+    """Flush stdout and stderr.  A stream that refuses is redirected to /dev/null, so that the interpreter does not fail
+    on it at the exit.
+    """
     for stream in (sys.stdout, sys.stderr):
         try:
             stream.flush()

@@ -15,7 +15,9 @@ def _leave(*_: object) -> None:
 
 
 def expect_sigterm(is_expected: bool = True) -> None:
-    """Whether SIGTERM ends this process at once with exit code 0, until another handler is set."""
+    """Make SIGTERM end this process at once with exit code 0, until another handler is set.  With False, restore its
+    default.
+    """
     signal.signal(signal.SIGTERM, _leave if is_expected else signal.SIG_DFL)
 
 

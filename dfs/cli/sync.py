@@ -74,7 +74,7 @@ class Printer(SyncObserver):
 
 
 def transfer_options(options: argparse.Namespace, settings: Settings | None = None) -> TransferOptions:
-    """Without ``settings``, only what the flags say."""
+    """Build the options of a transfer from the flags, and from ``settings`` if they are given."""
     given = TransferOptions(
         min_copies=options.replication or 0,
         checksum=options.checksum,
@@ -113,7 +113,7 @@ def _check(options: argparse.Namespace) -> None:
 
 
 async def sync(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
-    """`dfs sync`."""
+    """`dfs sync`: give the target the contents of the source, and print the totals."""
     wanted = _sync_options(options, settings)
     printer = Printer(options.json, bar)
     tally = printer.tally
@@ -154,7 +154,7 @@ def _sync_flags(parser: Parser) -> None:
 
 
 def service_flags(parser: Parser) -> None:
-    """The flags that choose an S3 service."""
+    """Declare the flags that choose an S3 service."""
     s3 = parser.add_argument_group("with s3://")
     s3.add_argument("--endpoint-url", metavar="URL", help="the S3 service (AWS_ENDPOINT_URL; default: Amazon)")
     s3.add_argument("--profile", metavar="NAME", help="take keys and endpoint from this AWS profile (AWS_PROFILE)")

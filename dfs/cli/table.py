@@ -176,7 +176,7 @@ ENDINGS = {
 
 
 def load(entry: Row | Action) -> Command | tuple[Action, ...]:
-    """The command behind a name, or its actions."""
+    """Return the Command of an entry, or its Actions.  A row's module is imported now."""
     found: Command | tuple[Action, ...] = (
         entry.command if isinstance(entry, Action) else resolve_name(f"dfs.cli.{entry.place}")
     )

@@ -12,14 +12,14 @@ from twisted.internet.task import LoopingCall
 from dfs.cli.output import printable
 
 QUIET_SECONDS = 2.0
-"""Seconds that nothing is said."""
+"""Seconds of waiting before anything is printed."""
 
 
 @contextmanager
 def explained(
     reactor: Any, obstacle: Callable[[float], str], timeout: float, at_first: Callable[[], None]
 ) -> Iterator[None]:
-    """Within it each new obstacle is told of.
+    """Within this block, print on stderr what the command is waiting for, each time that it begins to wait.
 
     :param obstacle: see dfs.client.api.Client.obstacle.
     :param timeout: seconds after which the command gives up.

@@ -1,4 +1,4 @@
-"""A cluster's own figures: a large file up and down, small files, operations on names.
+"""Measures a cluster: the upload and download of a large file, small files, and operations on names.
 
 Everything goes through the client that every program uses, with nothing switched off.  A part ends after its
 time, whatever is left of it, and what was stored is removed again, also when something fails on the way.
@@ -20,18 +20,20 @@ from dfs.runtime.interfaces import Runtime
 
 MIB = 1 << 20
 PREFIX = ".dfs-bench/"
-"""What the files of a run are called begins so; what an interrupted run left is found by it."""
+"""The names of a run's files begin with this, so that those of an interrupted run can be found."""
 
 SMALL = 4096
 AT_ONCE = 16
 SLACK = 1.25
-"""Times the room that the files need: no disk is to be filled up to its last byte by a measurement."""
+"""A run needs this many times the space of its files, so that it fills no disk to the last byte."""
 
 
 @frozen
 class Wanted:
-    """``size`` bytes up and down, ``parallel`` chunks in flight (None: what uploads and downloads take by themselves),
-    ``copies`` of each; so many small ``files`` and operations, each kind for ``seconds`` at most."""
+    """The size of a benchmark run.  It uploads and downloads ``size`` bytes with ``parallel`` chunks in flight (None
+    for the client's default) and ``copies`` of each.  It then times ``files`` small files and operations, each kind for
+    at most ``seconds``.
+    """
 
     size: int = 256 * MIB
     parallel: int | None = None
@@ -42,7 +44,9 @@ class Wanted:
 
 @frozen
 class Figure:
-    """``count`` operations (or bytes) in ``seconds``; each operation's own time in ``latencies``, sorted, seconds."""
+    """One measurement: ``count`` operations or bytes in ``seconds``.  ``latencies`` has the seconds of each operation,
+    sorted.
+    """
 
     count: int
     seconds: float
@@ -50,23 +54,23 @@ class Figure:
 
     @property
     def rate(self) -> float:
-        """In a second."""
+        """Operations or bytes a second."""
         return self.count / self.seconds if self.seconds > 0 else 0.0
 
     def latency(self, share: float) -> float:
-        """Seconds within which so large a share of the operations ended."""
+        """Return a quantile of the latencies in seconds, such as the median for a ``share`` of 0.5."""
         return self.latencies[min(len(self.latencies) - 1, int(share * len(self.latencies)))]
 
 
 async def missing_space(client: Client, wanted: Wanted) -> int:
-    """Bytes that the live chunk servers lack for such a run; 0 or less when there is room."""
+    """Return how many bytes of free space the live chunk servers lack for this run; 0 or less if they have enough."""
     servers = (await client.status()).chunk_servers
     free = sum(server.free for server in servers if server.state is NodeState.ALIVE)
     return int(SLACK * wanted.copies * (wanted.size + wanted.files * SMALL)) - free
 
 
 class Run:
-    """One run; ``figures`` fill as it goes on."""
+    """One run of the benchmark.  Each part adds its result to ``figures``."""
 
     def __init__(self, client: Client, runtime: Runtime, wanted: Wanted) -> None:
         self.figures: dict[str, Figure] = {}
@@ -78,7 +82,9 @@ class Run:
         self._made: dict[str, None] = {}
 
     async def measure(self, report: Callable[[str], None]) -> None:
-        """All parts; ``report`` hears what is measured next.  Raises DFSError.  Leaves nothing behind."""
+        """Run all parts of the benchmark, and call ``report`` with the name of each before it begins.  Raises DFSError.
+        Leaves nothing behind.
+        """
         try:
             await self._large(report)
             files = range(self._wanted.files)
@@ -115,13 +121,17 @@ class Run:
             yield (mark + self._block[8:])[: min(MIB, size - start)]
 
     def _made_below(self, prefix: str) -> list[str]:
-        """What there is to be read or deleted: fewer than were wanted, if time was over before."""
+        """Return the names that this run has stored below a prefix.  They are fewer than were wanted if its time ran
+        out.
+        """
         return [name for name in self._made if name.startswith(prefix)]
 
     async def _timed(
         self, part: str, work: Callable[[str], Awaitable[Any]], names: Iterable[str], report: Callable[[str], None]
     ) -> None:
-        """Each name once, AT_ONCE at once, or as many as the time allows."""
+        """Call ``work`` for each name, AT_ONCE at a time, until all are done or the time is over, and record the
+        figure.
+        """
         report(part)
         latencies: list[float] = []
         began = self._now()
@@ -171,4 +181,4 @@ class Run:
 
 
 async def _drop(piece: bytearray) -> None:
-    """Verified by the client; nobody keeps it."""
+    """Discard a downloaded piece, which the client has verified already."""

@@ -1,4 +1,4 @@
-"""`dfs bench`: the words, the table, the history."""
+"""`dfs bench`: its flags, the table that it prints, and the comparison with earlier runs."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ BYTES = ("upload", "download")
 
 
 async def bench(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
-    """Measure, show, remember."""
+    """`dfs bench`: measure this machine and the cluster, print the figures, and add them to the history."""
     wanted = Wanted(options.size, settings[PARALLEL], settings[REPLICATION], options.files, options.seconds)
     missing = await missing_space(client, wanted)
     if missing > 0:
@@ -70,11 +70,11 @@ def _show_progress(what: str) -> None:
 
 
 def _keep_quiet(what: str) -> None:
-    """In a pipe nothing is said before the end."""
+    """Show no progress, as is right for a pipe or --json."""
 
 
 def document_of(wanted: Wanted, machine: Machine, figures: dict[str, Figure], cluster: str) -> dict[str, Any]:
-    """What is printed with --json and kept."""
+    """Build the JSON document of a run, which --json prints and the history keeps."""
     found: dict[str, Any] = {}
     for name, figure in figures.items():
         if name in BYTES:
@@ -108,7 +108,7 @@ def _comparable(earlier: dict[str, Any], now: dict[str, Any]) -> bool:
 
 
 def show(document: dict[str, Any], earlier: list[dict[str, Any]]) -> str:
-    """For people."""
+    """Format a run's document and the earlier runs as text."""
     machine = document["machine"]
     figures = document["figures"]
     size = format_size(document["size"])

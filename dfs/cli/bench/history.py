@@ -1,4 +1,4 @@
-"""The last runs, one JSON document a line, in the user's state folder.
+"""Keeps the last runs of `dfs bench` in the user's state folder, one JSON document a line.
 
 A line that cannot be read is dropped with the next run: a history is no reason for a command to fail.
 """
@@ -16,7 +16,7 @@ MAX_LENGTH = 1 << 20  # bytes of a history that is read
 
 
 def read(disk: IDisk, path: str) -> list[dict[str, Any]]:
-    """The runs, oldest first.  Blocks."""
+    """Read the saved runs, oldest first.  Blocks."""
     try:
         file = disk.open(path, writable=False)
     except NotFound:
@@ -37,7 +37,7 @@ def read(disk: IDisk, path: str) -> list[dict[str, Any]]:
 
 
 def add(disk: IDisk, path: str, run: dict[str, Any]) -> str:
-    """Keep a run with those before it; what went wrong, "" if nothing did.  Blocks."""
+    """Add a run to the history file.  Returns why that failed, or "".  Blocks."""
     try:
         runs = [*read(disk, path), run][-MAX_RUNS:]
         disk.make_folders(path.rpartition("/")[0])

@@ -1,4 +1,4 @@
-"""What this machine can do, measured on the spot: what the figures of a cluster on it are to be held against.
+"""Measures this machine's disk, loopback and hashing, as a yardstick for the figures of a cluster on it.
 
 Everything here blocks, for about a second in all, and belongs on a thread.
 """
@@ -19,7 +19,7 @@ from dfs.disk.interfaces import IDisk
 
 MIB = 1 << 20
 MEASURE_SECONDS = 0.3
-"""For each figure."""
+"""How long each figure is measured."""
 
 MAX_WRITTEN = 64 * MIB
 """Bytes written at most."""
@@ -27,8 +27,10 @@ MAX_WRITTEN = 64 * MIB
 
 @frozen
 class Machine:
-    """Bytes a second: ``disk`` written and synced MiB by MiB (0 where that was not possible), through ``loopback``
-    in one connection, hashed with ``sha256`` by one core; ``sync`` is one write and sync of 4 KiB, in seconds."""
+    """The speed of this machine.  In bytes a second: ``disk`` for writes that are synced after each MiB (0 if that
+    failed), ``loopback`` for one TCP connection, and ``sha256`` for one core.  ``sync`` is the seconds for one write
+    and sync of 4 KiB.
+    """
 
     disk: float
     sync: float
@@ -37,17 +39,17 @@ class Machine:
 
 
 def measure(disk: IDisk, folder: str, nonce: str) -> Machine:
-    """All of it.  ``folder`` must be there; the file made in it is removed again."""
+    """Measure the disk, the loopback and SHA-256.  ``folder`` must be there; the file made in it is removed again."""
     block = os.urandom(MIB)
     try:
         rate, sync = disk_rate(disk, os.path.join(folder, f".bench-{nonce}"), block)
     except DiskError:
-        rate, sync = 0.0, 0.0  # said as such: a folder that takes no file is no reason not to measure the cluster
+        rate = sync = 0.0  # shown as 0: a folder that takes no file is no reason not to measure the cluster
     return Machine(rate, sync, loopback_rate(block), repeated(lambda: hashlib.sha256(block).digest(), MIB))
 
 
 def repeated(work: Callable[[], object], length: int) -> float:
-    """Bytes a second of ``work``, which handles ``length`` of them each time."""
+    """Call ``work`` repeatedly for a moment, and return the bytes a second.  Each call handles ``length`` bytes."""
     count = 0
     began = time.perf_counter()
     while (spent := time.perf_counter() - began) < MEASURE_SECONDS:
@@ -57,7 +59,9 @@ def repeated(work: Callable[[], object], length: int) -> float:
 
 
 def disk_rate(disk: IDisk, path: str, block: bytes) -> tuple[float, float]:
-    """(bytes a second of synced MiBs, seconds of one sync of 4 KiB).  Raises DiskError."""
+    """Measure a disk with a temporary file.  Returns the bytes a second of synced writes, and the seconds for one sync
+    of 4 KiB.  Raises DiskError.
+    """
     file = disk.open(path, create=True, exclusive=True)
     try:
         at = 0

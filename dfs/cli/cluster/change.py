@@ -1,4 +1,4 @@
-"""add, remove: a local cluster grows and shrinks while it runs."""
+"""`dfs cluster add` and `remove`: a local cluster grows and shrinks while it runs."""
 
 from __future__ import annotations
 
@@ -35,7 +35,8 @@ POLL_INTERVAL = 0.1
 
 
 async def add_node(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
-    """One node more: started, and a metadata server let in and promoted too."""
+    """`dfs cluster add`: start one more server.  A metadata server is also added to the members and promoted to
+    voter."""
     folder = cluster_folder(options)
     with alone(folder):
         layout = layouts.must_read(folder)
@@ -60,7 +61,7 @@ async def add_node(options: argparse.Namespace, runtime: Runtime, say: Say) -> i
 
 
 async def remove_node(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
-    """A node less, running or not; its folder stays."""
+    """`dfs cluster remove`: take a server out of the local cluster, whether it runs or not.  Its folder stays."""
     folder = cluster_folder(options)
     with alone(folder):
         layout = layouts.must_read(folder)
@@ -80,7 +81,7 @@ async def remove_node(options: argparse.Namespace, runtime: Runtime, say: Say) -
 
 
 async def _let_out(client: Client, name: str) -> str:
-    """A metadata server; how strong those are that stay."""
+    """Remove a metadata server from the members.  Returns a message on how many more may fail."""
     try:
         return strength(await client.membership.remove(name))
     except NoSuchMember:  # a former try got so far
@@ -88,7 +89,9 @@ async def _let_out(client: Client, name: str) -> str:
 
 
 async def _forgotten(client: Client, name: str) -> str:
-    """A chunk server goes when `dfs node remove` has made sure of what it held.  Raises CommandFailed."""
+    """Check that `dfs node remove` has already removed this chunk server, and so made sure of its data.  Raises
+    CommandFailed.
+    """
     if any(info.name == name for info in await client.operator.nodes()):
         hint = f"first `dfs node drain {name} --wait`, then `dfs node remove {name}`"
         raise CommandFailed(f"{name} belongs to the cluster", hint, 2)
@@ -96,7 +99,7 @@ async def _forgotten(client: Client, name: str) -> str:
 
 
 async def _ended(node: Node, runtime: Runtime) -> None:
-    """It hears that it was removed and stops; if it does not, it is stopped."""
+    """Wait for a removed server to end by itself, and stop it if it does not."""
     end = runtime.reactor.seconds() + END_TIMEOUT
     while running_pid(node) is not None and runtime.reactor.seconds() < end:
         await pause(runtime.reactor, POLL_INTERVAL)

@@ -14,7 +14,7 @@ from dfs.cli.command import Action, Command, Parser
 
 
 def _listening(text: str) -> str:
-    """An IPv4 address and a port."""
+    """Parse ``[IP:]PORT`` for argparse.  The IPv4 address defaults to 127.0.0.1."""
     host, _, port = text.rpartition(":")
     with suppress(ValueError):
         if 0 < int(port) < 65536:

@@ -94,20 +94,24 @@ class Layout:
 
     @property
     def ports(self) -> set[int]:
-        """Of all its processes, whether they run or not."""
+        """The ports of all the cluster's processes, whether they run or not."""
         return {node.port for node in self.processes}
 
     @property
     def url(self) -> str:
-        """Of the gateway, for clients on this machine."""
+        """The gateway's URL, for clients on this machine."""
         return gateway_url({"gateway": self.gateway})
 
     def own_addresses(self) -> list[str]:
-        """Those of its metadata servers.  Raises SettingError where the servers of another folder run there."""
+        """Return the addresses of the metadata servers.  Raises SettingError if the servers of another folder run
+        there.
+        """
         return check_own(self.folder, {node.name: node.address for node in self.of_kind("meta")})
 
     def founding(self) -> str:
-        """The --peers with which the cluster was founded: founders that start must be given just these."""
+        """Return the --peers with which the cluster was bootstrapped.  Its first metadata servers must always be given
+        exactly these.
+        """
         return self.founders or ",".join(f"{node.name}={node.address}" for node in self.of_kind("meta"))
 
     def peers_of(self, node: Node) -> str:
@@ -118,7 +122,7 @@ class Layout:
         return ",".join(f"{peer.name}={peer.address}" for peer in others)
 
     def new_name(self, kind: str) -> str:
-        """One that was never used here."""
+        """Return a name for a new server of this kind that this cluster has never used."""
         used = {node.name for node in self.nodes} | set(self.retired)
         used |= {founder.partition("=")[0] for founder in self.founders.split(",")}
         numbers = [name.removeprefix(f"{kind}-") for name in used if name.startswith(f"{kind}-")]
@@ -129,14 +133,14 @@ class Layout:
         return os.path.join(self.folder, KEY_FILE)
 
     def login(self) -> logins.Login | None:
-        """That of admin; None while the servers of a version without users run."""
+        """Read admin's login.  None while the servers of a version without users run."""
         return logins.read(os.path.join(self.folder, logins.ADMIN_FILE))
 
     def of_kind(self, kind: str) -> list[Node]:
         return [node for node in self.processes if node.kind == kind]
 
     def named(self, name: str) -> Node:
-        """Raises CommandFailed."""
+        """Return the node with this name.  Raises CommandFailed."""
         for node in self.processes:
             if node.name == name:
                 return node
@@ -165,7 +169,7 @@ _claims: deque[socket.socket] = deque()
 
 
 def free_ports(count: int, random: Random, taken: Container[int] = ()) -> list[int]:
-    """So many ports of 127.0.0.1 that nobody listens on now or has claimed, and that are not ``taken``.
+    """Choose ``count`` ports of 127.0.0.1 that nobody listens on or has claimed, and that are not ``taken``.
 
     A server needs seconds until it listens, so they stay claimed while this process lives.  They lie below those that
     the kernel gives to outgoing connections (from 32768 on), so that a stopped node's port is not taken before it
@@ -190,7 +194,7 @@ def free_ports(count: int, random: Random, taken: Container[int] = ()) -> list[i
 
 
 def kept_environment(environment: Mapping[str, str]) -> dict[str, str]:
-    """The settings that ``up`` was given: restarted nodes get them again."""
+    """Return the DFS_ variables that are saved in cluster.toml, so that restarted nodes get them again."""
     return {
         name: value
         for name, value in sorted(environment.items())
@@ -201,7 +205,9 @@ def kept_environment(environment: Mapping[str, str]) -> dict[str, str]:
 def plan(
     folder: str, meta: int, chunks: int, cluster_id: str, environment: Mapping[str, str], random: Random, racks: int = 0
 ) -> Layout:
-    """A new cluster; the chunk servers lie in ``racks`` in turn.  Raises CommandFailed."""
+    """Lay out a new cluster on free ports.  The chunk servers are assigned to ``racks`` racks in turn.  Raises
+    CommandFailed.
+    """
     names = [("meta", f"meta-{n}", "") for n in range(1, meta + 1)] + [
         ("chunk", f"chunk-{n}", f"rack-{(n - 1) % racks + 1}" if racks else "") for n in range(1, chunks + 1)
     ]
@@ -213,7 +219,7 @@ def plan(
 
 
 def quoted(text: str) -> str:
-    """A TOML basic string."""
+    """Quote a text as a TOML basic string."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"')
     return '"' + "".join(c if c.isprintable() else f"\\U{ord(c):08x}" for c in escaped) + '"'
 
@@ -251,7 +257,9 @@ def write(layout: Layout) -> None:
 
 
 def read(folder: str) -> Layout | None:
-    """The cluster of a folder, or None.  Raises CommandFailed where cluster.toml cannot be understood."""
+    """Read the cluster.toml in a folder; None if there is none.  Raises CommandFailed where cluster.toml cannot be
+    understood.
+    """
     document = read_cluster_file(folder)
     if document is None:
         return None
@@ -284,7 +292,7 @@ def read(folder: str) -> Layout | None:
 
 
 def must_read(folder: str) -> Layout:
-    """Raises CommandFailed where there is none."""
+    """Read the cluster.toml in a folder.  Raises CommandFailed if there is none."""
     layout = read(folder)
     if layout is None:
         raise no_cluster(folder, 3)

@@ -19,11 +19,12 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.supervisor import Ending, Supervisor, stop_signals
 
-POLL_INTERVAL = 1.0  # seconds between two looks at the processes
+POLL_INTERVAL = 1.0  # seconds between two polls of the processes
 
 
 async def run(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
-    """As `up`; then start again what crashes, and on SIGTERM or Ctrl-C do as `down`."""
+    """`dfs cluster run`: start the cluster as `up` does, restart servers that crash, and stop all on SIGTERM or
+    Ctrl-C."""
     folder = cluster_folder(options)
     first = from_environment(os.environ)
     found = layouts.read(folder)
@@ -60,7 +61,7 @@ def _warn(message: str) -> None:
 
 
 def _supervise(folder: str, supervisor: Supervisor) -> bool:
-    """Returns whether any node runs or is started again. Blocks."""
+    """Restart the nodes that have crashed.  Returns whether any node runs or is started again. Blocks."""
     layout = layouts.must_read(folder)
     supervisor.keep(_Daemon(layout, node) for node in layout.processes)
     return any(running_pid(node) or os.path.exists(node.pid_file) for node in layout.nodes)
@@ -68,8 +69,9 @@ def _supervise(folder: str, supervisor: Supervisor) -> bool:
 
 @frozen
 class _Daemon:
-    """A node for the supervisor. One that crashed left its pid file. One that stopped in order stays stopped, because
-    `dfs cluster down` and `restart` stop nodes from outside."""
+    """A node in the form in which the supervisor watches it.  A node that crashed has left its pid file.  One that
+    stopped in order stays stopped, because `dfs cluster down` and `restart` stop nodes from outside.
+    """
 
     layout: layouts.Layout
     node: layouts.Node

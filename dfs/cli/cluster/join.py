@@ -1,4 +1,6 @@
-"""Started metadata servers become voters; `up` goes on with those whose `add` was cut off or found no majority."""
+"""Makes added metadata servers voters.  `dfs cluster up` finishes that for any whose `add` was interrupted or found no
+majority.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,7 @@ def client_of(layout: Layout, runtime: Runtime) -> Client:
 
 
 async def let_in(client: Client, node: Node) -> Members:
-    """A member, at last a voter; each step may have been made before."""
+    """Add a metadata server as a learner, wait until it has caught up, and promote it.  Each step may be repeated."""
     await client.membership.let_in(node.name, node.address)
     await client.membership.caught_up(node.name)
     return await client.membership.promote(node.name)

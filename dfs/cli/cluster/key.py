@@ -42,7 +42,10 @@ async def key(options: argparse.Namespace, settings: Settings, runtime: Runtime)
 async def _change(
     options: argparse.Namespace, settings: Settings, runtime: Runtime, path: str, held: bytes, shown: str
 ) -> int:
-    """:param shown: the key file as the user knows it."""
+    """Rotate, retire or update the keys in the key file at ``path``, and print their state.
+
+    :param shown: the key file as the user knows it.
+    """
     rotation = Rotation(runtime, RealDisk(), path, held, meta_addresses(options, settings, META), settings[PATIENCE])
     rotation.prepare = partial(copy_access, path)
     try:
@@ -72,7 +75,9 @@ def renew_logins(key_file: str) -> None:
 
 
 def _replace_login(login: Login, path: str) -> None:
-    """The file keeps its owner, and `dfs serve` knows the name of what a kill leaves."""
+    """Replace a login file atomically.  The file keeps its owner, and the temporary file has a name that `dfs serve`
+    cleans up after a kill.
+    """
     try:
         replace_file(RealDisk(), path, f"{login.line()}\n".encode(), partial(copy_access, path), ROTATION_SUFFIX)
     except (DiskError, OSError) as error:

@@ -1,4 +1,4 @@
-"""up, down, status, logs, kill, restart: a local cluster from the outside."""
+"""`dfs cluster up`, `down`, `status`, `logs`, `kill` and `restart`: control the processes of a local cluster."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ Say = Callable[[str], None]
 
 
 def make_folder(folder: str) -> bytes:
-    """The folder with its key; the cluster id.  Raises CommandFailed."""
+    """Make the cluster's folder and its key file, and return the cluster id.  Raises CommandFailed."""
     key_file = os.path.join(folder, KEY_FILE)
     disk = RealDisk()
     try:
@@ -73,7 +73,7 @@ def make_folder(folder: str) -> bytes:
 
 
 def lay_out(options: argparse.Namespace, folder: str, runtime: Runtime) -> Layout:
-    """The cluster of the folder, made now if there is none.  Raises CommandFailed."""
+    """Read the layout of the cluster in this folder, or make a new cluster there.  Raises CommandFailed."""
     layout = layouts.read(folder)
     if layout is None and is_served_disk(folder):
         raise no_cluster(folder, 2)
@@ -99,7 +99,9 @@ def lay_out(options: argparse.Namespace, folder: str, runtime: Runtime) -> Layou
 
 @contextmanager
 def alone(folder: str) -> Iterator[None]:
-    """One `up` or `restart` at a time in a folder, by its owner.  Raises CommandFailed, SettingError."""
+    """Hold the folder's lock, so that only one command at a time starts servers there.  Only the folder's owner may.
+    Raises CommandFailed, SettingError.
+    """
     check_owner(folder, KEY_FILE)
     for name, what in ((KEY_FILE, "the cluster key"), (logins.ADMIN_FILE, "admin's login")):
         if warning := open_key(os.path.join(folder, name), what):
@@ -142,7 +144,9 @@ def try_nodes(layout: Layout, nodes: list[Node]) -> dict[str, CommandFailed]:
 
 
 def start_gateway(layout: Layout, address: str | None, runtime: Runtime) -> Layout:
-    """Start it unless it runs; without an address where it was, or on a free port.  Raises CommandFailed."""
+    """Start the gateway unless it runs.  Without an address it listens where it did before, or on a free port.  Raises
+    CommandFailed.
+    """
     address = address or layout.gateway or f"127.0.0.1:{layouts.free_ports(1, runtime.random, layout.ports)[0]}"
     if address != layout.gateway:
         stop(layout.of_kind("gateway"), STOP_TIMEOUT)
@@ -161,7 +165,7 @@ def save_logins(layout: Layout) -> None:
 
 
 async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
-    """`dfs cluster up`."""
+    """`dfs cluster up`: start the servers that do not run, and wait until the cluster serves."""
     return await start_all(options, runtime, say, must_be_whole=True)
 
 
@@ -240,7 +244,7 @@ def report_failures(failures: list[CommandFailed], is_fatal: bool) -> None:
 
 
 def changed_settings(layout: Layout, environment: Mapping[str, str]) -> dict[str, str]:
-    """What is wished of the servers now, and was not when they were started."""
+    """Return the servers' settings in the environment that differ from those with which they were started."""
     kept = layouts.kept_environment(environment)
     changed = {name: value for name, value in kept.items() if layout.environment.get(name) != value}
     if not changed:
@@ -290,7 +294,7 @@ async def wait_serving(
 
 
 async def down(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
-    """SIGTERM to all; SIGKILL to what does not go."""
+    """`dfs cluster down`: send SIGTERM to all servers, and SIGKILL to those that do not end in time."""
     layout = layouts.must_read(cluster_folder(options))
     killed = []
     for kind in ("gateway", "chunk", "meta"):
@@ -305,7 +309,7 @@ async def down(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
 
 
 async def status(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
-    """Processes, then the cluster's own word."""
+    """`dfs cluster status`: list the processes, and then show the status that the cluster reports."""
     layout = layouts.must_read(cluster_folder(options))
     pids = {node.name: running_pid(node) for node in layout.processes}
     try:
@@ -329,7 +333,7 @@ async def status(options: argparse.Namespace, runtime: Runtime, say: Say) -> int
 
 
 async def kill_node(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
-    """SIGKILL."""
+    """`dfs cluster kill`: end one server with SIGKILL."""
     node = layouts.must_read(cluster_folder(options)).named(options.node)
     pid = await runtime.threads.run(kill, node)
     if options.json:
@@ -340,7 +344,9 @@ async def kill_node(options: argparse.Namespace, runtime: Runtime, say: Say) -> 
 
 
 async def restart_node(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
-    """SIGTERM if it runs, start, wait until it serves; where that takes others, say who is missing."""
+    """`dfs cluster restart`: stop one server if it runs, start it, and wait until it serves.  If too few metadata
+    servers run for that, name the stopped ones.
+    """
     layout = layouts.must_read(cluster_folder(options))
     node = layout.named(options.node)
     with alone(layout.folder):
@@ -362,14 +368,15 @@ async def restart_node(options: argparse.Namespace, runtime: Runtime, say: Say) 
 
 
 def stopped_majority(layout: Layout) -> list[str]:
-    """The metadata servers that do not run, where nobody can lead without one of them; else nothing."""
+    """Return the stopped metadata servers if the others are no majority, or else an empty list."""
     stopped = [node.name for node in layout.of_kind("meta") if running_pid(node) is None]
     return stopped if 2 * len(stopped) >= len(layout.of_kind("meta")) else []
 
 
 async def wait_answering(runtime: Runtime, node: Node) -> None:
-    """Until a node says Hello under its name: metadata may still take it for alive from before.  Raises
-    CommandFailed."""
+    """Wait until a node answers a handshake under its name.  The leader's view is not enough, because it may still
+    count the node as alive from before.  Raises CommandFailed.
+    """
     end = runtime.reactor.seconds() + SERVE_TIMEOUT
     identity = Identity(Role.CLIENT, "restart", b"", runtime.entropy(16), b"")
     while True:
@@ -389,7 +396,7 @@ async def wait_answering(runtime: Runtime, node: Node) -> None:
 
 
 async def logs(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
-    """`tail` over the nodes' logs."""
+    """`dfs cluster logs`: run `tail` on the servers' logs."""
     layout = layouts.must_read(cluster_folder(options))
     nodes = [layout.named(options.node)] if options.node else list(layout.processes)
     files = [node.log for node in nodes if os.path.exists(node.log)]

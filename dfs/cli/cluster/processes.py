@@ -38,7 +38,7 @@ def running_pid(node: Node) -> int | None:
 
 
 def recorded_pid(node: Node) -> int | None:
-    """What the pid file says, if it is true."""
+    """Return the pid in the node's pid file, if that process is alive and is this node's."""
     pid = _written_pid(node)
     return pid if pid is not None and is_of(node, pid) else None
 
@@ -52,7 +52,7 @@ def _written_pid(node: Node) -> int | None:
 
 
 def wait_for_killed(nodes: Iterable[Node]) -> None:
-    """Wait for the end of those that got SIGKILL.  Blocks.
+    """Wait until those of the nodes' processes that got SIGKILL have ended.  Blocks.
 
     That takes a while on a busy machine, or in the middle of a sync.  At first such a process looks as if it ran, and
     then as if it were gone, while it still has its port and its lock.
@@ -71,7 +71,7 @@ def wait_for_killed(nodes: Iterable[Node]) -> None:
 
 
 def _is_killed(pid: int) -> bool:
-    """SIGKILL stays among the pending signals of a process to its end."""
+    """Whether a process has been sent SIGKILL.  SIGKILL stays among the pending signals of a process to its end."""
     with contextlib.suppress(OSError), open(f"/proc/{pid}/status", "rb") as file:
         masks = [int(line.split()[1], 16) for line in file if line.startswith(b"ShdPnd:")]
         return any(mask >> (signal.SIGKILL - 1) & 1 for mask in masks)
@@ -79,7 +79,8 @@ def _is_killed(pid: int) -> bool:
 
 
 def unrecorded_pid(node: Node) -> int | None:
-    """Where no pid file tells: what started the process was interrupted, or the file was removed."""
+    """Search /proc for the node's process.  It has no pid file if its start was interrupted, or the file was
+    removed."""
     if not os.path.exists(node.folder):
         return None
     pids = (int(name) for name in os.listdir("/proc") if name.isdigit())
@@ -88,8 +89,9 @@ def unrecorded_pid(node: Node) -> int | None:
 
 
 def is_of(node: Node, pid: int) -> bool:
-    """Whether a live process is this node's: it stays in the folder in which it was started, whatever path leads there
-    now, and another mount namespace has another folder of the same path."""
+    """Whether a live process is this node's, by its command line and its working folder.  The folder is compared by
+    inode, because it may have been moved, and another mount namespace has another folder at the same path.
+    """
     if not any(word.endswith(f"/{node.name}/data") for word in arguments_of(pid)):
         return False
     try:
@@ -99,7 +101,7 @@ def is_of(node: Node, pid: int) -> bool:
 
 
 def arguments_of(pid: int) -> list[str]:
-    """The command line of a live process; nothing of one that ended."""
+    """Return the command line of a live process, or an empty list if it has ended."""
     try:
         with open(f"/proc/{pid}/cmdline", "rb") as file:
             command = file.read()
@@ -111,7 +113,7 @@ def arguments_of(pid: int) -> list[str]:
 
 
 def command_line(layout: Layout, node: Node) -> list[str]:
-    """What starts it, daemonized."""
+    """Return the twistd command that starts this node as a daemon."""
     listen = f"tcp:{node.port}:interface={node.address.rpartition(':')[0]}"
     twistd = [sys.executable, "-c", TWISTD, "--pidfile", node.pid_file, "--logfile", node.log]
     shared = ["--data", node.data, "--listen", listen, "--key-file", layout.key_file]
@@ -127,7 +129,7 @@ def command_line(layout: Layout, node: Node) -> list[str]:
 
 
 def start(layout: Layout, node: Node) -> subprocess.Popen[bytes]:
-    """Begin to start it; :func:`started` waits for the outcome.  Raises CommandFailed."""
+    """Spawn the node's process; :func:`started` waits for the outcome.  Raises CommandFailed."""
     wait_for_killed([node])
     if not is_free(node.port):
         raise CommandFailed(
@@ -175,7 +177,7 @@ def started(node: Node, process: subprocess.Popen[bytes], timeout: float) -> Non
 
 
 def exit_message(node: Node) -> str:
-    """The critical sentence that its latest process left in the log, "" if there is none."""
+    """Return the critical message that the node's latest process has left in its log, or "" if there is none."""
     try:
         with open(node.log, "rb") as file:
             file.seek(max(0, os.fstat(file.fileno()).st_size - LOG_TAIL))
@@ -197,13 +199,13 @@ def exit_message(node: Node) -> str:
 
 
 def _with_error(message: str, traceback: Iterable[str]) -> str:
-    """The last line of a traceback names the error."""
+    """Append the last line of a traceback, which names the error, to a message."""
     last = [line.strip() for line in traceback if line.strip()][-1:]
     return " ".join(filter(None, (message, *(f"({line})" for line in last))))
 
 
 def died(node: Node) -> CommandFailed:
-    """What to say of a node whose process ended while it started."""
+    """Return the error for a node whose process ended while it started."""
     message = exit_message(node) or _silent_end(node)
     is_removed = any(word in message for word in REMOVED)
     hint = f"take it off this list too: `dfs cluster remove {node.name}`" if is_removed else f"see {node.log}"
@@ -211,21 +213,23 @@ def died(node: Node) -> CommandFailed:
 
 
 def _silent_end(node: Node) -> str:
-    """Why a process ended that left no last words.  One that stops in order removes its pid file."""
+    """Guess why a process ended that logged no reason.  One that stops in order removes its pid file."""
     if os.path.exists(node.pid_file):
         return "it was killed or it crashed, perhaps for lack of memory"
     return "it was told to stop, by SIGTERM or `dfs cluster down`"
 
 
 def stop(nodes: list[Node], timeout: float) -> list[str]:
-    """SIGTERM to all that run, SIGKILL to those that stay; the names of those that had to be killed."""
+    """Stop the nodes with SIGTERM, and with SIGKILL after ``timeout``.  Returns the names of those that had to be
+    killed.
+    """
     left = signal_and_wait(nodes, signal.SIGTERM, timeout)
     signal_and_wait(left, signal.SIGKILL, timeout)
     return [node.name for node in left]
 
 
 def kill(node: Node) -> int:
-    """SIGKILL; its pid.  Raises CommandFailed if it does not run."""
+    """Kill the node's process with SIGKILL, and return its pid.  Raises CommandFailed if it does not run."""
     pid = running_pid(node)
     if pid is None:
         raise CommandFailed(f"{node.name} does not run", f"start it with `dfs cluster restart {node.name}`")
@@ -234,7 +238,8 @@ def kill(node: Node) -> int:
 
 
 def signal_and_wait(nodes: list[Node], number: signal.Signals, timeout: float) -> list[Node]:
-    """Signal the processes of those that run and wait for their end; the nodes whose processes outlast ``timeout``.
+    """Send a signal to the nodes' processes and wait for their end.  Returns the nodes that still run after
+    ``timeout``.
 
     A pid file descriptor names one process for good, so neither the signal nor the wait can hit another.
     """
@@ -266,7 +271,9 @@ def signal_and_wait(nodes: list[Node], number: signal.Signals, timeout: float) -
 
 
 def _system_call(*words: int) -> int:
-    """Raises OSError. Some builds of Python, such as conda-forge's, lack ``os.pidfd_open``."""
+    """Make a raw Linux system call.  Raises OSError. Some builds of Python, such as conda-forge's, lack
+    ``os.pidfd_open``.
+    """
     result = int(ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, words)))
     if result < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

@@ -2,9 +2,9 @@
 
 - Clusters: :mod:`~dfs.cli.commands.status`, ``metrics``, ``fsck``, ``explain``, ``whatif``, ``node``, ``meta``,
   ``rebalance`` (and events), ``rebuild``, ``top``, ``console``, ``notify``; ``exposure`` has the status of folders,
-  and ``erasing`` the cure of `fsck` for deleted files.
-- People: :mod:`~dfs.cli.commands.user` (and protect), ``login``, ``public``, ``cors``; ``endpoint`` chooses their
-  gateway.
+  and ``erasing`` the advice of `fsck` for deleted files.
+- People: :mod:`~dfs.cli.commands.user` (and protect), ``rights`` (groups, and `user why`), ``login``, ``sso``,
+  ``audit``, ``public``, ``cors``; ``endpoint`` chooses their gateway.
 - Machines: :mod:`~dfs.cli.commands.init`, ``install``, ``store``, ``disk_key``.
 - :mod:`~dfs.cli.commands.sim`, :mod:`~dfs.cli.commands.completion`.
 """

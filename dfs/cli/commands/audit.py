@@ -68,7 +68,7 @@ def _shown(line: dict[str, Any]) -> str:
 
 
 def _changed(arguments: dict[str, Any]) -> list[str]:
-    """The user, group or policy that an admin's request is about."""
+    """Return the name of the user, group or policy that an admin's request is about, as a list of at most one."""
     records = arguments, arguments.get("user"), arguments.get("policy")
     return [str(each["name"]) for each in records if isinstance(each, dict) and each.get("name")][:1]
 

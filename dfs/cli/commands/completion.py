@@ -52,7 +52,7 @@ complete -c dfs -f -a '(__dfs_complete)'
 
 
 def completion(options: argparse.Namespace) -> int:
-    """`dfs completion SHELL`."""
+    """`dfs completion SHELL`: print the completion script for that shell."""
     sys.stdout.write(SCRIPTS[options.shell])
     return 0
 

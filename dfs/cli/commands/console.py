@@ -22,7 +22,9 @@ from dfs.runtime.interfaces import Runtime
 
 
 async def _find_gateway(client: Client, addresses: list[str], options: argparse.Namespace) -> str:
-    """That of the local cluster if that is the one meant, else one that reports to the leader."""
+    """Return the URL of the local cluster's gateway if that cluster is meant, or else of a gateway that reports to the
+    leader.
+    """
     folder = cluster_folder(options)
     document = read_cluster_file(folder) or {}
     if (url := local_cluster.gateway_url(document)) and addresses[0] in local_cluster.meta_addresses(folder, document):
@@ -42,7 +44,9 @@ async def _find_gateway(client: Client, addresses: list[str], options: argparse.
 
 
 async def console(client: Client, addresses: list[str], runtime: Runtime, options: argparse.Namespace) -> int:
-    """The address holds a ticket for one visit, never the secret."""
+    """`dfs console`: print and open a link that signs the user in.  The link holds a ticket for one visit, never the
+    secret.
+    """
     gateway = options.url or await _find_gateway(client, addresses, options)
     if not re.fullmatch(r"https?://[^\s?#]+", gateway):
         raise CommandFailed(f"{gateway!r} is not the address of a gateway", "write it as in https://nas:9443", 2)

@@ -40,7 +40,7 @@ async def create(options: argparse.Namespace, runtime: Runtime, say: Callable[[s
 
 
 async def rotate(options: argparse.Namespace, runtime: Runtime, say: Callable[[str], None]) -> int:
-    """Put a new key in front of those in the file."""
+    """`dfs disk-key rotate`: add a new key to the key file, in front of the former ones."""
     keys = await runtime.threads.run(_read, options.file)
     if len(keys.keys) == MAX_KEYS:
         raise CommandFailed(f"{keys.path} has {MAX_KEYS} keys already", "run `dfs disk-key retire` first")
@@ -61,7 +61,8 @@ async def retire(client: Client, options: argparse.Namespace, runtime: Runtime, 
 
 
 async def _reported(client: Client, runtime: Runtime) -> Sequence[ChunkServerInfo]:
-    """The chunk servers.  After a restart they take some seconds to report their disks, and this waits for that."""
+    """Return the chunk servers, after waiting for them to report their disks, which takes some seconds after a
+    restart."""
     end = runtime.reactor.seconds() + REPORT_TIMEOUT
     while True:
         servers = (await client.status()).chunk_servers

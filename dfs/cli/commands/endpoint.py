@@ -1,4 +1,4 @@
-"""Which gateway a person should use, and the files with which S3 clients trust it."""
+"""Chooses the gateway that a user should use, and saves the certificates with which S3 clients trust it."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from dfs.runtime.interfaces import Runtime
 
 @frozen
 class Endpoint:
-    """Each is "" if there is none.
+    """A gateway's URL, and the certificate files for it.  Each field is "" if there is none.
 
     :ivar authority: the file of the cluster's certificate authority.
     :ivar bundle: a file with that and the system's authorities, so that it also suits other certificates.
@@ -32,13 +32,15 @@ class Endpoint:
     bundle: str = ""
 
     def exports(self) -> list[str]:
-        """Lines for a shell.  That of a container's owner has none of the container's files."""
+        """Return the `export` lines that point S3 clients at this gateway.  In a container the bundle is left out,
+        because the owner's shell cannot see its files.
+        """
         lines = [f"export AWS_ENDPOINT_URL={quote(self.url)}"] if self.url else []
         return [*lines, f"export AWS_CA_BUNDLE={quote(self.bundle)}"] if self.bundle and not platform() else lines
 
 
 def _is_here(gateway: dict[str, Any]) -> bool:
-    """A gateway of `dfs serve` is named after its machine's address."""
+    """Whether a gateway runs on this machine.  A gateway of `dfs serve` is named after its machine's address."""
     with suppress(ValueError, OSError):
         host = ip_address(gateway["name"].rpartition(":")[0])
         with socket.socket(socket.AF_INET6 if host.version == 6 else socket.AF_INET) as probe:
@@ -48,7 +50,9 @@ def _is_here(gateway: dict[str, Any]) -> bool:
 
 
 def best_url(status: dict[str, Any]) -> str:
-    """A gateway on this machine, by HTTP if it serves that; else any gateway, by HTTPS if it serves that."""
+    """Choose a gateway's URL: one on this machine, by HTTP if it serves that; else any, by HTTPS if it serves that. ""
+    if there is none.
+    """
     alive = [each for each in status["gateways"] if each["state"] == "alive"]
     here = [each["local_url"] for each in alive if each["local_url"] and _is_here(each)]
     urls = here or sorted((each["url"] for each in alive), key=lambda url: "//127." in url)
@@ -56,7 +60,10 @@ def best_url(status: dict[str, Any]) -> str:
 
 
 async def find_endpoint(client: Client, runtime: Runtime, known_url: str = "") -> Endpoint:
-    """:param known_url: that of a local cluster's gateway."""
+    """Choose a gateway, and save the cluster's certificate authority if a gateway serves HTTPS.
+
+    :param known_url: that of a local cluster's gateway.
+    """
     status = await client.monitor.status()
     url = known_url or best_url(status)
     if not any(each["url"].startswith("https:") for each in status["gateways"]):

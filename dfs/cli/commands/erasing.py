@@ -1,4 +1,4 @@
-"""The commands that end a deleted or replaced file for good, for `dfs fsck`.
+"""Works out the commands that erase a damaged deleted or replaced file for good, which `dfs fsck` prints as advice.
 
 Such a file passes from holder to holder: a version, the trash, a window, snapshots (dfs.metaserver.apply.files.past).
 It counts as damaged until the last one has let go, so each of them gets its command, in that order.
@@ -25,7 +25,8 @@ EPOCH = datetime.fromtimestamp(0, UTC)
 
 @frozen
 class Holders:
-    """What keeps one file, or will keep it when those before have let go.
+    """The version, trash, history window and snapshots that keep one deleted file, now or once the earlier ones have
+    let go.
 
     :ivar window_ms: when it lost its name, if that is within the window of its folder.
     :ivar obstacle: why it cannot be erased now, or "".
@@ -41,7 +42,7 @@ class Holders:
 
 
 async def erasing_lines(client: Client, names: Mapping[int, str], cluster: Sequence[str]) -> list[str]:
-    """Raises DFSError.
+    """Return the lines of advice that say how to erase these deleted or replaced files.  Raises DFSError.
 
     :param names: of the files, by their ids.
     :param cluster: the flags by which the reader's `dfs` finds this cluster.
@@ -95,7 +96,9 @@ def _holds(lock: Lock | None, now_ms: int) -> bool:
 
 
 async def _showing(client: Client, name: str, file_id: int, until: int) -> list[Snapshot]:
-    """The snapshots that show a file, which lost its name at the stamp ``until``.  They are the last ones before."""
+    """Return the snapshots that contain a file which lost its name at the stamp ``until``.  They are the last ones
+    before that stamp.
+    """
     folder = top_folder(name)
     found = list[Snapshot]()
     for each in reversed([each for each in await client.history.snapshots(folder) if each.stamp < until]):
@@ -110,7 +113,9 @@ async def _showing(client: Client, name: str, file_id: int, until: int) -> list[
 
 
 def steps(files: Sequence[Holders]) -> list[Advice]:
-    """Each says what it erases.  Dropping a window also deletes the snapshots that show its files."""
+    """Return the commands that erase these files, in order, each with a text that says what it erases.  Dropping a
+    window also deletes the snapshots that show its files.
+    """
     versions = [
         _command(("versions", "--erase", str(each.version_id or "null")), each.name)
         for each in files

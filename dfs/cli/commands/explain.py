@@ -27,7 +27,7 @@ STATES = {
 
 
 async def explain(client: Client, options: argparse.Namespace) -> int:
-    """Each chunk of a file, or one; exit code 0 whatever the answer."""
+    """`dfs explain`: explain each chunk of a file, or one chunk.  The exit code is 0 whatever the answer."""
     async for explanation in _explanations(client, options):
         if options.json:
             print_json(document(explanation))
@@ -47,8 +47,9 @@ async def _explanations(client: Client, options: argparse.Namespace) -> AsyncIte
 
 
 async def _find(client: Client, text: str) -> tuple[int, int]:
-    """The file and index of a chunk that is named as FILE_ID/INDEX or by its id.  An id is a hash, so it is looked for
-    among all chunks.  Raises UsageError, CommandFailed."""
+    """Return the file id and the index of a chunk that is given as FILE_ID/INDEX or by its id.  An id is a hash, so it
+    is looked for among all chunks.  Raises UsageError, CommandFailed.
+    """
     file_id, slash, index = text.partition("/")
     if slash and file_id.isdecimal() and index.isdecimal():
         return int(file_id), int(index)
@@ -66,7 +67,7 @@ async def _find(client: Client, text: str) -> tuple[int, int]:
 
 
 def document(each: Explanation) -> dict[str, Any]:
-    """For scripts."""
+    """Build the --json document of one chunk's explanation."""
     return {
         "name": each.name,
         "file_id": each.file_id,
@@ -90,7 +91,9 @@ def document(each: Explanation) -> dict[str, Any]:
 
 
 def show(each: Explanation, all_nodes: bool) -> str:
-    """For people: a whole chunk in two lines with the nodes that have it, one with missing copies with every node."""
+    """Format one chunk's explanation as text.  A whole chunk lists only the nodes that hold it; one with missing copies
+    lists every node.
+    """
     pieces = f"shards of {each.scheme}" if each.scheme else "replicas"
     lines = [
         f"{printable(each.name)}  chunk {each.index}, {format_size(each.length)}, generation {each.generation}",

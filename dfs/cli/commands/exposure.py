@@ -20,7 +20,9 @@ SHOWN = 5
 
 
 async def exposure(runtime: Runtime, status: dict[str, Any], login: Login | None) -> dict[str, Any]:
-    """Further fields of the status document.  One is missing where the leader does not tell it to this user."""
+    """Ask the leader for the public prefixes, the space of history and the names that S3 clients do not see, as further
+    fields of the status document.  A field is missing if this user may not know it.
+    """
     found: dict[str, Any] = {}
     for address in [member["address"] for member in status["meta"] if member["name"] == status["leader"]]:
         with suppress(DFSError):

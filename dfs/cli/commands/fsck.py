@@ -33,7 +33,7 @@ SHARED = (
 
 
 async def fsck(client: Client, options: argparse.Namespace) -> int:
-    """One line a finding as it is found, then the sum and the next command."""
+    """`dfs fsck`: print each finding as it is found, then the totals and what to do next."""
 
     bar = Bar("checked", sys.stderr, not options.json)
     unreadable: dict[int, Finding] = {}  # by file id
@@ -98,7 +98,7 @@ async def _bad_disks(client: Client) -> list[dict[str, Any]]:
 
 
 def document(finding: Finding) -> dict[str, object]:
-    """A finding for scripts."""
+    """Build the --json document of one finding."""
     return {
         "name": finding.name,
         "file_id": finding.file_id,
@@ -112,7 +112,7 @@ def document(finding: Finding) -> dict[str, object]:
 
 
 def summary(report: Report) -> dict[str, object]:
-    """The sum for scripts."""
+    """Build the --json document of the totals."""
     return {
         "files": report.files,
         "past_files": report.past,
@@ -126,7 +126,7 @@ def summary(report: Report) -> dict[str, object]:
 
 
 def closing(report: Report, prefix: str, repaired: bool, is_all_past: bool = False) -> str:
-    """The last lines: what was looked at, what was found, what to do.
+    """Format the last lines: what was checked, what was found, and what to do.
 
     :param is_all_past: only deleted or replaced files cannot be read, which no command finds by name.
     """
@@ -150,7 +150,7 @@ def closing(report: Report, prefix: str, repaired: bool, is_all_past: bool = Fal
 
 
 def advice(report: Report, prefix: str, repaired: bool) -> str:
-    """What to do about the worst of it."""
+    """Return the next step for the worst kind of damage in the report."""
     damages = report.damages
     if damages[Damage.LOST]:
         return (

@@ -1,4 +1,4 @@
-"""`dfs init`: the key that makes a cluster, and what to start on which machine."""
+"""`dfs init`: make the key of a new cluster, and say what to start on which machine."""
 
 from __future__ import annotations
 
@@ -49,9 +49,10 @@ FEW_COPIES = {
 
 
 def make_key(path: str, meta: tuple[str, ...] = ()) -> bytes:
-    """Write a new key and save admin's login; the cluster's id.
+    """Write a new cluster key, save admin's login, and return the cluster's id.
 
-    Blocks.  Raises CommandFailed; a key that is there is never replaced."""
+    Blocks.  Raises CommandFailed; a key that is there is never replaced.
+    """
     key = new_cluster_key(os.urandom)
     try:
         write_key_file(RealDisk(), path, key)
@@ -68,7 +69,7 @@ def make_key(path: str, meta: tuple[str, ...] = ()) -> bytes:
 
 
 async def init(options: argparse.Namespace, runtime: Runtime, say: Callable[[str], None]) -> int:
-    """`dfs init`."""
+    """`dfs init`: write a new cluster key, and with --hosts the systemd units of each machine."""
     if options.hosts is not None:
         code: int = await runtime.threads.run(prepare, options, say)
         return code
@@ -83,7 +84,8 @@ async def init(options: argparse.Namespace, runtime: Runtime, say: Callable[[str
 
 
 def prepare(options: argparse.Namespace, say: Callable[[str], None]) -> int:
-    """`dfs init --hosts`: the key and, for each machine, what it needs.  Blocks."""
+    """`dfs init --hosts`: write the key, and a folder with the units and an install script for each machine.
+    Blocks."""
     hosts = check_hosts(options.hosts)
     settings = given_settings(settings_of(options))
     meta = tuple(address(host, META_PORT) for host in hosts[: member_count(len(hosts))])

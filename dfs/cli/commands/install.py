@@ -61,7 +61,8 @@ systemctl enable --now {units}
 
 
 def quoted(word: str, is_argument: bool = True) -> str:
-    """A word for a unit file; see systemd.syntax(7). Only the arguments of ExecStart expand variables."""
+    """Quote a word for a systemd unit file; see systemd.syntax(7).  Only the arguments of ExecStart expand
+    variables."""
     text = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%").replace("\n", "\\n")
     text = text.replace("$", "$$") if is_argument else text
     return text if all(each.isalnum() or each in "/._-=:," for each in text) else f'"{text}"'
@@ -81,7 +82,7 @@ def address(host: str, port: int) -> str:
 
 
 def units_of(hosts: list[str], twistd: str, settings: Mapping[str, str]) -> dict[str, dict[str, str]]:
-    """Machine -> name of a unit file -> its text."""
+    """Return the texts of the systemd units, by machine and then by file name."""
     members = hosts[: member_count(len(hosts))]
     addresses = ",".join(address(host, META_PORT) for host in members)
     peers = ",".join(f"meta-{number}={address(host, META_PORT)}" for number, host in enumerate(members, 1))
@@ -105,7 +106,7 @@ def _unit(twistd: str, settings: Mapping[str, str], kind: str, number: int, host
 
 
 def check_hosts(text: str) -> list[str]:
-    """The machines of ``--hosts``.  Raises CommandFailed."""
+    """Split and check the value of ``--hosts``.  Raises CommandFailed."""
     hosts = [host.strip().strip("[]") for host in text.split(",") if host.strip()]
     if not hosts:
         raise CommandFailed("--hosts names no machine", "name all of them, as in --hosts 10.0.0.1,10.0.0.2,10.0.0.3", 2)
@@ -122,7 +123,9 @@ def check_hosts(text: str) -> list[str]:
 
 
 def write_folders(folder: str, hosts: list[str], key_file: str, settings: Mapping[str, str]) -> None:
-    """One folder a machine below ``folder``, readable by its owner only.  Blocks.  Raises OSError."""
+    """Write a folder for each machine below ``folder``, with the key, the units and the install script, readable by its
+    owner only.  Blocks.  Raises OSError.
+    """
     twistd = os.path.join(os.path.dirname(sys.executable), "twistd")
     for host, units in units_of(hosts, twistd, settings).items():
         place = os.path.join(folder, host)

@@ -34,7 +34,9 @@ STDIN_TIMEOUT = 5.0
 
 
 def new_login(options: argparse.Namespace) -> Login | None:
-    """From the key file, the terminal or stdin; None where the saved one is to be shown.  Blocks."""
+    """Read a new login from the key file, the terminal or stdin.  Returns None if the saved login is to be shown
+    instead.  Blocks.
+    """
     if options.key_file:
         return key_login(options.key_file)
     if (options.show or options.s3) and b"login1:" not in peek_stdin():
@@ -71,7 +73,9 @@ BY_PATTERNS = "what patterns and conditions decide (`dfs user why` tells)"
 
 
 async def login(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
-    """A new login is saved only once the cluster has accepted it.  One on stdin with --show or --s3 is not saved."""
+    """`dfs login`: check a login with the cluster, and save or show it.  A new login is saved only once the cluster has
+    accepted it.  One on stdin with --show or --s3 is not saved.
+    """
     new: Login | None = options.login
     if options.sso is not None:
         new = await _sign_in(options, runtime)
@@ -130,13 +134,13 @@ def _print_s3(options: argparse.Namespace, login: Login, endpoint: Endpoint) -> 
 
 
 def _local_url(options: argparse.Namespace, addresses: list[str]) -> str:
-    """The gateway of the local cluster, if that is the one that is meant."""
+    """Return the URL of the local cluster's gateway if these addresses are that cluster's, or else ""."""
     document = read_cluster_file(cluster_folder(options)) or {}
     return gateway_url(document) if any(node.get("address") in addresses for node in document.get("node", ())) else ""
 
 
 async def logout(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
-    """It needs no cluster.  The key stays valid."""
+    """`dfs logout`: forget the saved login.  It needs no cluster, and the key stays valid."""
     users = logins.forget(meta_addresses(options, settings, META))
     if options.json:
         print_json({"users": users})

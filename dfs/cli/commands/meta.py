@@ -1,4 +1,4 @@
-"""`dfs meta`: who belongs to the metadata cluster, and how that changes."""
+"""`dfs meta`: list and change the members of the metadata cluster, back it up, and discard old metadata."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ Report = Callable[[str], None]
 
 
 def nothing(text: str) -> None:
-    """With --json steps are not told."""
+    """Report no progress, as is right for --json."""
 
 
 async def meta(client: Client, options: argparse.Namespace) -> int:
-    """One of the actions; its exit code."""
+    """`dfs meta`: run the chosen action on the membership, and print its outcome."""
     report = nothing if options.json else _line
     document, text = await ACTIONS[options.action](client.membership, options, report)
     if options.json:
@@ -42,13 +42,15 @@ Outcome = tuple[dict[str, Any], str]
 
 
 async def show(membership: Membership, options: argparse.Namespace, report: Report) -> Outcome:
-    """The members."""
+    """`dfs meta list`: list the members."""
     found = await membership.members()
     return document(found), listing(found)
 
 
 async def add(membership: Membership, options: argparse.Namespace, report: Report) -> Outcome:
-    """Let one in, wait until it has caught up, let it vote; with --learner only the first."""
+    """`dfs meta add`: add a server as a learner, wait until it has caught up, and promote it.  With --learner it is
+    only added.
+    """
     name = options.name
     address = str(parse_address(options.address))
     found = await membership.let_in(name, address)
@@ -68,14 +70,14 @@ async def promote(membership: Membership, options: argparse.Namespace, report: R
 
 
 async def remove(membership: Membership, options: argparse.Namespace, report: Report) -> Outcome:
-    """Take one out."""
+    """`dfs meta remove`: remove a member from the cluster."""
     found = await membership.remove(options.name)
     left = f"{options.name} is removed and stops by itself; its name is not used again. {strength(found)}"
     return document(found), left
 
 
 async def transfer(membership: Membership, options: argparse.Namespace, report: Report) -> Outcome:
-    """Hand leadership over."""
+    """`dfs meta transfer-leader`: make another member the leader."""
     leader = await membership.transfer(options.to)
     return {"leader": leader}, f"{leader} leads"
 
@@ -90,14 +92,16 @@ ACTIONS: dict[str, Callable[[Membership, argparse.Namespace, Report], Awaitable[
 
 
 def role(member: MemberInfo, found: Members) -> str:
-    """The word for it."""
+    """Return "leader", "voter" or "learner"."""
     if member.name == found.leader:
         return "leader"
     return "voter" if member.voter else "learner"
 
 
 def document(found: Members) -> dict[str, Any]:
-    """For scripts.  ``alive`` and ``behind`` (entries) are null where no leader tells."""
+    """Build the --json document of the members.  ``alive`` and ``behind`` (in log entries) are null if the answer is
+    not a leader's.
+    """
     led = found.leader == found.node
     return {
         "leader": found.leader,
@@ -117,7 +121,7 @@ def document(found: Members) -> dict[str, Any]:
 
 
 def listing(found: Members) -> str:
-    """The same for people."""
+    """Format the members as a table, with the leader and how many may fail."""
     led = found.leader == found.node
     rows: list[tuple[str, ...]] = [("metadata", "address", "role", "state", "behind")]
     for member in found.members:
@@ -130,7 +134,9 @@ def listing(found: Members) -> str:
 
 
 def strength(found: Members) -> str:
-    """What the cluster survives from now on: who is silent has failed already.  Where no leader tells, all count."""
+    """Say how many more voters may fail.  A silent voter has failed already.  Without a leader's answer, all count as
+    alive.
+    """
     led = found.leader == found.node
     voters = sum(member.voter for member in found.members)
     answer = sum(member.voter and (member.alive or not led) for member in found.members)
@@ -162,7 +168,7 @@ async def discard(runtime: Runtime, options: argparse.Namespace) -> int:
 
 
 def backup_document(backups: Backups) -> dict[str, Any]:
-    """For scripts.  ``age`` is in seconds, and null without a backup."""
+    """Build the --json document of the metadata's backups.  ``age`` is in seconds, and null without a backup."""
     age = None if backups.age_ms is None else backups.age_ms / 1000
     return {"age": age, "bytes": backups.size, "count": backups.count, "is_current": backups.is_current}
 

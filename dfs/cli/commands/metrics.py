@@ -26,7 +26,10 @@ from dfs.runtime.listening import server_endpoint
 
 
 class MetricsPage(Resource):
-    """:param take_snapshot: the cluster as it is now; raises Unavailable."""
+    """The web page that Prometheus scrapes.
+
+    :param take_snapshot: returns the cluster as it is now; raises Unavailable.
+    """
 
     isLeaf = True
 
@@ -35,7 +38,7 @@ class MetricsPage(Resource):
         self._take_snapshot = take_snapshot
 
     def render_GET(self, request: Request) -> int:
-        """See twisted.web.resource.IResource.  A scraper that goes away ends its look at the cluster."""
+        """Answer one scrape.  If the scraper goes away, the requests to the cluster are cancelled."""
         answering = Deferred.fromCoroutine(self._answer(request))
         request.notifyFinish().addErrback(lambda _: answering.cancel())  # type: ignore[unused-awaitable]
         answering.addErrback(self._failed, request)  # type: ignore[unused-awaitable]
@@ -70,7 +73,7 @@ async def serve(reactor: Any, description: str, take_snapshot: Callable[[], Awai
 
 
 async def metrics(monitor: Monitor, reactor: Any, options: argparse.Namespace) -> int:
-    """`dfs metrics`."""
+    """`dfs metrics`: print the cluster's metrics once, or with --listen serve them until interrupted."""
     if options.listen is not None:
         await serve(reactor, options.listen, monitor.snapshot)
     if options.json:

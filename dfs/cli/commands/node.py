@@ -21,7 +21,7 @@ from dfs.protocol.messages import NodeAnswer, NodeChange, NodeInfo, ProblemKind
 from dfs.protocol.values import NodeState
 from dfs.runtime.units import format_duration, format_size
 
-POLL_INTERVAL = 2.0  # seconds between two looks at a drain's progress
+POLL_INTERVAL = 2.0  # seconds between two polls of a drain's progress
 CHANGES = {
     "drain": NodeChange.DRAIN,
     "undrain": NodeChange.UNDRAIN,
@@ -31,7 +31,7 @@ CHANGES = {
 
 
 async def node(client: Client, options: argparse.Namespace, reactor: IReactorTime) -> int:
-    """One action; its exit code."""
+    """`dfs node`: list the chunk servers, or drain, remove or announce maintenance for one."""
     operator = client.operator
     if options.action == "list":
         found = sorted(await operator.nodes(), key=lambda info: in_order(info.name))
@@ -69,7 +69,9 @@ def _print(answer: NodeAnswer, options: argparse.Namespace) -> None:
 
 
 async def _wait(client: Client, number: int, options: argparse.Namespace, clock: IReactorTime) -> None:
-    """Until the node is drained, removed, or taken back by somebody; where nothing can move, that is told once."""
+    """Print a drain's progress until the node is drained, is removed, or its drain is cancelled.  If nothing can move,
+    that is printed once.
+    """
     shown = reported = ""
     while True:
         info = next((each for each in await client.operator.nodes() if each.node == number), None)
@@ -103,12 +105,12 @@ def progress(info: NodeInfo) -> str:
 
 
 def eta(info: NodeInfo) -> float | None:
-    """Seconds that a drain still takes at its rate; None where that cannot be told."""
+    """Return the seconds that a drain still takes at its present rate, or None if that is not known."""
     return info.left_bytes / info.rate if info.rate and info.left_bytes else None
 
 
 def show(found: list[NodeInfo]) -> str:
-    """A table for people.  Of several nodes that had one name each has its number."""
+    """Format the chunk servers as a table.  Nodes that share a name are shown with their numbers."""
     names = Counter(info.name for info in found)
     rows: list[tuple[str, ...]] = [("node", "state", "rack", "chunks", "held", "free", "address")]
     for info in found:
@@ -123,7 +125,7 @@ def show(found: list[NodeInfo]) -> str:
 
 
 def document(info: NodeInfo) -> dict[str, Any]:
-    """For --json."""
+    """Build the --json document of one chunk server."""
     return {
         "name": info.name,
         "number": info.node,

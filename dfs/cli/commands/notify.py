@@ -1,4 +1,6 @@
-"""`dfs notify`: who is told when a problem begins and when it ends, and who of the events of buckets."""
+"""`dfs notify`: manage the webhooks and commands that are notified of problems, and those that get the events of
+buckets.
+"""
 
 from __future__ import annotations
 
@@ -139,7 +141,9 @@ def _shown(target: NotifyTarget) -> str:
 
 
 def _state(delivery: Delivery, success: str) -> str:
-    """A test delivers nothing to a target of events."""
+    """Format the outcome of the last delivery to a target.  A target of events never shows ``success``, because a test
+    sends it nothing.
+    """
     if delivery.failure:
         return f"FAILED: {printable(delivery.failure)}"
     return "no failure" if delivery.target.name else success

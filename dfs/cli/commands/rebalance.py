@@ -1,4 +1,4 @@
-"""`dfs rebalance` and `dfs events`."""
+"""`dfs rebalance`, which evens out how full the disks are, and `dfs events`, which lists what has happened to them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from dfs.protocol.messages import Event, EventKind, RebalanceAction, Rebalanced,
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size
 
-POLL_INTERVAL = 1.0  # seconds between two looks for new events
+POLL_INTERVAL = 1.0  # seconds between two polls for new events
 ACTIONS = {
     None: RebalanceAction.START,
     "pause": RebalanceAction.PAUSE,
@@ -31,7 +31,7 @@ EVENT_WORDS = {EventKind.SET_ASIDE: "repair postponed", EventKind.REPLICA_LOST: 
 
 
 async def rebalance(client: Client, options: argparse.Namespace) -> int:
-    """`dfs rebalance`."""
+    """`dfs rebalance`: start, pause, resume or stop rebalancing, and show its state."""
     threshold = round(options.threshold * 10)
     found = await client.operator.rebalance(ACTIONS[options.what], threshold, options.dry_run)
     if options.json:
@@ -42,7 +42,7 @@ async def rebalance(client: Client, options: argparse.Namespace) -> int:
 
 
 def document(found: Rebalanced, is_dry: bool) -> dict[str, Any]:
-    """For --json."""
+    """Build the --json document of the state of rebalancing."""
     return {
         "running": found.running,
         "paused": found.paused,
@@ -59,7 +59,7 @@ def document(found: Rebalanced, is_dry: bool) -> dict[str, Any]:
 
 
 def show(found: Rebalanced, is_dry: bool, disks: Mapping[str, str], repair: Redundancy) -> str:
-    """For people.
+    """Format the state of rebalancing, with a table of how full each disk is.
 
     :param disks: see :func:`disk_names`.
     """
@@ -80,7 +80,7 @@ def show(found: Rebalanced, is_dry: bool, disks: Mapping[str, str], repair: Redu
 
 
 async def disk_names(client: Client) -> dict[str, str]:
-    """What the owner calls each disk, by the name of its chunk server."""
+    """Return each disk's name as `dfs status` shows it, such as its mount point, by the name of its chunk server."""
     views = (await client.monitor.look()).views
     layout = layout_of(best_view(views), views)
     return {disk.name: printable(layout.disk_name(disk)) for disk in layout.disks}
@@ -110,7 +110,7 @@ async def events(client: Client, options: argparse.Namespace, runtime: Runtime) 
 
 
 def event_document(event: Event) -> dict[str, Any]:
-    """For --json."""
+    """Build the --json document of one event."""
     return {
         "sequence": event.sequence,
         "at": show_time(event.wall_ms),
@@ -125,7 +125,7 @@ def event_document(event: Event) -> dict[str, Any]:
 
 
 def line(event: Event, disks: Mapping[str, str]) -> str:
-    """For people.
+    """Format one event as a line of text.
 
     :param disks: see :func:`disk_names`.
     """
@@ -140,7 +140,7 @@ def line(event: Event, disks: Mapping[str, str]) -> str:
 
 
 def _percent(text: str) -> float:
-    """A share of a disk's space."""
+    """Parse a percentage from 0.1 to 50, for argparse."""
     try:
         number = float(text.removesuffix("%"))
     except ValueError:

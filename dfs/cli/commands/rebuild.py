@@ -28,7 +28,7 @@ from dfs.runtime.units import format_size
 
 
 async def rebuild(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
-    """One line a file that is not simply recovered, then the sum and what to do next."""
+    """`dfs rebuild`: print a line for each file that is not simply recovered, then the totals and what to do next."""
     _, key = await runtime.threads.run(cluster_key, options)
     meta = meta_addresses(options, settings, META)
     is_served = not options.chunk_servers and is_served_disk(cluster_folder(options))
@@ -57,13 +57,17 @@ async def rebuild(options: argparse.Namespace, settings: Settings, runtime: Runt
 
 
 async def _registered(meta: list[str], key: bytes, settings: Settings, runtime: Runtime) -> tuple[str, ...]:
-    """Under `dfs serve` the metadata was restored first, so it knows the disks that have returned."""
+    """Ask the cluster for the addresses of its chunk servers.  Under `dfs serve` the metadata was restored first, so it
+    knows the disks that have returned.
+    """
     async with open_client(meta, settings, runtime, admin_login(key)) as client:
         return tuple(dict.fromkeys(node.address for node in await client.operator.nodes()))
 
 
 def chunk_addresses(options: argparse.Namespace) -> tuple[str, ...]:
-    """--chunk-servers, else the local cluster's.  Raises CommandFailed."""
+    """Return the addresses of --chunk-servers, or else those of the local cluster's chunk servers.  Raises
+    CommandFailed.
+    """
     if options.chunk_servers:
         return tuple(str(address) for address in parse_addresses(options.chunk_servers))
     layout = read_cluster_file(cluster_folder(options)) or {}
@@ -74,7 +78,7 @@ def chunk_addresses(options: argparse.Namespace) -> tuple[str, ...]:
 
 
 def lines(finding: Finding) -> list[str]:
-    """What people are told of a file: nothing where all is well."""
+    """Format what the rebuild has found out about one file.  There are no lines if all is well."""
     found = []
     if finding.verdict not in (Verdict.RECOVERED, Verdict.KNOWN):
         found.append(f"{finding.verdict.value}: {printable(finding.name)}: {printable(finding.sentence)}")
@@ -83,7 +87,7 @@ def lines(finding: Finding) -> list[str]:
 
 
 def document(finding: Finding) -> dict[str, Any]:
-    """A file for scripts."""
+    """Build the --json document of one file."""
     return {
         "verdict": finding.verdict.value,
         "name": finding.name,
@@ -95,7 +99,7 @@ def document(finding: Finding) -> dict[str, Any]:
 
 
 def summary(report: Report, dry_run: bool) -> dict[str, Any]:
-    """The sum for scripts."""
+    """Build the --json document of the totals."""
     return {
         "dry_run": dry_run,
         "files": {verdict.value: report.verdicts[verdict] for verdict in Verdict},
@@ -110,7 +114,7 @@ def summary(report: Report, dry_run: bool) -> dict[str, Any]:
 
 
 def closing(report: Report, dry_run: bool) -> str:
-    """The last lines: what was found, and what to do."""
+    """Format the last lines: what was found, and what to do."""
     verdicts = report.verdicts
     counted = ", ".join(f"{verdicts[verdict]} {verdict.value}" for verdict in Verdict if verdicts[verdict])
     asked = f"{len(report.servers)} chunk servers asked" + (f", {len(report.absent)} absent" if report.absent else "")

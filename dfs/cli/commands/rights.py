@@ -1,4 +1,4 @@
-"""`dfs user group` and `dfs user why`."""
+"""`dfs user group`, which lists and changes groups, and `dfs user why`, which explains whether a request is allowed."""
 
 from __future__ import annotations
 

@@ -33,7 +33,9 @@ INTERRUPTED = 130
 
 @frozen
 class Asked:
-    """What is to be run.  ``runs`` has no end where ``hours`` is given.  ``batch`` names fresh seeds."""
+    """The simulations that the command line asks for.  ``runs`` has no end where ``hours`` is given.  ``batch`` names
+    fresh seeds.
+    """
 
     runs: Iterator[Run]
     hours: float
@@ -44,7 +46,7 @@ class Asked:
 
     @property
     def enough(self) -> float:
-        """Virtual seconds after which no further run begins to count."""
+        """The total of virtual seconds after which the command stops; infinite without --hours."""
         return self.hours * 3600.0 or float("inf")
 
 
@@ -66,7 +68,7 @@ def _check_kind_of_run(options: argparse.Namespace, scenario: str) -> None:
 
 
 def asked_for(options: argparse.Namespace) -> Asked:
-    """Raises UsageError."""
+    """Check the flags of `dfs sim`, and return the runs that they ask for.  Raises UsageError."""
     try:
         scenario = check_scenario(options.scenario or "")
         batch = fresh.next_batch(options.focus or "", options.fresh) if options.fresh else None
@@ -91,7 +93,9 @@ def asked_for(options: argparse.Namespace) -> Asked:
 
 
 def sim(options: argparse.Namespace) -> int:
-    """The exit code.  Raises UsageError."""
+    """`dfs sim`: run the simulations and print their results.  Returns 1 if any has found a violation.  Raises
+    UsageError.
+    """
     asked = asked_for(options)
     out = writer(sys.stdout)
     say = writer(sys.stderr if options.json else sys.stdout)
@@ -117,7 +121,7 @@ def sim(options: argparse.Namespace) -> int:
 
 
 def _live(asked: Asked, totals: Totals, say: Say, write_trace: Say | None) -> tuple[Run, Result] | None:
-    """Run all and tell of each; the first run that failed, and how."""
+    """Run all simulations and print the result of each.  Returns the first run that failed with its result, or None."""
     failed = None
     with closing(run_in_order(asked.runs, asked.jobs, write_trace)) as results:
         for run, found in results:
@@ -133,7 +137,7 @@ def _live(asked: Asked, totals: Totals, say: Say, write_trace: Say | None) -> tu
 
 
 def _shrink(run: Run, result: Result, say: Say) -> str:
-    """Make a failing run smaller and tell it; the command that repeats the smallest."""
+    """Reduce a failing run to the smallest that still fails, print that, and return the command that repeats it."""
     say(f"looking for a smaller run that fails like seed {run.seed}")
     shrinker = Shrinker(run, result, say)
     smallest = shrinker.shrink()
@@ -150,8 +154,8 @@ def _open_trace(path: str) -> Any:
 
 
 def _interrupted(number: int, frame: Any) -> None:
-    """At once: an exception would end in the errors of a simulated program, or wherever the interpreter cannot let one
-    out, and a run has nothing to clean up but its workers.
+    """Handle Ctrl-C by ending the workers and exiting at once.  An exception would end in the errors of a simulated
+    program, or wherever the interpreter cannot let one out, and a run has nothing else to clean up.
 
     Nothing is written through the streams, for the signal may have come in the middle of such a write, and Python
     refuses a second one within it; each line that was told is flushed already.

@@ -1,4 +1,4 @@
-"""`dfs status`: the Health and the status document, for people and for scripts."""
+"""`dfs status`: shows the cluster's health and its servers, as text or as JSON."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ CONDITIONS = {DiskState.SOUND: "", DiskState.READ_ONLY: "READ-ONLY", DiskState.F
 
 
 def repair(document: dict[str, Any]) -> str:
-    """How many copies are missing, and how fast they are made, in one line."""
+    """Format in one line how much data has to be copied for repairs, and how fast that goes."""
     debt = document["debt"]
     healing = document.get("healing")
     if document["leader"] is None:
@@ -83,7 +83,7 @@ def _repair_progress(debt: dict[str, Any], healing: dict[str, Any] | None) -> st
 
 
 def stored(health: Health, document: dict[str, Any]) -> str:
-    """The default scheme, the free space, and how far conversions are."""
+    """Format in one line the default scheme, the free space, and how far conversions are."""
     room = health.room
     coding = document.get("redundancy", {})
     if room is None:
@@ -105,7 +105,7 @@ def stored(health: Health, document: dict[str, Any]) -> str:
 
 
 def folder_title(folder: str) -> str:
-    """What a mirror copies."""
+    """Return the name under which a mirror's folder is shown, such as "all buckets"."""
     return {ALL_BUCKETS: "all buckets", "": "files outside buckets"}.get(folder, folder)
 
 
@@ -123,7 +123,7 @@ def unprotected_lines(health: Health) -> list[str]:
 
 
 def mirror_line(mirror: dict[str, Any]) -> str:
-    """How far a mirror is, and what is in its way."""
+    """Format in one line how far behind a mirror is, and what holds it up."""
     lag = format_duration(mirror["lag_seconds"])
     parts = ["current" if mirror["state"] == "current" else f"{lag} behind"]
     if mirror["copied_up_to_ms"] is None:
@@ -139,7 +139,7 @@ def mirror_line(mirror: dict[str, Any]) -> str:
 
 
 def backup_lines(health: Health) -> list[str]:
-    """Nothing while there is no backup of the metadata."""
+    """Return the line with the age of the metadata's backup, or no line if there is no backup."""
     if (backups := health.backups) is None or backups.age_ms is None:
         return []
     current = "; nothing has changed since" * backups.is_current
@@ -147,13 +147,15 @@ def backup_lines(health: Health) -> list[str]:
 
 
 def version_lines(layout: Layout) -> list[str]:
-    """Nothing while all servers run one version."""
+    """Return the lines that say which servers run which version, or none while all run the same."""
     lines = [f"{version} on {', '.join(names)}" for version, names in layout.versions.items()]
     return _labelled("version", lines) if len(lines) > 1 else []
 
 
 def leader_line(document: dict[str, Any]) -> str:
-    """Who leads; one that others name and that cannot be reached from here is no election."""
+    """Format the line that names the leader.  A leader that the others name, but that cannot be reached from here, is
+    not shown as an election.
+    """
     leads = document["leader"]
     unreached = [m["name"] for m in document["meta"] if m["role"] == "unreachable" and "problem" in m]
     if leads is None and document["said_to_lead"] in unreached:
@@ -176,13 +178,16 @@ def _labelled(label: str, lines: Sequence[str]) -> list[str]:
 
 
 def problem_lines(problem: Problem, cluster: Sequence[str] = ()) -> list[str]:
-    """:param cluster: the flags by which the reader's `dfs` finds this cluster."""
+    """Format one problem with its advice.
+
+    :param cluster: the flags by which the reader's `dfs` finds this cluster.
+    """
     todo = (line for each in problem.advice for line in _advice_lines(each, cluster))
     return _labelled("PROBLEM", [joined(problem.summary, problem.effect), *todo])
 
 
 def advice_lines(health: Health, cluster: Sequence[str] = ()) -> list[str]:
-    """What is worth doing besides the problems."""
+    """Format the advice that belongs to no problem."""
     return _labelled("advice", [line for each in health.advice for line in _advice_lines(each, cluster)])
 
 
@@ -212,7 +217,7 @@ def _disk_row(disk: Disk, layout: Layout, is_verbose: bool) -> dict[str, str]:
 
 
 def _hidden_columns(layout: Layout) -> set[str]:
-    """The columns that are left to --verbose."""
+    """Return the columns of the disk table that only --verbose shows."""
     hidden = {"chunks"}
     # In trouble, the model finds the disk in its case, and the server tells a new disk from the one that it replaces.
     is_well = all(disk.is_working for disk in layout.disks)
@@ -226,7 +231,7 @@ def _hidden_columns(layout: Layout) -> set[str]:
 
 
 def _disk_table(layout: Layout, is_verbose: bool) -> str:
-    """Columns that are empty for all disks are left out."""
+    """Format the table of the disks.  Columns that are empty for all disks are left out."""
     rows = [_disk_row(disk, layout, is_verbose) for disk in layout.in_owners_order(layout.disks)]
     hidden = set() if is_verbose else _hidden_columns(layout)
     heads = [head for head in rows[0] if head not in hidden and any(row[head] for row in rows)]
@@ -242,7 +247,7 @@ def _member_folder(member: dict[str, Any]) -> str:
 
 
 def _servers(document: dict[str, Any]) -> list[str]:
-    """What only those need who look into the metadata servers and gateways."""
+    """Format the leader, and the tables of the metadata servers and the gateways."""
     meta: list[tuple[str, ...]] = [("metadata", "address", "role", "applied", "folder")]
     for each in document["meta"]:
         applied = "-" if each["applied"] is None else str(each["applied"])
@@ -255,9 +260,11 @@ def _servers(document: dict[str, Any]) -> list[str]:
 
 
 def summary_lines(health: Health, cluster: Sequence[str] = ()) -> list[str]:
-    """What happened, whether to act, how the files stand, and what to type; then the other problems.
+    """Format the top of `dfs status`: the main problem, whether the owner must act, how safe the files are, and what to
+    type.  The other problems follow.
 
-    Scripts look for the words "PROBLEM" and "needs you"."""
+    Scripts look for the words "PROBLEM" and "needs you".
+    """
     verdict = health.verdict
     results = [each for each in health.problems if is_mended_with(each, health.problems)]
     urgent = [each for each in health.problems if needs_owner(each) and each not in results]
@@ -277,7 +284,7 @@ def summary_lines(health: Health, cluster: Sequence[str] = ()) -> list[str]:
 
 
 def _files_line(health: Health) -> str:
-    """Buckets and folders that were created count too."""
+    """Format the line with the number and the size of the files.  Buckets and folders that were created count too."""
     if not health.files:
         return "files   none"
     noun = "file or folder" if health.files == 1 else "files and folders"
@@ -285,7 +292,7 @@ def _files_line(health: Health) -> str:
 
 
 def _security_lines(document: dict[str, Any], is_verbose: bool) -> list[str]:
-    """An open cluster is always told."""
+    """Format the lines on logins and encryption.  Without --verbose there is only the warning of an open cluster."""
     lines = []
     if document.get("protected") is False:
         lines.append(f"access  {OPEN}")
@@ -297,13 +304,17 @@ def _security_lines(document: dict[str, Any], is_verbose: bool) -> list[str]:
 
 
 def _needs_servers(layout: Layout, document: dict[str, Any]) -> bool:
-    """Whether the metadata servers explain a trouble.  Those of `dfs serve` fail with their disks."""
+    """Whether to show the table of metadata servers without --verbose, because it explains a trouble.  Those of `dfs
+    serve` fail with their disks, which are shown anyway.
+    """
     is_one_missing = any(each["role"] == "unreachable" for each in document["meta"])
     return document["leader"] is None or (is_one_missing and layout.starter is not Starter.SERVE)
 
 
 def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = (), is_verbose: bool = False) -> str:
-    """The summary, the disks, and then the rest.  Advice comes early if it is all there is to do about a trouble."""
+    """Format the whole text of `dfs status`: the summary, the disks, and then the rest.  Advice comes early if it is
+    all there is to do about a trouble.
+    """
     is_advice_late = bool(health.problems) or health.verdict.tone is Tone.WELL
     advice = advice_lines(health, cluster)
     lines = summary_lines(health, cluster)
@@ -361,13 +372,15 @@ def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, An
 
 
 def cluster_flags(options: argparse.Namespace) -> list[str]:
-    """Advice repeats them, so that it reaches the same cluster."""
+    """Return the --meta, --dir and --config that were given.  Commands in advice repeat them, so that they reach the
+    same cluster.
+    """
     given = {"--meta": options.meta, "--dir": options.dir, "--config": options.config}
     return [word for flag, value in given.items() if value for word in (flag, value)]
 
 
 def _local_outage(login: logins.Login | None, addresses: list[str]) -> ServeOutage | None:
-    """Why `dfs serve` on this machine runs no member.  Blocks."""
+    """Read why the `dfs serve` on this machine serves nothing, if it has published a reason.  Blocks."""
     login = login or logins.saved_for(addresses)
     return (outage_file.read(login.cluster) if login else None) or outage_file.read(outage_file.NO_CLUSTER)
 

@@ -1,4 +1,6 @@
-"""`dfs store`: another engine for a stopped metadata server's tables, and what lies in a chunk server's folder."""
+"""`dfs store`: convert a stopped metadata server's tables to another storage engine, or list the replicas in a chunk
+server's folder.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,9 @@ from dfs.runtime.interfaces import Runtime
 
 
 async def convert(options: argparse.Namespace, runtime: Runtime, say: Callable[[str], None]) -> int:
-    """The folder's store becomes one of ``--to``; nothing changes unless the copy was read back and matched."""
+    """`dfs store convert`: copy the tables to the engine of ``--to``.  Nothing changes unless the copy was read back
+    and matched.
+    """
     folder = tables_folder(os.path.abspath(options.data))
     try:
         count = await runtime.threads.run(convert_store, folder, options.to)
@@ -46,7 +50,8 @@ BATCH = 256
 
 
 async def replicas(options: argparse.Namespace, runtime: Runtime, say: Callable[[str], None]) -> int:
-    """One line for each replica that lies in the folder; 1 if something is wrong with one."""
+    """`dfs store replicas`: print a line for each replica in a chunk server's folder.  Returns 1 if one has a
+    problem."""
     disk = RealDisk()
     root = os.path.abspath(options.data)
     bad = 0
@@ -70,7 +75,7 @@ async def replicas(options: argparse.Namespace, runtime: Runtime, say: Callable[
 
 
 def document_of(found: FoundReplica) -> dict[str, Any]:
-    """For programs."""
+    """Build the --json document of one replica."""
     ref = found.ref
     return {
         "chunk": found.chunk or None,
@@ -86,7 +91,7 @@ def document_of(found: FoundReplica) -> dict[str, Any]:
 
 
 def line_of(found: FoundReplica) -> str:
-    """For people."""
+    """Format one replica as a line of text."""
     ref = found.ref
     of = "" if ref is None else f" file {ref.file_id} chunk {ref.index} generation {ref.generation}"
     problem = f": {found.problem}" if found.problem else ""

@@ -54,7 +54,9 @@ class Summary:
 
 
 def quantile(buckets: Sequence[float], share: float) -> float | None:
-    """As Prometheus estimates it: linear within a bucket, and at most the last bound.  None without requests."""
+    """Estimate a quantile of latency from histogram buckets as Prometheus does: linear within a bucket, and at most the
+    last bound.  None without requests.
+    """
     rank = share * sum(buckets)
     if not rank:
         return None
@@ -85,7 +87,9 @@ def _loads(old: Metrics, new: Metrics, seconds: float) -> Iterable[Load]:
 
 
 def rates(before: Snapshot, after: Snapshot) -> dict[str, Any]:
-    """The document of ``--json``.  A server that is new, was restarted or does not answer has no figures."""
+    """Compute the rates and latencies of each server and operation between two snapshots, as the document of
+    ``--json``.  A server that is new, was restarted or does not answer has no figures.
+    """
     states = {("s3", name): "alive" for name in sorted(after.servers["s3"], key=in_order)}
     states |= {("meta", each["name"]): each["role"] for each in after.status["meta"]}
     states |= {("chunk", each["name"]): each["state"] for each in after.status["chunk_servers"]}
@@ -117,7 +121,7 @@ def _cells(row: dict[str, Any]) -> tuple[str, ...]:
 
 
 def show(snapshot: Snapshot, document: dict[str, Any]) -> str:
-    """One screen."""
+    """Format one screen of `dfs top`."""
     heads = ("req/s", "err/s", "p50", "p99")
     servers: list[tuple[str, ...]] = [("server", "state", *heads, "in/s", "out/s", "open")]
     for row in document["servers"]:

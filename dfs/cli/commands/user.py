@@ -35,7 +35,7 @@ PROTECTION = {True: "protected: nobody gets in without a login", False: OPEN}
 
 
 def describe(user: User, terms: UserTerms = NO_TERMS) -> dict[str, Any]:
-    """For ``--json``."""
+    """Build the --json document of a user and its rights."""
     always = {"user": user.name, "admin": user.admin, "gateway": user.gateway, "allow": [*map(show_rule, user.rules)]}
     return always | _given(
         policies=terms.policies, disabled=terms.disabled, origin=terms.origin, by_policies=show_permits(user)
@@ -47,14 +47,14 @@ def _given(**fields: object) -> dict[str, Any]:
 
 
 def rights(user: User, terms: UserTerms = NO_TERMS, groups: tuple[str, ...] = ()) -> str:
-    """For people."""
+    """Format a user's rights, policies and groups as one line."""
     words = ["gateway"] * user.gateway + [*map(show_rule, user.rules), *show_permits(user)]
     words += [f"policy {name}" for name in terms.policies] + [f"group {name}" for name in groups]
     return "(disabled) " * terms.disabled + ("everything" if user.admin else printable(" ".join(words)) or "none")
 
 
 def secrets(login: Login) -> dict[str, Any]:
-    """For ``--json``."""
+    """Build the --json document of a login, with its secret S3 keys."""
     return {
         "user": login.user,
         "login": login.line(),
@@ -64,7 +64,7 @@ def secrets(login: Login) -> dict[str, Any]:
 
 
 def s3_exports(login: Login) -> str:
-    """Its S3 keys, as lines for a shell."""
+    """Return a login's S3 keys as `export` lines for a shell."""
     keys = _given(
         ACCESS_KEY_ID=login.access_key_id, SECRET_ACCESS_KEY=login.secret_access_key, SESSION_TOKEN=login.session_token
     )
@@ -95,7 +95,7 @@ async def _add(users: Users, options: argparse.Namespace) -> None:
 
 
 async def user(client: Client, options: argparse.Namespace) -> int:
-    """`dfs user`."""
+    """`dfs user`: list, add, change, enable, disable or remove users and their keys."""
     users = client.users
     if options.action in ("list", "key", "enable", "disable", "revoke"):
         own = (await users.whoami()).user
@@ -147,7 +147,7 @@ async def _change(client: Client, options: argparse.Namespace) -> None:
 
 
 async def policy(client: Client, options: argparse.Namespace) -> int:
-    """`dfs user policy`."""
+    """`dfs user policy`: list, set or remove named policies."""
     users = client.users
     name = options.policy
     if options.off:
@@ -209,7 +209,7 @@ def _say(options: argparse.Namespace, document: dict[str, Any], text: str) -> No
 
 
 def _read_secret(options: argparse.Namespace) -> None:
-    """The secret of --access-key comes from stdin, so that it is in no list of processes and in no shell's history."""
+    """Read the secret of --access-key from stdin, so that it is in no list of processes and in no shell's history."""
     options.s3_keys = None
     if options.access_key is None:
         return
@@ -227,7 +227,7 @@ def _read_secret(options: argparse.Namespace) -> None:
 
 
 def _show_login(login: Login, options: argparse.Namespace) -> None:
-    """Only the line goes to stdout, so that it can be piped."""
+    """Print a new login and how to use it.  Only the line goes to stdout, so that it can be piped."""
     if options.json:
         print_json(secrets(login) | ({"chosen_access_key_id": options.access_key} if options.s3_keys else {}))
         return
@@ -267,7 +267,7 @@ def _show_key(key: KeyInfo) -> str:
 
 
 async def protect(client: Client, options: argparse.Namespace) -> int:
-    """`dfs protect`."""
+    """`dfs protect`: show or change whether the cluster requires a login, or with --at-rest encrypted disks."""
     if options.at_rest:
         return await _protect_at_rest(client, options)
     if options.state and not options.dry_run:

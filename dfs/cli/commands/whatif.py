@@ -1,4 +1,4 @@
-"""`dfs whatif`: what the loss of nodes would cost, worked out from the record; nothing is touched.
+"""`dfs whatif`: predicts what the loss or the drain of nodes would cost.  It only reads the metadata.
 
 A lost node is one whose disks never come back.  Nodes that are dead, or whose disks have failed, are not counted on.
 """
@@ -39,7 +39,9 @@ PLACES = (NodeState.ALIVE, NodeState.SUSPECT, NodeState.MAINTENANCE)
 
 
 async def whatif(client: Client, options: argparse.Namespace, settings: Settings) -> int:
-    """One question, or all single nodes and pairs; exit code 0 whatever the answer."""
+    """`dfs whatif`: predict the cost of one loss or drain, or with --survey of losing each node and each pair.  The
+    exit code is 0 whatever the answer.
+    """
     servers = (await client.status()).chunk_servers
     health = await client.monitor.health(counts=False)
     layout = health.layout
@@ -88,7 +90,9 @@ async def whatif(client: Client, options: argparse.Namespace, settings: Settings
 
 
 async def _rate(client: Client, given: int | None) -> tuple[int, str]:
-    """Bytes/s to reckon with, 0 for none known, and where that is from."""
+    """Return the bytes a second with which the time of repairs is estimated (0 if unknown), and a text on where that
+    figure is from.
+    """
     if given:
         return given, "the given rate"
     found = await client.operator.redundancy()
@@ -98,7 +102,7 @@ async def _rate(client: Client, given: int | None) -> tuple[int, str]:
 
 
 def _check_named(options: argparse.Namespace, known: set[str], lost: list[ChunkServerInfo]) -> None:
-    """Raises CommandFailed where the question is about nobody."""
+    """Raise CommandFailed if a given name or rack matches no server."""
     unknown = sorted(set(options.lose or options.drain or ()) - known)
     if unknown:
         raise CommandFailed(f"there is no chunk server {', '.join(unknown)}", "`dfs status` names them", 3)
@@ -107,7 +111,9 @@ def _check_named(options: argparse.Namespace, known: set[str], lost: list[ChunkS
 
 
 def _uploads(left: int, health: Health, replication: int) -> str:
-    """By the cluster's default, unless this client asks for another number of copies."""
+    """Predict whether uploads are whole, degraded or refused with ``left`` disks.  The cluster's default scheme counts,
+    unless this client asks for another number of copies.
+    """
     room = health.room
     scheme = Scheme.copies(replication)
     quorum = replication // 2 + 1
@@ -118,7 +124,9 @@ def _uploads(left: int, health: Health, replication: int) -> str:
 
 
 def _is_named(server: Disk | Member, words: Collection[str], layout: Layout) -> bool:
-    """A question may call a server by its name, its machine, its folder or one above that, or MACHINE:FOLDER."""
+    """Whether one of ``words`` means this server: by its name, its machine, its folder or one above that, or
+    MACHINE:FOLDER.
+    """
     folder = PurePosixPath(server.path or "/")
     disk = server.disk if isinstance(server, Member) else server.name
     paths = {str(path) for path in (folder, *folder.parents) if path.name}
@@ -135,7 +143,9 @@ def _is_named(server: Disk | Member, words: Collection[str], layout: Layout) -> 
 
 
 def metadata_loss(options: argparse.Namespace, layout: Layout) -> dict[str, Any]:
-    """Lost are the members that are named, those on a lost rack's machines, and those on a lost disk."""
+    """Predict what the loss does to the metadata servers.  It takes those that are named, those on a lost rack's
+    machines, and those on a lost disk.
+    """
     asked = set(options.lose or ())
     loses, _ = _losing(options, layout)
     disks = [disk for disk in layout.disks if loses(disk)]
@@ -148,7 +158,7 @@ def metadata_loss(options: argparse.Namespace, layout: Layout) -> dict[str, Any]
 def _losing(
     options: argparse.Namespace, layout: Layout
 ) -> tuple[Callable[[SurveyedNode | ChunkServerInfo | Disk], bool], str]:
-    """Which nodes the question takes away, and its words."""
+    """Return a test for whether a node is among the lost or drained ones, and the question as text."""
     if asked := frozenset(options.lose or options.drain or ()):
         names = {disk.name for disk in layout.disks if _is_named(disk, asked, layout)}
         verb = "drain" if options.drain else "lose"
@@ -158,7 +168,7 @@ def _losing(
 
 
 def show(document: dict[str, Any], drain: bool, layout: Layout) -> str:
-    """The answer for people."""
+    """Format the prediction as text."""
     disks = [disk for disk in layout.disks if disk.name in document["nodes"]]
     which = layout.phrase(disks) if disks and layout.starter is Starter.SERVE else count(len(document["nodes"]), "node")
     lines = [f"if we {document['question']} ({printable(which)}):"]
@@ -225,7 +235,7 @@ async def _survey(
 
 
 def survey_document(fold: AllLosses) -> dict[str, Any]:
-    """All single nodes and all pairs that would lose something, the worst first."""
+    """Build the document of --survey: all single nodes, and all pairs whose loss would lose data, the worst first."""
 
     def name(number: int) -> str:
         return fold.nodes[number].name
@@ -252,7 +262,7 @@ def survey_document(fold: AllLosses) -> dict[str, Any]:
 
 
 def _nodes(text: str) -> list[str]:
-    """Names separated by commas, at least one."""
+    """Split a list of at least one node at its commas, for argparse."""
     found = [name.rstrip("/") or name for name in text.split(",") if name]
     if not found:
         raise argparse.ArgumentTypeError("name at least one node")

@@ -1,4 +1,4 @@
-"""`dfs compose`: one file of others, or of a range of one."""
+"""`dfs compose`: make a new file from stored files, or from ranges of them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ from dfs.runtime.units import format_size
 
 
 async def compose(client: Client, options: argparse.Namespace) -> int:
-    """The files that match a pattern come in the order of their names, without the new file itself."""
+    """`dfs compose`: join the named files into a new one.  The files that match a pattern come in the order of their
+    names, without the new file itself.
+    """
     *words, target = options.names
     if not words or target.endswith("/"):
         raise UsageError("name the files, and then the new file", "as in `dfs compose head.csv rows.csv all.csv`")

@@ -37,7 +37,7 @@ from dfs.runtime.units import format_size
 
 
 async def parse_paths(client: Client, options: argparse.Namespace, threads: IThreads) -> Move:
-    """What is to be fetched, and where to.  Raises UsageError."""
+    """Work out from the arguments of `dfs get` which names are fetched, and to which local path.  Raises UsageError."""
     words = named(options)
     if options.out is not None or not options.names or len(words) == 1:
         return Move(words, options.out)
@@ -68,7 +68,7 @@ async def parse_paths(client: Client, options: argparse.Namespace, threads: IThr
 
 
 async def download(client: Client, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads) -> int:
-    """`dfs get`."""
+    """`dfs get`: fetch one file, several files or whole folders."""
     keep_freed_memory()
     move = await parse_paths(await as_of(client, options, named(options)[:1], is_quiet=True), options, threads)
     client = await as_of(client, options, move.sources)
@@ -88,7 +88,9 @@ async def download(client: Client, options: argparse.Namespace, settings: Settin
 
 
 def place_for(target: str | None, name: str) -> str:
-    """The path for one file; a folder is made for it where ``target`` ends in ``/``.  Blocks.  Raises UsageError."""
+    """Return the local path to which one file is written.  If ``target`` ends in ``/``, that folder is made.  Blocks.
+    Raises UsageError.
+    """
     own = posixpath.basename(name.rstrip("/"))
     if target is None:
         if not own:
@@ -109,7 +111,7 @@ def place_for(target: str | None, name: str) -> str:
 async def download_one(
     client: Client, name: str, out: str, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads
 ) -> int:
-    """One file to a path, a device or stdout."""
+    """Download one file to a path, a device or stdout, and print the result."""
     out = await threads.run(behind_link, out)
     stream = await open_stream(out, threads)
     if stream is not None and is_stdout(stream):
@@ -143,7 +145,8 @@ async def download_one(
 async def download_many(
     client: Client, move: Move, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads
 ) -> int:
-    """Several files, or with --recursive everything below folders; each is told of that cannot be fetched."""
+    """Download several files, or with --recursive whole folders.  A file that fails is reported, and the others go
+    on."""
     out = move.target
     name, *others = move.sources
     if out == "-" and not options.recursive:
@@ -171,7 +174,9 @@ async def download_many(
 
 
 async def is_whole(client: Client, options: argparse.Namespace, name: str, out: str) -> bool:
-    """Whether ``out`` is to be the folder itself, and not the place that it is put into."""
+    """Whether the local folder ``out`` gets the contents of the folder ``name``, and not that folder itself as a
+    subfolder.
+    """
     if not options.names:
         return True
     return (options.out is not None or not out.endswith("/")) and await is_folder(client, name)
@@ -189,8 +194,9 @@ async def cat(client: Client, options: argparse.Namespace, settings: Settings, b
 
 
 def behind_link(path: str) -> str:
-    """What a link leads to, there or not yet: the link stays what it is, and that gets the bytes.  stdout ("-") where
-    it leads to the file that the shell opened for us.  Blocks."""
+    """Resolve a symbolic link, whose target need not exist, so that the download writes the target and leaves the link.
+    Returns "-" if it leads to the file that is our stdout.  Blocks.
+    """
     if not os.path.islink(path):
         return path
     with suppress(OSError, ValueError):  # nothing is there, or stdout has no descriptor
@@ -200,8 +206,9 @@ def behind_link(path: str) -> str:
 
 
 async def open_stream(out: str, threads: IThreads) -> BinaryIO | None:
-    """stdout, or the device or pipe that is there and must never be replaced by a file (/dev/null, say); None for a
-    file.  Raises OutputExists."""
+    """Open ``out`` if it is stdout, a device or a pipe, such as /dev/null, which must never be replaced by a file.
+    Returns None for an ordinary path.  Raises OutputExists.
+    """
     if out == "-":
         return sys.stdout.buffer
     kind = await threads.run(kind_of, out)
@@ -214,7 +221,7 @@ async def open_stream(out: str, threads: IThreads) -> BinaryIO | None:
 
 
 def is_stdout(stream: BinaryIO) -> bool:
-    """Whether it leads where stdout leads, whatever it is called: /dev/stdout, say."""
+    """Whether this stream is the same file as stdout, under any name, such as /dev/stdout."""
     try:
         return os.path.sameopenfile(stream.fileno(), sys.stdout.fileno())
     except (OSError, ValueError):
@@ -222,7 +229,7 @@ def is_stdout(stream: BinaryIO) -> bool:
 
 
 def kind_of(path: str) -> int:
-    """What is there, as in stat.S_IFREG; 0 for nothing.  Blocks."""
+    """Return the type of the file at a path, such as stat.S_IFREG, or 0 if there is none.  Blocks."""
     try:
         return modes.S_IFMT(os.stat(path).st_mode)
     except OSError:
@@ -230,12 +237,12 @@ def kind_of(path: str) -> int:
 
 
 def to_stream(stream: BinaryIO, threads: IThreads) -> Callable[[bytearray], Deferred[Any]]:
-    """Writes to it on a thread."""
+    """Return a function that writes downloaded bytes to this stream in a thread."""
     return lambda data: threads.run(write_out, stream, data)
 
 
 def write_out(stream: BinaryIO, data: bytearray) -> None:
-    """All of it.  Blocks: runs on a thread."""
+    """Write all the bytes to the stream, and flush it.  Blocks: runs on a thread."""
     stream.write(data)
     stream.flush()
 

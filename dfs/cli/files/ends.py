@@ -20,14 +20,14 @@ from dfs.protocol.values import PIECE
 from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 
-POLL_INTERVAL = 0.5  # seconds between two looks at a file that is followed
+POLL_INTERVAL = 0.5  # seconds between two polls of a file that is followed
 OVERLAP = 1024  # bytes by which a new version is taken for the old one with more behind it
 
 Write = Callable[[bytearray], Awaitable[None]]
 
 
 async def show(client: Client, options: argparse.Namespace, runtime: Runtime, bar: Bar) -> int:
-    """Both commands.  Several files get a title each."""
+    """`dfs head` and `dfs tail`: print the beginning or the end of each file.  Several files get a title each."""
     is_single = await sole(client, options, named(options)) is not None
     if options.follow and not is_single:
         raise UsageError("--follow works on one file only", "name a single file")
@@ -74,7 +74,7 @@ async def before_lines(file: RemoteFile, count: int) -> int:
 
 
 async def follow(client: Client, file: RemoteFile, write: Write, runtime: Runtime, as_json: bool) -> None:
-    """Write what is appended, until this is cancelled.  It follows the name, as `tail -F` does."""
+    """Print what is appended to the file, until this is cancelled.  It follows the name, as `tail -F` does."""
     while True:
         shown = file.info
         start = max(0, file.size - OVERLAP)

@@ -1,4 +1,4 @@
-"""The files of the cluster that are meant by names, patterns and folders of a command line.
+"""Finds the stored files that the names, patterns and folders of a command line mean.
 
 A name that exists is never read as a pattern.  That holds for the folders at its beginning too, so
 ``trip [2020]/*.jpg`` means the pictures in that folder.
@@ -23,12 +23,12 @@ from dfs.protocol.messages import FileInfo
 
 
 def named(options: argparse.Namespace) -> list[str]:
-    """All names: those of --name first."""
+    """Return all names on the command line, those of --name first."""
     return [*(options.name or ()), *options.names]
 
 
 async def is_folder(client: Client, name: str) -> bool:
-    """Whether any file lies below it, as far as the user may know."""
+    """Whether any stored file lies below this name, as far as the user may know."""
     try:
         async for _ in client.list(under(name), 1):
             return True
@@ -47,14 +47,16 @@ async def is_file(client: Client, name: str) -> bool:
 
 
 class Pattern(NamedTuple):
-    """``rest`` is matched against the names below ``folder``, which is taken as it is written."""
+    """A glob pattern of the command line.  ``rest`` is matched against the names below ``folder``, which is taken as it
+    is written.
+    """
 
     folder: str
     rest: str
 
     @property
     def escaped(self) -> str:
-        """The whole, as one pattern."""
+        """The folder and the rest as one glob pattern, with the folder's special characters escaped."""
         return glob.escape(self.folder) + self.rest
 
     def matches(self, client: Client) -> AsyncIterator[FileInfo | Folder]:
@@ -62,7 +64,9 @@ class Pattern(NamedTuple):
 
 
 async def pattern_of(client: Client, word: str, options: argparse.Namespace | None = None) -> Pattern | None:
-    """The pattern that a word stands for, or None if it is a plain name.  Those of --name always are."""
+    """Return the glob pattern that an argument stands for, or None if it is a plain name.  Names given with --name are
+    always plain.
+    """
     if not is_pattern(word) or word in (getattr(options, "name", None) or ()) or await is_file(client, word):
         return None
     folder = ""
@@ -76,7 +80,7 @@ async def pattern_of(client: Client, word: str, options: argparse.Namespace | No
 
 
 async def sole(client: Client, options: argparse.Namespace, names: list[str]) -> str | None:
-    """The name of the one file that is meant; None where there may be several."""
+    """Return the name if the arguments mean exactly one file, or None if they may mean several."""
     if len(names) != 1 or getattr(options, "recursive", False):
         return None
     (name,) = names
@@ -86,7 +90,7 @@ async def sole(client: Client, options: argparse.Namespace, names: list[str]) ->
 async def missing(
     client: Client, options: argparse.Namespace, name: str, error: FileNotFound, target: str | None = None
 ) -> FileNotFound:
-    """The error of a name that no file has, with what was probably meant."""
+    """Return the error for a name that no file has, with a hint on what was probably meant."""
     if name in (options.name or ()):
         return error
     if name.strip("/") and await is_folder(client, name):
@@ -106,14 +110,16 @@ async def missing(
 
 
 def nothing_below(name: str) -> FileNotFound:
-    """The error of a folder that is none."""
+    """Return the error for a folder that has no files."""
     return FileNotFound(f"there is no file below {under(name)!r}", "`dfs ls` shows what is there")
 
 
 async def files(
     client: Client, options: argparse.Namespace, names: Iterable[str], tally: Tally
 ) -> AsyncIterator[FileInfo]:
-    """Each file that is meant; ``tally`` hears of names that mean none.  Folders count with --recursive only."""
+    """Yield each stored file that these names and patterns mean, and report those that match nothing to ``tally``.
+    Folders count only with --recursive.
+    """
     recursive = getattr(options, "recursive", False)
     for name in names:
         none = True
@@ -145,7 +151,7 @@ async def files(
 async def groups(
     client: Client, options: argparse.Namespace, names: list[str], tally: Tally
 ) -> list[tuple[str, AsyncIterator[FileInfo]]]:
-    """Names that follow one another and lie in the same folder, as (that folder, their files).
+    """Group consecutive names that lie in the same folder.  Returns each such folder with an iterator of its files.
 
     Several folders may have files of the same name.  If all go to one place the first gets it, and ``tally`` hears of
     the others, so that none replaces another.

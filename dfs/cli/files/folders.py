@@ -29,7 +29,7 @@ MAX_DEPTH = 100  # levels that `dfs tree` shows
 
 
 def folder_named(word: str) -> str:
-    """``/`` is the top level."""
+    """Turn an argument into a folder's prefix, which ends in ``/``.  The top level, ``/``, becomes ""."""
     return "" if word == "/" else under(word)
 
 
@@ -47,7 +47,7 @@ async def make(client: Client, options: argparse.Namespace) -> int:
 
 
 async def remove(client: Client, options: argparse.Namespace) -> int:
-    """`dfs rmdir`."""
+    """`dfs rmdir`: remove empty folders."""
     for folder in map(under, options.folders):
         await client.folders.remove(folder)
         _report(options, f"removed {printable(folder)}", name=folder)
@@ -62,7 +62,9 @@ def _report(options: argparse.Namespace, message: str, **fields: object) -> None
 
 
 async def disk_usage(client: Client, options: argparse.Namespace) -> int:
-    """`dfs du`.  The cluster keeps the sums of buckets; those of others come from a listing."""
+    """`dfs du`: show the size of a folder and of each folder in it.  The cluster keeps the sums of buckets; those of
+    others come from a listing.
+    """
     folder = folder_named(options.folder)
     usages = None
     if not folder or options.summarize:
@@ -84,7 +86,9 @@ async def disk_usage(client: Client, options: argparse.Namespace) -> int:
 
 
 async def _kept_usage(client: Client, folder: str) -> list[Usage] | None:
-    """None where the kept sums do not tell: below a bucket, or for a user who may list only a part of one."""
+    """Return the usage from the totals that the cluster keeps.  None if those do not answer the question: below a
+    bucket, or for a user who may list only a part of one.
+    """
     if folder != top_folder(folder):
         return None
     prefixes = (await principal_of(client.users)).visible.shown if client.login else ("",)
@@ -110,7 +114,9 @@ async def _listed_usage(client: Client, folder: str) -> list[Usage]:
 
 
 def _show_usage(usages: list[Usage], as_json: bool) -> None:
-    """The column `past` appears if versions, windows or snapshots hold anything."""
+    """Print the usage of folders as a table or as JSON.  The column `past` appears if versions, windows or snapshots
+    hold anything.
+    """
     has_past = any(each.past for each in usages)
     rows: list[tuple[str, ...]] = [("size", "names", "quota", *["past"] * has_past, "folder")]
     for each in usages:
@@ -126,7 +132,7 @@ def _show_usage(usages: list[Usage], as_json: bool) -> None:
 
 
 async def tree(client: Client, options: argparse.Namespace) -> int:
-    """`dfs tree`."""
+    """`dfs tree`: print a folder and everything below it as a tree."""
     folder = folder_named(options.folder)
     if folder and not await client.folders.exists(folder):
         raise nothing_below(folder)

@@ -37,8 +37,9 @@ SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def fork() -> int:
-    """Before the reactor is made.  Returns in a child, with a descriptor for :func:`detach`; the parent ends then, or
-    with the child's exit code."""
+    """Fork into the background; call it before the reactor is made.  Only the child returns, with a descriptor for
+    :func:`detach`.  The parent exits when the child detaches, or else with the child's exit code.
+    """
     reading, writing = os.pipe()
     if child := os.fork():
         os.close(writing)
@@ -60,7 +61,7 @@ def detach(parent: int) -> None:
 
 
 def open_log(copies: str, path: str, foreground: bool) -> logging.Logger:
-    """Also makes the folder of local copies.  Blocks; raises LocalFileError."""
+    """Open the mount's log, and make the folder for the local copies of open files.  Blocks; raises LocalFileError."""
     log = logging.Logger("mount")
     try:
         os.makedirs(copies, 0o700, exist_ok=True)
@@ -75,7 +76,9 @@ def open_log(copies: str, path: str, foreground: bool) -> logging.Logger:
 
 
 async def mount(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
-    """Return when the folder is unmounted.  A signal stores the open files and unmounts; a second one ends at once."""
+    """`dfs mount`: serve the mount until the folder is unmounted.  A signal stores the open files and unmounts; a
+    second one ends at once.
+    """
     reactor = runtime.reactor
     threads = runtime.threads
     folder = await threads.run(os.path.realpath, options.folder)

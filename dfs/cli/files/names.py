@@ -1,4 +1,4 @@
-"""What the plain names of a command line mean: which are to be moved, and where to.
+"""Splits the plain names of a command line into the sources and the target.
 
 The last name is the place to put things into where it ends in ``/``, and a new name where there are two and it is
 nothing that could be moved itself.  What could mean two things is refused with both lines that it might mean.
@@ -15,7 +15,9 @@ from dfs.cli.errors import UsageError
 
 
 class Move(NamedTuple):
-    """``target``: a folder where it ends in ``/``, else a name; None where each keeps its last part."""
+    """The sources and the target of a put, get, mv or cp.  ``target`` is a folder if it ends in ``/``, and else a new
+    name.  With None each source keeps its last part as its name.
+    """
 
     sources: list[str]
     target: str | None
@@ -26,14 +28,18 @@ MAX_SHOWN_WORDS = 8
 
 
 def line(command: str, *words: str) -> str:
-    """A command line as it is typed; of many words the first and the last."""
+    """Format a `dfs` command line for a hint, in backticks.  Of many arguments only the first few and the last are
+    shown.
+    """
     if len(words) > MAX_SHOWN_WORDS:
         words = (*words[: MAX_SHOWN_WORDS - 2], "...", words[-1])
     return f"`{shlex.join(['dfs', command, *words])}`"
 
 
 def split(command: str, words: Sequence[str], last_is_source: bool) -> Move:
-    """:param last_is_source: the last one is there, so it may be meant to be moved too.
+    """Split a command's plain names into the sources and the target.
+
+    :param last_is_source: the last one is there, so it may be meant to be moved too.
     :raises UsageError: there are more than two, and the last one is neither a source nor a folder.
     """
     *others, last = words
@@ -52,12 +58,14 @@ def split(command: str, words: Sequence[str], last_is_source: bool) -> Move:
 
 
 def either(message: str, first: str, second: str) -> UsageError:
-    """What was typed could mean two things."""
+    """Return the error for a command line that could mean two things, with both ways to type it clearly."""
     return UsageError(message, f"type {first} or {second}")
 
 
 def within(target: str | None, source: str) -> str:
-    """The new name of one thing: its own last part within a folder, or in its place where no target is given."""
+    """Return the new name of one source: ``target`` itself, or the source's last part within it if it is a folder.
+    Without a target it is just that last part.
+    """
     own = posixpath.basename(source.rstrip("/"))
     if target is None or target == "/":
         return own
@@ -65,8 +73,9 @@ def within(target: str | None, source: str) -> str:
 
 
 def check_plain(command: str, name: str, sources: Sequence[str], flag: str) -> None:
-    """A new name in the cluster that a folder could not hold is a mistake, unless a flag gives it.  Raises
-    UsageError."""
+    """Raise UsageError for a new name with an empty part, . or .., which is probably a mistake.  The hint shows how to
+    insist on it with ``flag``.
+    """
     parts = name.removesuffix("/").split("/")
     if name == "/" or not any(part in ("", ".", "..") for part in parts):
         return

@@ -38,7 +38,7 @@ FIELDS = ("name", "file id", "size", "digest", "replication", "created")
 
 
 def counting_tally(options: argparse.Namespace, label: str = "") -> Tally:
-    """For commands that move no bytes; with a label they show how far they are."""
+    """Return a Tally for a command that moves no bytes.  With a label it shows how many files are done."""
     return Tally(options.json, Bar(label, sys.stderr, bool(label) and not options.json), is_counting=True)
 
 
@@ -70,7 +70,7 @@ async def list_files(client: Client, options: argparse.Namespace) -> int:
 
 
 async def listing(client: Client, options: argparse.Namespace, tally: Tally) -> AsyncIterator[FileInfo | Folder]:
-    """What is to be shown; ``tally`` hears of names that mean nothing."""
+    """Yield the files and folders that `dfs ls` shows, and report names that match nothing to ``tally``."""
     if not options.names:
         async for info in client.list(options.prefix, options.limit):
             yield info
@@ -85,7 +85,9 @@ async def listing(client: Client, options: argparse.Namespace, tally: Tally) -> 
 
 
 async def _top_level(client: Client) -> AsyncIterator[FileInfo | Folder]:
-    """With the top folders that hold only versions.  They exist as buckets do, and cannot be removed yet."""
+    """List the top level, with the folders that hold only versions.  Those exist as buckets do, and cannot be removed
+    yet.
+    """
     versioned: deque[str] = deque()
     with suppress(DFSError):  # the listing below reports any trouble
         if not await is_folder(client, "/"):
@@ -114,7 +116,8 @@ async def _explain_empty(client: Client, options: argparse.Namespace, name: str,
             if await anext(named_entries(client.at_deletion(), name, False), None):
                 hint = f"{line('ls', '--deleted', name)} shows the deleted files that are kept"
             if not exists and under(name) == top_folder(under(name)) and (await client.folders.info(name)).exists:
-                exists, hint = True, f"{line('versions', under(name))} shows its versions"
+                exists = True
+                hint = f"{line('versions', under(name))} shows its versions"
     if not exists:
         what = "no deleted file is kept there" if options.deleted else "there is no such file or folder"
         tally.failed(name, FileNotFound(what, hint))
@@ -123,7 +126,9 @@ async def _explain_empty(client: Client, options: argparse.Namespace, name: str,
 
 
 async def named_entries(client: Client, name: str, recursive: bool) -> AsyncIterator[FileInfo | Folder]:
-    """A file, or one level of a folder, or all of it; the matches of a pattern."""
+    """Yield what one argument of `dfs ls` means: a file, the matches of a pattern, or a folder's entries, at all levels
+    if ``recursive``.
+    """
     if name and not name.endswith("/"):
         try:
             yield await client.stat(name)
@@ -161,7 +166,7 @@ async def show_entries(client: Client | None, batch: list[FileInfo | Folder], op
 
 
 def show_entry(found: FileInfo | Folder, options: argparse.Namespace, scheme: str | None = None) -> None:
-    """One line."""
+    """Print one file or folder of `dfs ls`, in the format that the flags ask for."""
     if isinstance(found, Folder):
         if options.json:
             print_json({"name": found.name, "folder": True})
@@ -185,7 +190,7 @@ def show_entry(found: FileInfo | Folder, options: argparse.Namespace, scheme: st
 
 
 async def delete(client: Client, options: argparse.Namespace) -> int:
-    """`dfs rm`."""
+    """`dfs rm`: delete files by name, pattern or id, or with --recursive whole folders."""
     if options.id and options.recursive:
         raise UsageError("--recursive needs a name and does not work with --id")
     targets = named(options)
@@ -223,7 +228,9 @@ async def delete(client: Client, options: argparse.Namespace) -> int:
 
 
 async def _whole_top_folders(client: Client, options: argparse.Namespace, targets: list[str]) -> list[str]:
-    """Those that are named themselves, and not by a pattern.  Their settings end with their files."""
+    """Return the buckets among the targets of a --recursive command, unless a pattern names them.  Their settings end
+    with their files.
+    """
     tops = [name for name in targets if options.recursive and under(name) == top_folder(under(name))]
     return [
         under(name)
@@ -233,14 +240,16 @@ async def _whole_top_folders(client: Client, options: argparse.Namespace, target
 
 
 async def _scope_of_delete(client: Client, options: argparse.Namespace, name: str) -> str:
-    """A name in the folder that holds all that is deleted for this one."""
+    """Return the narrowest file name or folder that covers all that one argument of `dfs rm` deletes, for the undo
+    line.
+    """
     if pattern := await pattern_of(client, name, options):
         return pattern.folder
     return under(name) if options.recursive and not await is_file(client, name) else name
 
 
 async def delete_one(client: Client, options: argparse.Namespace, name: str | None, file_id: int | None = None) -> int:
-    """By its name, or its id."""
+    """Delete one file by its name or its file id, and print which it was."""
     if name is None and file_id is None:
         (file_id,) = options.id
     try:
@@ -257,7 +266,7 @@ async def delete_one(client: Client, options: argparse.Namespace, name: str | No
 
 
 def renaming(options: argparse.Namespace) -> Move:
-    """What is to be renamed, and its new name or folder.  Raises UsageError."""
+    """Work out the sources of `dfs mv` or `dfs cp`, and their new name or folder.  Raises UsageError."""
     words = named(options)
     if options.to is not None:
         return Move(words, options.to)
@@ -270,7 +279,7 @@ def renaming(options: argparse.Namespace) -> Move:
 
 
 async def rename(client: Client, options: argparse.Namespace) -> int:
-    """`dfs mv` and `dfs cp`."""
+    """`dfs mv` and `dfs cp`: rename or copy files and folders within the cluster."""
     keep = options.command == "copy"
     move = renaming(options)
     target = str(move.target)
@@ -314,8 +323,9 @@ async def rename(client: Client, options: argparse.Namespace) -> int:
 
 
 async def rename_in_cluster(client: Client, folder: str, target: str, replace: bool, tally: Tally) -> bool:
-    """Let the cluster rename a folder; whether all of it is done.  If not, the files are tried one by one, which says
-    what is wrong with each."""
+    """Have the cluster rename a whole folder, and return whether all files were moved.  If not, the caller tries them
+    one by one, which shows what is wrong with each.
+    """
     if folder.startswith(target) or target.startswith(folder):
         return False
     try:
@@ -327,7 +337,7 @@ async def rename_in_cluster(client: Client, folder: str, target: str, replace: b
 
 
 async def check_not_within(client: Client, options: argparse.Namespace, sources: list[str], target: str) -> None:
-    """A folder that goes into itself would never end.  Raises UsageError."""
+    """Raise UsageError if the target lies within a source, because such a move or copy would never end."""
     for source in sources:
         pattern = await pattern_of(client, source, options)
         parts = (pattern.escaped if pattern else glob.escape(source)).rstrip("/").split("/")
@@ -337,7 +347,7 @@ async def check_not_within(client: Client, options: argparse.Namespace, sources:
 
 
 async def rename_one(client: Client, options: argparse.Namespace, name: str, target: str) -> int:
-    """One file, in one step."""
+    """Rename or copy one file in one step, and print its new name."""
     if options.to is None and not target.endswith("/") and not await is_file(client, target):
         if await is_folder(client, target):
             raise either(
@@ -360,7 +370,7 @@ async def rename_one(client: Client, options: argparse.Namespace, name: str, tar
 
 
 async def stat(client: Client, options: argparse.Namespace) -> int:
-    """`dfs stat`."""
+    """`dfs stat`: show the size, digest, properties and chunks of files."""
     targets = named(options)
     client = await as_of(client, options, targets)
     name = await sole(client, options, targets)
@@ -377,7 +387,7 @@ async def stat(client: Client, options: argparse.Namespace) -> int:
 
 
 async def show_file(client: Client, info: FileInfo, options: argparse.Namespace) -> None:
-    """All that is known of it."""
+    """Print all that is known of one file, with the replicas of each chunk."""
     chunks = [
         {
             "index": chunk.index,
@@ -444,7 +454,7 @@ def _stored(chunk: dict[str, Any]) -> str:
 
 
 def properties_of(info: FileInfo) -> dict[str, str]:
-    """What is known beside the bytes."""
+    """Return a file's modification time, mode, content type and user-defined properties, as texts by name."""
     found = info.properties
     if found is None:
         return {}
@@ -457,7 +467,7 @@ def properties_of(info: FileInfo) -> dict[str, str]:
 
 
 def where(replicas: Any) -> str:
-    """The nodes, with their state where that is not the usual one."""
+    """Format the nodes that hold these replicas, each with its state unless it is alive."""
     names = [r["node"] if r["state"] == "alive" else f"{r['node']}({r['state']})" for r in replicas]
     return " ".join(names) or "none"
 

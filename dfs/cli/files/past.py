@@ -1,4 +1,4 @@
-"""What commands on files need of the past: the flag --at, and the line that undoes a change."""
+"""Access to history for the commands on files: the flag --at, and the printed command that undoes a change."""
 
 from __future__ import annotations
 
@@ -27,19 +27,21 @@ TIMES = "such as 10m, yesterday, 2026-03-01T12:00, or the label of a snapshot"
 
 
 def partial_flag(parser: Parser) -> None:
-    """--partial."""
+    """Declare the flag --partial."""
     parser.add_argument("--partial", action="store_true", help="accept a time of which some files are no longer kept")
 
 
 def at_flags(parser: Parser) -> None:
-    """--at and --partial."""
+    """Declare the flags --at and --partial."""
     parser.add_argument("--at", metavar="TIME", help=f"use the files as they were at this time, {TIMES}")
     partial_flag(parser)
 
 
 async def scope_of(client: Client, word: str, when: str) -> str:
-    """What a typed name stands for at a time: a folder with its ``/``, "" for all, or a file, which may have been
-    deleted.  A word that names nothing, and looks like a pattern, stands for the folder that holds its matches."""
+    """Work out what an argument means at the time ``when``: a folder with its ``/``, "" for everything, or a file,
+    which may have been deleted.  A word that names nothing, and looks like a pattern, stands for the folder that holds
+    its matches.
+    """
     if not word.strip("/"):
         return ""
     is_named = not word.endswith("/") and await _is_or_was_file(client, word)
@@ -72,7 +74,9 @@ def shared_folder(names: Sequence[str]) -> str:
 
 
 async def find_moment(client: Client, options: argparse.Namespace, name: str, when: str) -> Moment:
-    """It warns if --partial made it accept a moment that is not complete."""
+    """Resolve the time ``when`` to a moment in the history of this name.  It warns if --partial made it accept a moment
+    that is not complete.
+    """
     moment = await client.history.moment(name, when, partial=options.partial)
     if not moment.is_exact:
         since = show_time(moment.exact_from_ms + 999)
@@ -81,7 +85,9 @@ async def find_moment(client: Client, options: argparse.Namespace, name: str, wh
 
 
 async def as_of(client: Client, options: argparse.Namespace, names: Sequence[str], is_quiet: bool = False) -> Client:
-    """The client that reads these names as --at asks.  It prints how it understood the time, on stderr."""
+    """Return a client that reads these names as they were at the time of --at, or the same client without that flag.
+    It prints how it understood the time, on stderr.
+    """
     if options.at is None:
         if options.partial:
             raise UsageError("--partial works only with --at", "add --at TIME, or leave --partial out")
@@ -97,7 +103,9 @@ async def as_of(client: Client, options: argparse.Namespace, names: Sequence[str
 
 
 def undo_line(options: argparse.Namespace, name: str, moment: Moment, *more: str) -> str:
-    """The command that goes back to this moment.  The time has milliseconds, so nothing just before it is lost."""
+    """Return the `dfs undo` command that goes back to this moment.  The time has milliseconds, so nothing just before
+    it is lost.
+    """
     time = datetime.fromtimestamp(moment.wall_ms // 1000, UTC).replace(microsecond=moment.wall_ms % 1000 * 1000)
     words = ["--to", time.astimezone().isoformat(timespec="milliseconds"), *more]
     words += [f"--{flag}={getattr(options, flag)}" for flag in ("meta", "dir", "config") if getattr(options, flag)]
@@ -105,7 +113,7 @@ def undo_line(options: argparse.Namespace, name: str, moment: Moment, *more: str
 
 
 async def undo_warning(client: Client) -> str:
-    """Why the trash may not keep what was deleted for its time, or ""."""
+    """Return a warning if the trash may erase deleted files early, or else ""."""
     with suppress(DFSError):  # the answer only adds a warning
         return trash_warning((await client.monitor.overview()).trash)
     return ""
@@ -113,7 +121,7 @@ async def undo_warning(client: Client) -> str:
 
 @asynccontextmanager
 async def undoable(client: Client, options: argparse.Namespace, name: str, tally: Tally) -> AsyncIterator[None]:
-    """Around a change of a file or folder: ``tally`` gets the line that undoes it, if the cluster can do that."""
+    """Wrap a change of a file or folder, and give ``tally`` the command that undoes it, if the cluster can do that."""
     moment = None
     with suppress(DFSError):  # a user may delete without the right to read it
         moment = await client.history.moment(name)

@@ -36,12 +36,12 @@ from dfs.runtime.interfaces import IThreads
 from dfs.runtime.units import format_size
 
 USUAL = Scheme.copies(DEFAULT_COPIES)
-POLL_INTERVAL = 0.5  # seconds between two looks while it waits
+POLL_INTERVAL = 0.5  # seconds between two polls while it waits
 STUCK_TIMEOUT = 60.0  # seconds with an obstacle and without progress after which it stops waiting
 
 
 async def redundancy(client: Client, options: argparse.Namespace, reactor: IReactorTime, threads: IThreads) -> int:
-    """Without a scheme it only shows what is set."""
+    """`dfs redundancy`: set a bucket's scheme, or without a scheme show what is set."""
     if options.fast_shards:
         return await _use_fast_shards(client, options, threads)
     folder = None if options.folder is None else folder_named(options.folder)
@@ -83,7 +83,7 @@ async def _use_fast_shards(client: Client, options: argparse.Namespace, threads:
 
 
 async def _confirm(consequence: str, action: str, options: argparse.Namespace, threads: IThreads) -> None:
-    """Raises UsageError unless the user agrees."""
+    """Ask the user whether to go ahead.  Raises UsageError unless the user agrees."""
     if options.json or not sys.stdin.isatty():
         raise UsageError(f"{consequence}; nothing was changed", f"add --yes to {action}")
     if (await threads.run(input, f"{consequence}. {action.capitalize()}? [y/N] ")).strip().lower() not in ("y", "yes"):
@@ -212,8 +212,9 @@ def _left(coding: Coding) -> tuple[int, int]:
 
 
 async def _wait(client: Client, reactor: IReactorTime) -> Coding:
-    """Until every file is stored as it is set, or until an obstacle has kept everything still for STUCK_TIMEOUT
-    seconds."""
+    """Wait until every file is stored in its folder's scheme, or until an obstacle has stopped all progress for
+    STUCK_TIMEOUT seconds.
+    """
     left = (-1, -1)
     since = 0.0
     while True:

@@ -1,4 +1,4 @@
-"""`dfs set`: what is kept beside a file's bytes."""
+"""`dfs set`: change a file's content type and its user-defined properties."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ MAX_TRIES = 10  # where others change the same file
 
 
 async def set_properties(client: Client, options: argparse.Namespace) -> int:
-    """Keys that are given without a value go; the others stay as they are."""
+    """`dfs set`: set the given properties of a file.  A key without a value is removed, and keys that are not given
+    stay.
+    """
     name, *words = options.names
     for word in words:
         if not word.partition("=")[0] or "=" not in word:

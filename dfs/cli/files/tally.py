@@ -1,6 +1,6 @@
-"""What became of many files: each failure at once, the sums at the end.
+"""Counts the results of a command on many files.  Each failure is printed at once, and the totals at the end.
 
-What cannot be moved is named on stderr, each with its sentence, and the rest is carried on.
+A file that fails is named on stderr with its error, and the command goes on with the others.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ AT_ONCE = 16
 """Files in flight where neither flag nor setting says more."""
 
 MIN_FILES_FOR_RATE = 100
-"""Files from which on it is told how many a second were moved."""
+"""From this many files on, the totals show the files a second."""
 
 EMPTY = "empty_folders"
 DELETED = "deleted"
@@ -30,13 +30,15 @@ GO_ON = "run the same command again with --skip-same to continue"
 
 
 def warn_of_short_undo(warning: str, as_json: bool) -> None:
-    """Follows a line that undoes a change.  ``warning`` is "" unless the trash ends early."""
+    """Print the warning that an undo may soon be impossible, after the line that shows it.  ``warning`` is "" unless
+    the trash ends early.
+    """
     if warning:
         print_error(0, warning, "undo it at once if it was a mistake", as_json)
 
 
 class Tally:
-    """What became of the files so far; each failure is told at once.
+    """Counts the files that a command has done, skipped or failed, and prints each failure at once.
 
     :param exists: what to do where a name is taken, if that is not what the cluster says.
     :param is_counting: the bar shows how many files are done, for work that moves no bytes.
@@ -57,7 +59,7 @@ class Tally:
         self._began = time.monotonic()
 
     def ended(self, end: Ended) -> None:
-        """See dfs.client.many.OnFileDone."""
+        """Count one file that is done, was skipped or has failed.  See dfs.client.many.OnFileDone."""
         if end.error is not None:
             self.failed(end.name, end.error)
             return
@@ -68,14 +70,14 @@ class Tally:
             self._bar.show(lambda: count(self.counts["files"], "file"))
 
     def reached(self, files: int, size: int) -> None:
-        """So many files are done in all, where the cluster does the work."""
+        """Set the totals so far, for work that the cluster does and counts itself."""
         self.counts["files"] = files
         self.bytes = size
         self._moved = size
         self._bar.show(lambda: count(files, "file"))
 
     def failed(self, name: str, error: DFSError) -> None:
-        """Something that was asked for is not done."""
+        """Count and print the failure of one name."""
         self.counts["failed"] += 1
         self._codes.add(1 if isinstance(error, BadName) else error.exit_code)  # nobody typed that name
         self._bar.end()
@@ -85,7 +87,8 @@ class Tally:
         print_error(error.exit_code, f"{name}: {error.message}", "" if is_known else hint, self._as_json)
 
     def skipped(self, path: Skipped) -> None:
-        """A path that is no file to be moved, or a folder whose files are not known."""
+        """Count and print a path that was left out: it is no file that can be moved, or a folder that cannot be
+        listed."""
         self.counts["failed" if path.failed else "passed_over"] += 1
         code = LocalFileError.exit_code if path.failed else 0
         if code:
@@ -94,7 +97,7 @@ class Tally:
         print_error(code, f"{path.path} {path.why}", path.hint if path.failed else "", self._as_json)
 
     def finish(self, what: str, **more: object) -> int:
-        """Print the sums; the exit code.  ``more`` are further fields of the JSON document."""
+        """Print the totals, and return the exit code.  ``more`` are further fields of the JSON document."""
         seconds = time.monotonic() - self._began
         sums = {key: self.counts[key] for key in ("files", "skipped", "failed", "passed_over")}
         sums |= {key: self.counts[key] for key in (EMPTY, DELETED) if key in self.counts}
@@ -121,20 +124,22 @@ class Tally:
         return self.code()
 
     def code(self) -> int:
-        """The exit code: that of the failures where they all have one, else 1."""
+        """Return the exit code: 0 without failures, their code if they all have the same, and else 1."""
         if not self._codes:
             return 0
         return next(iter(self._codes)) if len(self._codes) == 1 else 1
 
 
 def at_once(options: argparse.Namespace, settings: Settings) -> int:
-    """Files in flight."""
+    """Return how many files are transferred at the same time."""
     parallel = settings[PARALLEL] or AT_ONCE
     return parallel if options.parallel is not None else max(parallel, AT_ONCE)
 
 
 async def or_how_to_go_on(work: Awaitable[None]) -> None:
-    """A tree on its way; if the cluster is full or does not answer, the hint tells how to go on.  Raises DFSError."""
+    """Await a transfer of many files.  If the cluster is full or does not answer, add to the error's hint how to
+    continue.  Raises DFSError.
+    """
     try:
         await work
     except (Unavailable, ClusterFull) as error:

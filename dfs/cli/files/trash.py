@@ -40,7 +40,7 @@ async def trash(client: Client, options: argparse.Namespace) -> int:
 
 
 async def show(client: Client, as_json: bool) -> int:
-    """One line a file, those whose time ends first foremost."""
+    """`dfs trash list`: print a line for each file in the trash, beginning with those that are erased first."""
     now = await client.cluster_time_ms()
     overview = await client.monitor.overview()
     shown = 0
@@ -65,7 +65,7 @@ async def show(client: Client, as_json: bool) -> int:
 
 
 async def empty(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
-    """`dfs trash empty`."""
+    """`dfs trash empty`: erase the files in the trash for good, after asking."""
     folder = under((options.folder or "").lstrip("/"))
     what = f"the deleted files of {printable(folder)}" if folder else "all deleted files"
     await confirm(options, runtime, f"this erases for good {what}{' and the unfinished uploads' * options.uploads}")
@@ -102,7 +102,9 @@ def _check_empty(options: argparse.Namespace) -> None:
 
 
 async def id_of(client: Client, word: str) -> int:
-    """The id of the file in the trash that had this name last, or else the id that is given.  Raises FileNotFound."""
+    """Return the id of the file in the trash that last had the name ``word``, or else ``word`` itself as an id.  Raises
+    FileNotFound.
+    """
     found = 0
     async for each in client.trash(word, TrashOrder.BY_NAME):
         if each.info.name != word:

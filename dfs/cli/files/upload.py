@@ -37,7 +37,9 @@ EMPTY_PIPE = "nothing came through the pipe, so the file is empty: the command b
 
 
 def open_source(path: str) -> str | BinaryIO:
-    """The path of a regular file, which can be read again; a stream where that is not so.  Blocks."""
+    """Return the path itself for a regular file, which can be read again, or an open stream for stdin, a pipe or a
+    device.  Blocks.
+    """
     if path == "-":
         return ending_once(sys.stdin.buffer)
     try:
@@ -50,12 +52,16 @@ def open_source(path: str) -> str | BinaryIO:
 
 
 def ending_once(stream: BinaryIO) -> BinaryIO:
-    """A terminal tells its end once and goes on: a buffer would keep that to itself, and read on after it."""
+    """Return an unbuffered stream for a terminal, and any other stream as it is.  A terminal signals its end only once,
+    and a buffer would swallow that and read on.
+    """
     return open(os.dup(stream.fileno()), "rb", buffering=0) if stream.isatty() else stream
 
 
 def parse_paths(options: argparse.Namespace) -> Move:
-    """What is to be stored, and where to.  Blocks.  Raises UsageError."""
+    """Work out from the arguments of `dfs put` which local files are stored, and under which name or folder.  Blocks.
+    Raises UsageError.
+    """
     sources = options.file or []
     words = [*sources, *options.names]
     if options.name is not None:
@@ -86,7 +92,7 @@ def parse_paths(options: argparse.Namespace) -> Move:
 
 
 async def upload(client: Client, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads) -> int:
-    """`dfs put`."""
+    """`dfs put`: store one file, a pipe, several files or whole folders."""
     keep_freed_memory()
     move = await threads.run(parse_paths, options)
     if options.recursive or len(move.sources) > 1:
@@ -146,7 +152,9 @@ async def upload(client: Client, options: argparse.Namespace, settings: Settings
 
 
 async def check_no_folder(client: Client, path: str, name: str) -> None:
-    """A plain name that is a folder of the cluster may have been meant as one.  Raises UsageError."""
+    """Raise UsageError if the new name is a folder of the cluster, because the user may have meant to put the file into
+    it.
+    """
     if await is_folder(client, name):
         raise names.either(
             f"{name!r} is a folder in the cluster",
@@ -158,7 +166,7 @@ async def check_no_folder(client: Client, path: str, name: str) -> None:
 async def upload_many(
     client: Client, move: Move, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads
 ) -> int:
-    """Several files, or with --recursive everything below folders; each is told of that cannot be stored."""
+    """Upload several files, or with --recursive whole folders.  A file that fails is reported, and the others go on."""
     several = len(move.sources) > 1
     if several and move.target is not None and not move.target.endswith("/"):
         hint = f"put them into a folder: --name={move.target}/"
@@ -170,7 +178,9 @@ async def upload_many(
     empty: list[int] = []
 
     def name_of(path: str) -> str:
-        """Of a file or folder; one folder that comes with --name has just that, whatever its end."""
+        """Return the name in the cluster of a local file or folder.  A single source with --name gets exactly that
+        name, even if it ends in ``/``.
+        """
         if options.name is not None and not several:
             return str(move.target)
         return within(move.target, os.path.abspath(path))
@@ -214,7 +224,7 @@ async def upload_many(
 
 
 def unfit(path: str) -> LocalFileError | None:
-    """Why something is not stored beside others.  Blocks."""
+    """Return why a local path cannot be uploaded as one of several files, or None if it is a regular file.  Blocks."""
     try:
         mode = modes.S_IFIFO if path == "-" else os.stat(path).st_mode
     except OSError as error:
@@ -229,7 +239,7 @@ def unfit(path: str) -> LocalFileError | None:
 async def below(
     client: Client, folder: str, prefix: str, tally: Tally, empty: list[int], threads: IThreads
 ) -> AsyncIterator[Pair]:
-    """The files of a folder, with names that begin with ``prefix``."""
+    """Walk a local folder, and yield each file's path with its name in the cluster, which begins with ``prefix``."""
     skipped: list[Skipped] = []
     mounts = await threads.run(mounts_of, (await client.status()).cluster_id)
     walk = await threads.run(Walk, folder, skipped.append, mounts)

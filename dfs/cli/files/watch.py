@@ -34,14 +34,16 @@ from dfs.runtime.interfaces import Runtime
 
 
 class PositionFile:
-    """Where a watch stopped, and of which feed.  Its methods block, and raise CommandFailed."""
+    """The file in which `dfs watch` saves its position in a feed, and which feed that is.  Its methods block, and raise
+    CommandFailed.
+    """
 
     def __init__(self, path: str, cluster: str, folder: str) -> None:
         self._path = os.path.abspath(path)
         self._feed = {"cluster": cluster, "folder": folder}
 
     def read(self) -> int | None:
-        """None if there is no file yet."""
+        """Return the saved position, or None if there is no file yet."""
         hint = "choose another --position-file"
         try:
             with open(self._path, "rb") as file:
@@ -57,7 +59,7 @@ class PositionFile:
             raise CommandFailed(f"{self._path} was not written by `dfs watch`", hint, 2) from None
 
     def write(self, position: int) -> None:
-        """Replace the file in one step."""
+        """Save a position, by replacing the file in one step."""
         try:
             replace_file(RealDisk(), self._path, json.dumps({**self._feed, "position": position}).encode())
         except DiskError as error:
@@ -65,7 +67,9 @@ class PositionFile:
 
 
 async def watch(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
-    """`dfs watch`.  It outlasts an outage of the cluster or of the webhook, unless ``--once`` is given."""
+    """`dfs watch`: follow a folder's feed of changes, and print or post each.  It outlasts an outage of the cluster or
+    of the webhook, unless ``--once`` is given.
+    """
     folder = under(options.folder)
     after = options.after
     saved = None
@@ -105,7 +109,9 @@ async def _show(event: FileEvent, options: argparse.Namespace, runtime: Runtime)
 
 
 async def _deliver(event: FileEvent, webhook: Webhook, options: argparse.Namespace, runtime: Runtime) -> None:
-    """The address may hold a secret, so it is never printed."""
+    """Post one event to the webhook, and retry with backoff until it is accepted.  The address may hold a secret, so it
+    is never printed.
+    """
     if not event.name.partition("/")[2]:  # the marker of the bucket is not an object
         return
     if event.kind is ChangeKind.ERASED:  # the name has what it had, and a receiver would take the file for deleted

@@ -55,7 +55,9 @@ def _report_lock(options: argparse.Namespace, name: str, lock: Lock | None) -> i
 
 
 async def enable(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
-    """`dfs lock enable`.  What no flag names stays as it is."""
+    """`dfs lock enable`: allow object lock in a bucket, and set its default.  Settings that no flag names stay as they
+    are.
+    """
     folder = options.folder
     former = (await known_folder(client, folder)).settings.locking
     if options.off and former is None:
@@ -81,7 +83,7 @@ async def enable(client: Client, options: argparse.Namespace, runtime: Runtime) 
 
 
 async def change(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
-    """`dfs lock set`."""
+    """`dfs lock set`: change the retention or the legal hold of a version or a snapshot."""
     retention = Retention(LockMode.NONE, 0) if options.remove else await shared.retention_of(options, runtime)
     changes: dict[str, Any] = {"retention": retention, "legal_hold": options.hold, "bypass": options.bypass}
     if options.snapshot:
@@ -92,7 +94,7 @@ async def change(client: Client, options: argparse.Namespace, runtime: Runtime) 
 
 
 async def show(client: Client, options: argparse.Namespace) -> int:
-    """`dfs lock show`."""
+    """`dfs lock show`: print the lock of a file, or the default of a bucket."""
     folder = under(options.name)
     if folder == top_folder(folder) and options.version_id is None:
         return _report_folder(options, folder, (await known_folder(client, folder)).settings.locking)

@@ -1,4 +1,4 @@
-"""What the commands on the past have in common: buckets, and locks as text and as flags."""
+"""Helpers that the history commands share: arguments that name buckets, and locks as text and as flags."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ MODES = ("governance", "compliance")
 
 
 def top(text: str) -> str:
-    """A bucket, for argparse."""
+    """Parse the name of a bucket into its folder, which ends in ``/``, for argparse."""
     folder = under(flags.prefix(text))
     if not folder.strip("/") or folder != top_folder(folder):
         example = top_folder(folder.lstrip("/")) or "photos/"
@@ -35,7 +35,7 @@ def top(text: str) -> str:
 
 
 def label(text: str) -> str:
-    """The label of a snapshot, for argparse."""
+    """Check the label of a snapshot, for argparse."""
     if not 0 < len(flags.prefix(text).encode()) < 256:
         raise argparse.ArgumentTypeError("the label of a snapshot has 1 to 255 bytes")
     return text
@@ -50,12 +50,14 @@ def bypass_flag(parser: Parser) -> None:
 
 
 def version_id(text: str) -> int:
-    """For argparse."""
+    """Parse an S3 version id for argparse. "null" is 0."""
     return 0 if text == "null" else flags.file_id(text)
 
 
 async def known_folder(client: Client, folder: str) -> FolderInfo:
-    """A mistyped name must not look protected.  Raises FileNotFound."""
+    """Return a bucket's settings and usage.  Raises FileNotFound if there is no such bucket, so that a mistyped name
+    does not look protected.
+    """
     info = await client.folders.info(folder)
     is_set = info.settings.versioning or info.settings.history != HistorySettings()
     if not (info.exists or is_set or info.past != PastUsage()):
@@ -64,7 +66,7 @@ async def known_folder(client: Client, folder: str) -> FolderInfo:
 
 
 def report(options: argparse.Namespace, text: str, **fields: Any) -> int:
-    """Print one or the other; the exit code."""
+    """Print ``fields`` with --json, and ``text`` otherwise.  Returns the exit code 0."""
     if options.json:
         print_json(fields)
     else:
@@ -80,7 +82,9 @@ def retention_flags(parser: Parser) -> None:
 
 
 async def retention_of(options: argparse.Namespace, runtime: Runtime) -> Retention | None:
-    """What :func:`retention_flags` ask for.  Compliance mode must be confirmed.  Raises UsageError, BadTime."""
+    """Return the retention that --mode with --for or --until asks for, or None.  Compliance mode must be confirmed.
+    Raises UsageError, BadTime.
+    """
     if (options.mode is None) != (options.length is None and options.until is None):
         raise UsageError("a lock needs --mode, and --for or --until", "as in --mode governance --for 30d")
     if options.mode is None:
@@ -103,7 +107,7 @@ async def retention_of(options: argparse.Namespace, runtime: Runtime) -> Retenti
 
 
 def lock_text(lock: Lock | None) -> str:
-    """It is empty if there is no lock."""
+    """Format a lock's retention and legal hold; "" if there is no lock."""
     lock = lock or Lock()
     retention = [f"{lock.mode.name.lower()} until {show_time(lock.until_ms)}"] if lock.mode else []
     return ", ".join(retention + ["legal hold"] * lock.legal_hold)

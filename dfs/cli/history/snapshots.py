@@ -1,4 +1,4 @@
-"""`dfs snapshot`."""
+"""`dfs snapshot`: create, list, delete and schedule the snapshots of a bucket."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""`dfs undo` and `dfs diff`."""
+"""`dfs undo`, which makes a folder or a file as it was at an earlier time, and `dfs diff`, which lists what has changed
+since.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +50,9 @@ async def _scope(client: Client, word: str, when: str) -> str:
 
 
 async def _differences(client: Client, scope: str, before: Moment, after: Moment | None) -> AsyncIterator[Difference]:
-    """Raises FileNotFound if neither moment has anything of this name."""
+    """Yield the changes of a file or folder between two moments; ``after`` is None for now.  Raises FileNotFound if
+    neither moment has anything of this name.
+    """
     is_folder = not scope or scope.endswith("/")
     none = True
     async for each in client.history.diff(scope, before, after, partial=True):
@@ -68,7 +72,7 @@ def _file(info: FileInfo | None) -> dict[str, int] | None:
 
 
 async def diff(client: Client, options: argparse.Namespace) -> int:
-    """`dfs diff`."""
+    """`dfs diff`: list the files that differ between two times."""
     scope = await _scope(client, options.name, options.start)
     total = 0
     before = await find_moment(client, options, scope, options.start)
@@ -101,7 +105,9 @@ def _summary(kinds: Counter[DifferenceKind], folders: Collection[str]) -> str:
 
 
 async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, bar: Bar) -> int:
-    """`dfs undo`.  It changes only what it has shown: a name that changes while it asks is reported and left alone."""
+    """`dfs undo`: show what differs from an earlier time, ask, and restore that state.  It changes only what it has
+    shown: a name that changes while it asks is reported and left alone.
+    """
     if options.delete and options.partial:
         raise UsageError("with --partial, new files cannot be told from replaced ones", "leave --delete out")
     with closing(Differences()) as steps:

@@ -74,7 +74,7 @@ async def _show_folder(client: Client, options: argparse.Namespace) -> bool:
 
 
 async def versions(client: Client, options: argparse.Namespace) -> int:
-    """`dfs versions`."""
+    """`dfs versions`: list the older versions of a name, or restore or erase one."""
     name = options.name
     if options.erase is not None:
         shown = str(options.erase or "null")
@@ -98,7 +98,7 @@ async def versions(client: Client, options: argparse.Namespace) -> int:
 
 
 async def versioning(client: Client, options: argparse.Namespace) -> int:
-    """`dfs versioning`."""
+    """`dfs versioning`: show, enable or suspend the S3 versioning of a bucket."""
     folder = options.folder
     state = (await shared.known_folder(client, folder)).settings.versioning
     if options.enable or options.suspend or (options.off and state is Versioning.ENABLED):

@@ -27,7 +27,9 @@ from dfs.runtime.units import format_duration, format_size
 
 
 async def show(client: Client, options: argparse.Namespace) -> int:
-    """`dfs history show`."""
+    """`dfs history show`: print how far back a bucket can be restored, its history settings, and the space that history
+    takes.
+    """
     folder = options.folder
     info = await known_folder(client, folder)
     snapshots = await client.history.snapshots(folder)
@@ -67,7 +69,9 @@ async def show(client: Client, options: argparse.Namespace) -> int:
 
 
 async def change(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
-    """`dfs history set`."""
+    """`dfs history set`: change how long a bucket keeps every change, and whether it has a feed.  Asks before it
+    shortens that time.
+    """
     window = (await known_folder(client, options.folder)).settings.history.window_ms / 1000
     if options.keep is not None and options.keep < window:
         await confirm(options, runtime, f"history is kept for {format_duration(window)}; less erases older files")
@@ -76,7 +80,7 @@ async def change(client: Client, options: argparse.Namespace, runtime: Runtime) 
 
 
 async def drop(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
-    """`dfs history drop`."""
+    """`dfs history drop`: erase a bucket's history before a given time, after asking."""
     folder = options.folder
     name = printable(options.folder)
     await known_folder(client, folder)

@@ -3,6 +3,8 @@
 - :mod:`~dfs.cli.serve.command`: the flags, and what happens before the first server starts;
 - :mod:`~dfs.cli.serve.launcher`: the first process; forks the supervisor and the hosts, and shares the servers out;
 - :mod:`~dfs.cli.serve.host`: a process that runs several servers;
+- :mod:`~dfs.cli.serve.mirror`: a mirror as one of those servers;
+- :mod:`~dfs.cli.serve.memory_limit`: how the machine's memory is shared out;
 - :mod:`~dfs.cli.serve.ports`: frees the ports of a gateway that was killed and cannot end;
 - :mod:`~dfs.cli.serve.key_file`: the keys and other files that the servers inherit;
 - :mod:`~dfs.cli.serve.announcer`, :mod:`~dfs.cli.serve.welcome`: when a start is printed, and what it says;

@@ -1,4 +1,4 @@
-"""Logs in whoever runs `dfs serve`, and prints the start once the machine is ready."""
+"""Logs in the user who runs `dfs serve`, and prints the welcome text once the machine is ready."""
 
 from __future__ import annotations
 
@@ -47,7 +47,9 @@ def log_in(login: Login) -> bool:
 
 
 class Announcer:
-    """:param ready_file: is written once the ``first`` key and buckets are there. The gateway's /health waits for it.
+    """Saves admin's login, applies the first key and buckets, and prints the welcome text of `dfs serve`.
+
+    :param ready_file: is written once the ``first`` key and buckets are there. The gateway's /health waits for it.
     :param replication: the copies that the gateway asks for, whatever the cluster's default is.
     """
 
@@ -70,13 +72,16 @@ class Announcer:
         self._is_json = is_json
         self._replication = replication
         self._ready_file = ready_file
-        self._is_default = self._is_provided = False
+        self._is_default = False
+        self._is_provided = False
         self._has_noted_disks = False
         self._saved: object = None
         self._ready_at = float("inf")
 
     async def announce(self, reconciler: Reconciler, view: View) -> bool:
-        """See :class:`dfs.serve.service.IAnnouncer`."""
+        """Print the welcome text once the gateway reports and the first key is set.  Returns False to be called again
+        after the next round.
+        """
         if not self._is_provided:
             self._is_provided = await self._first.provide(self._machine.login, self._runtime, self._log)
         if not self._has_noted_disks:
@@ -93,7 +98,9 @@ class Announcer:
         return True
 
     async def _note_transient_disks(self) -> bool:
-        """Tell the cluster which of these disks go with the container.  Returns False if it should be tried again."""
+        """Tell the cluster which of this machine's disks are deleted with the container.  Returns False if it should be
+        tried again.
+        """
         login = self._machine.login
         transient = labels.transient(self._machine)
         paths = {}
@@ -111,7 +118,9 @@ class Announcer:
         return True
 
     def _gateway_reports(self, reconciler: Reconciler) -> bool:
-        """Raises CommandFailed if the gateway refuses its flags."""
+        """Whether this machine's gateway has reported to the cluster.  Raises CommandFailed if the gateway refuses its
+        flags.
+        """
         if message := self._servers.exit_message(GATEWAY):
             raise CommandFailed(f"the gateway cannot start: {message}")
         status = reconciler.status
@@ -120,7 +129,9 @@ class Announcer:
         return status is not None and own in status.gateways
 
     async def save_login(self) -> None:
-        """Whoever runs `dfs serve` is logged in, at the members' present addresses."""
+        """Save admin's login with the members' present addresses, and the disks' mount points, whenever they have
+        changed.
+        """
         machine = self._machine
         login = machine.login
         paths = {known.path: known.mount for known in machine.config.disks.values()}
@@ -133,7 +144,9 @@ class Announcer:
             await self._runtime.threads.run(mounts.remember, roots, mounts.ROOTS)
 
     async def _counted_health(self, reconciler: Reconciler) -> Health | None:
-        """None while a start still waits for the leader to count, so that it can tell what the files survive."""
+        """Return the cluster's health for the welcome text, or None while it is worth waiting for the leader to count
+        what the files survive.
+        """
         now = self._runtime.reactor.seconds()
         self._ready_at = min(self._ready_at, now)
         try:

@@ -86,7 +86,9 @@ def _listen_address(text: str, min_port: int = 1) -> str:
 
 
 def _s3_address(text: str) -> str:
-    """Port 0 stands for any free one, which only --read-only takes."""
+    """Check the ``[IP:]PORT`` of --gateway, for argparse.  Port 0 stands for any free one, which only --read-only
+    takes.
+    """
     return _listen_address(text, min_port=0)
 
 
@@ -153,7 +155,8 @@ def _folder(text: str) -> str:
 
 
 def _mirror(text: str) -> tuple[str, list[str]]:
-    """The name, and the words for `dfs mirror run` with absolute paths."""
+    """Parse the value of --mirror into the mirror's name and the arguments for `dfs mirror run`, with absolute
+    paths."""
     from dfs.cli.mirror import parse_run  # here, because few machines run a mirror
 
     try:
@@ -368,7 +371,8 @@ def _log(is_json: bool, message: str) -> None:
 def gateway_addresses_of(
     options: argparse.Namespace, interface: str, log: Callable[[str], None], own: Collection[int] = ()
 ) -> GatewayAddresses:
-    """Raises CommandFailed if a port that is needed is in use.
+    """Choose the gateway's addresses and flags from the options.  Raises CommandFailed if a port that is needed is in
+    use.
 
     :param own: ports that will be free by then.
     """
@@ -413,13 +417,15 @@ def gateway_addresses_of(
 
 
 def _other_members(machine: Machine) -> list[str]:
-    """The addresses of those on other machines."""
+    """Return the addresses of the metadata members on other machines, and the hints of --meta."""
     others = [address for name, address in machine.config.members.items() if not machine.is_local(name)]
     return [*others, *machine.options.hints]
 
 
 def _check_other_machines(machine: Machine) -> None:
-    """Refuse to start beside members that are too old, or else mark the disks.  Blocks.  Raises CommandFailed."""
+    """Refuse to start if members on other machines run too old a release, or else mark the disks as upgraded.  Blocks.
+    Raises CommandFailed.
+    """
     folders = [disk.path for disk, _ in machine.in_use()]
     floor.check_upgrade(RealDisk(), folders, bytes.fromhex(machine.cluster), _other_members(machine))
 

@@ -1,7 +1,7 @@
 """A host is a process that runs one or more servers.
 
 Each server has its own reactor, its own threads and its own list of open files. So it can end as a process would, while
-its neighbours go on: its timers and sockets are dropped, and its files are closed once its last thread has returned.
+the others go on: its timers and sockets are dropped, and its files are closed once its last thread has returned.
 Until then it keeps the lock of its folder, and counts as running. The host's own thread never touches a disk.
 
 A thread that spins cannot be ended. If a server says that one of its threads ``hangs``, its host stops the others in
@@ -74,7 +74,9 @@ class Log:
     _last: dict[str, tuple[str, float]] = field(factory=dict)
 
     def _repeats(self, name: str, text: str) -> bool:
-        """A failed disk gives the same warning every few seconds. It is printed once a minute."""
+        """Whether this message repeats the server's last one, and is left out.  A failed disk gives the same warning
+        every few seconds. It is printed once a minute.
+        """
         now = time.monotonic()
         last, when = self._last.get(name, ("", 0.0))
         if not self.is_verbose and text == last and now - when < REPEAT_AFTER:
@@ -105,7 +107,8 @@ class Log:
 
 
 class HostedServer:
-    """One start of a server. All methods but :meth:`release` run in the turn of its reactor.
+    """One server that runs in a host process, from its start to its end.  All methods but :meth:`release` run in the
+    turn of its reactor.
 
     :param on_stopped: called when it has stopped in order, or has taken too long for that.
     :param on_hang: called when it has ended and one of its threads never will.
@@ -150,12 +153,14 @@ class HostedServer:
             service.startService()
         except SystemExit as refusal:
             self.fail(str(refusal.code).removeprefix(f"{self._order['plugin']}: "))
-        except Exception as error:  # noqa: BLE001 - the neighbours go on
+        except Exception as error:  # noqa: BLE001 - the other servers go on
             _log.failure("the start failed")
             self.fail(f"{type(error).__name__}: {error}")
 
     def move_peers(self, addresses: dict[str, str]) -> None:
-        """A member that has not started yet gets them when it does."""
+        """Give a metadata member the new addresses of its peers.  A member that has not started yet gets them when it
+        does.
+        """
         self._peers = addresses
         if addresses and self._service:
             self._service.move_peers(addresses)
@@ -166,7 +171,7 @@ class HostedServer:
         return [port.fileno() for port in self._service.ports] if self.is_gateway and self._service else []
 
     def _check(self, options: Any) -> Any:
-        """Blocks. Raises SystemExit with a sentence."""
+        """Parse the server's arguments, and check that it can start.  Blocks.  Raises SystemExit with a message."""
         if (required := self._order["requires"]) and not os.path.exists(required):
             raise SystemExit(f"{required} is missing")
         options.parseOptions(self._order["arguments"])
@@ -196,7 +201,9 @@ class HostedServer:
         self._on_stopped(self)
 
     def release(self) -> None:
-        """Wait for its threads, then close its files and last its locks. Blocks for as long as its disk hangs."""
+        """Wait for the server's threads, then close its files, and its locks last.  Blocks for as long as its disk
+        hangs.
+        """
         if not self.is_gateway:  # it owns no folder, and its reads may hang in any disk
             self.threads.join()
         for each in sorted(self._files, key=lambda each: each.is_lock):
@@ -205,7 +212,10 @@ class HostedServer:
 
 
 class Host:
-    """:param orders: its connection to `dfs serve`."""
+    """A process that starts and stops servers as `dfs serve` orders, and reports their ends.
+
+    :param orders: its connection to `dfs serve`.
+    """
 
     def __init__(self, orders: socket.socket, log: Log) -> None:
         self._loop = Loop()
@@ -266,7 +276,7 @@ class Host:
                 send_ports(self._orders, json.dumps({"server": server.number, "ports": True}).encode(), listening)
 
     def connectionLost(self, reason: Any) -> None:
-        """An order could not be carried out, and the log says why. `dfs serve` starts another host."""
+        """Exit, because an order could not be carried out.  The log says why, and `dfs serve` starts another host."""
         self._leave()
 
     def _report(self, **report: Any) -> None:
@@ -284,7 +294,9 @@ class Host:
         self._reactor.callFromThread(self._leave_when_alone, time.monotonic() + STOP_TIMEOUT)
 
     def _leave_when_alone(self, latest: float) -> None:
-        """The launcher reports the end of those that are left, once the kernel has released their locks."""
+        """After a server has hung, stop the others, and exit once they have ended or the time is over.  The launcher
+        reports the end of those that are left, once the kernel has released their locks.
+        """
         others = [server for server in self._servers.values() if not server.hangs]
         for server in others:
             server.reactor.callFromThread(server.stop, "another server of its process hangs")
@@ -316,7 +328,7 @@ class Host:
         self._reactor.callLater(1.0, gc.collect)  # frees its memory, and closes connections that it had paused
 
     def _leave(self) -> NoReturn:
-        """`dfs serve` has ended, or needs this host no more.
+        """Release all servers and exit, because `dfs serve` has ended or needs this host no more.
 
         One thread that hangs on a disk keeps all descriptors of the process open, even after SIGKILL. So the ports and
         locks of the other disks are given back first.

@@ -97,7 +97,9 @@ def unit_text(options: argparse.Namespace, settings: Mapping[str, str], user: st
 
 
 def _mount_units(paths: Iterable[str]) -> list[str]:
-    """Of every folder on the way to these paths, since a disk need not be mounted now. See systemd-escape(1)."""
+    """Return the names of systemd's mount units for every folder on the way to these paths, since a disk need not be
+    mounted now.  See systemd-escape(1).
+    """
     ends = [PurePath(each) for path in paths for each in (path, os.path.realpath(path))]
     folders = {os.fsencode(folder).strip(b"/") for end in ends for folder in (end, *end.parents)}
     escaped = (re.sub(rb"^\.|[^\w:./]", lambda found: rb"\x%02x" % found[0][0], each) for each in folders if each)
@@ -113,7 +115,10 @@ async def install(
     runtime: Runtime,
     check_ports: Callable[[Collection[int]], object],
 ) -> int:
-    """:param check_ports: raises CommandFailed if a port of the gateway is in use, and is none of those given."""
+    """`dfs serve --install`: make or join the cluster, write and start the systemd unit, and wait until it serves.
+
+    :param check_ports: raises CommandFailed if a port of the gateway is in use, and is none of those given.
+    """
     if os.geteuid() != 0:
         raise CommandFailed("--install needs root", f"run `sudo {shutil.which('dfs') or 'dfs'} serve --install ...`", 7)
     if shutil.which("systemctl") is None:
@@ -179,7 +184,9 @@ async def install(
 
 
 async def _log_in(machine: Machine, disk: Disk, runtime: Runtime) -> bool:
-    """At the members' addresses as the service has noted them on this disk. See :func:`log_in` for the result."""
+    """Save admin's login for root, with the members' addresses that the service has written on this disk.  See
+    :func:`log_in` for the result.
+    """
     while disk.contents is None and not disk.problem:
         await machine.poll_once()
     record = disk.contents.record if disk.contents else None
@@ -212,8 +219,8 @@ def _ports_of(command: Sequence[str]) -> set[int]:
 
 
 def _left_out(named: Iterable[str], absent: Iterable[str], former: Iterable[str]) -> list[str]:
-    """Warnings of the disks that were served and are not named. Raises CommandFailed if the cluster needs one that is
-    there.
+    """Return warnings for disks that were served before and are not named now.  Raises CommandFailed if one of the
+    machine's disks is mounted but not named.
 
     :param absent: where the disks of this machine were that have not been found.
     :param former: see :func:`_former_command`.
@@ -231,12 +238,14 @@ def _left_out(named: Iterable[str], absent: Iterable[str], former: Iterable[str]
 
 
 def _is_disk(path: str) -> bool:
-    """A retired one has no key."""
+    """Whether this folder is a disk of a cluster.  A retired disk is not, because it has no key."""
     return all(os.path.exists(os.path.join(path, name)) for name in (DISK_FILE, KEY_FILE))
 
 
 def _choose_user(disks: Sequence[str]) -> pwd.struct_passwd:
-    """The owner of the disks. New ones go to a system user, or to whoever called sudo if only they can run dfs."""
+    """Choose the user that the service runs as: the owner of the disks.  For new disks it is a system user, or the
+    caller of sudo if other users cannot run dfs.
+    """
     if disks:
         owner = os.stat(os.path.join(disks[0], DISK_FILE)).st_uid
         try:
@@ -290,7 +299,9 @@ def _hand_over(paths: Iterable[str], user: pwd.struct_passwd) -> None:
 
 
 def _start(text: str) -> str:
-    """Returns the id of this start, under which the journal has its output."""
+    """Write the unit file, and enable and restart the service.  Returns the id of this start, under which the journal
+    has its output.
+    """
     try:
         with open(UNIT_FILE, "w", encoding="utf-8", errors="surrogateescape") as file:
             file.write(text)
@@ -303,21 +314,26 @@ def _start(text: str) -> str:
 
 
 def _invocation() -> str:
-    """The id of the start that runs now, or "" if the service does not run."""
+    """Return systemd's id of the service's present start, or "" if it does not run."""
     lines = _run("systemctl", "show", "--property=ActiveState,InvocationID", SERVICE).splitlines()
     shown = dict(line.partition("=")[::2] for line in lines)
     return shown.get("InvocationID", "") if shown.get("ActiveState") == "active" else ""
 
 
 def _output(invocation: str, is_whole: bool = False) -> str:
-    """:param is_whole: with what the journal has received but not stored yet."""
+    """Read from the journal what one start of the service has printed.
+
+    :param is_whole: with what the journal has received but not stored yet.
+    """
     if is_whole:
         _run("journalctl", "--sync")
     return _run("journalctl", "--quiet", "--all", "--output=cat", f"_SYSTEMD_INVOCATION_ID={invocation}")
 
 
 async def _first_start(invocation: str, runtime: Runtime) -> str:
-    """What the service has printed when it serves. Raises CommandFailed if it ends first, or takes too long."""
+    """Wait until the service serves, and return what it has printed.  Raises CommandFailed if it ends first, or takes
+    too long.
+    """
     run = runtime.threads.run
     end = runtime.reactor.seconds() + START_TIMEOUT
     while True:

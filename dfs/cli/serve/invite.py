@@ -1,4 +1,4 @@
-"""`dfs invite`, and the line that it prints."""
+"""`dfs invite`, which prints a line with which one more machine joins the cluster, and the parsing of that line."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) 
 
 
 def parse_invitation(line: str) -> Login:
-    """Raises CommandFailed."""
+    """Parse a line of `dfs invite` into the login that it holds.  Raises CommandFailed."""
     with suppress(ValueError, SettingError):
         login = Login.parse(LOGIN_PREFIX + line.strip().removeprefix(PREFIX))
         if [parse_address(address) for address in login.meta]:

@@ -9,7 +9,9 @@ from dfs.protocol.security.keys import key_file_text
 
 
 class InheritedFile:
-    """Make it before the first fork. ``path`` then names it in every process."""
+    """A file in memory that forked processes inherit.  Make it before the first fork. ``path`` then names it in every
+    process.
+    """
 
     def __init__(self, content: bytes = b"") -> None:
         self._descriptor = memory_file("dfs")
@@ -18,12 +20,14 @@ class InheritedFile:
         self.write(content)
 
     def write(self, content: bytes) -> None:
-        """Blanks cover the rest of a longer content, so that a reader never finds the file cut."""
+        """Replace the content.  Blanks cover the rest of a longer former content, so that a reader never finds the file
+        cut.
+        """
         os.pwrite(self._descriptor, content.ljust(os.fstat(self._descriptor).st_size), 0)
 
 
 class KeyFile:
-    """See :class:`dfs.serve.launching.IKeyFile`."""
+    """The cluster's key as an inherited file in memory.  See :class:`dfs.serve.launching.IKeyFile`."""
 
     def __init__(self) -> None:
         self._file = InheritedFile()

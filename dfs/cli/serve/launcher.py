@@ -51,7 +51,8 @@ class LauncherGone(Exception):
 
 
 def default_gateways(processes: int) -> int:
-    """One for two cores, because storage, hashing and the kernel's network code run beside them. Blocks.
+    """Return the default number of gateway processes: one for two cores, because storage, hashing and the kernel's
+    network code run beside them.  Blocks.
 
     Whoever asks for one process is short of memory.
     """
@@ -60,7 +61,7 @@ def default_gateways(processes: int) -> int:
 
 
 def hosts_for(plugin: str, processes: int, disks: int) -> list[str]:
-    """The names of the hosts that the servers of a kind share.
+    """Return the names of the host processes among which the servers of this plugin are spread.
 
     The gateway is the first to get its own host, and the members are next. Servers of one kind stay together for as
     long as possible, because code that has just run for one of them is still in the processor's cache.
@@ -79,7 +80,9 @@ def hosts_for(plugin: str, processes: int, disks: int) -> list[str]:
 
 
 def prepare_for_sharing() -> None:
-    """Do once what every process would do, because a fork gets its own copy of each page that it writes to."""
+    """Import and initialise before the forks what every process needs, so that they share that memory.  A fork gets its
+    own copy of each page that it writes to.
+    """
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
@@ -101,7 +104,7 @@ def prepare_for_sharing() -> None:
 
 @define
 class _Link:
-    """To one host."""
+    """The connection to one host process, and the servers that run in it."""
 
     number: int
     socket: socket.socket
@@ -110,7 +113,8 @@ class _Link:
 
 
 class Launcher:
-    """The supervisor's side. Creating it forks, and returns only in the supervisor.
+    """Starts and stops servers for the supervisor, by orders to the launcher process and the hosts.  Creating it forks,
+    and returns only in the supervisor.
 
     :param processes: how many hosts the servers share.
     :param disks: how many disks were named.
@@ -141,12 +145,15 @@ class Launcher:
         _end_with(launcher, "dfs supervisor", signal.SIGUSR1)
 
     def finish(self, code: int) -> None:
-        """The supervisor is about to exit with this code. If it cannot, `dfs serve` ends without it."""
+        """Tell the launcher that the supervisor is about to exit with this code.  If it cannot, `dfs serve` ends
+        without it.
+        """
         with suppress(LauncherGone):
             self._ask({"exit": code})
 
     def start(self, name: str, plugin: str, arguments: Sequence[str], requires: str = "") -> Start:
-        """A server that has failed before gets a host of its own, so that repeated failures harm no neighbour.
+        """Start a server in the least busy of its hosts.  A server that has failed before gets a host of its own, so
+        that repeated failures harm no other server.
 
         :param requires: a path that must exist, or the server does not start.
         """
@@ -169,7 +176,7 @@ class Launcher:
         self._order(self._links[start.host], member=start.number, peers=addresses)
 
     def kill_host(self, start: Start) -> None:
-        """For a host that takes no orders any more. All its servers end."""
+        """Kill the process that hosts this server, because it takes no orders any more.  All its servers end."""
         self._ask({"kill": self._links[start.host].number})
 
     def _fork(self, host: str) -> _Link:
@@ -206,7 +213,7 @@ class Launcher:
                 self._links.pop(host).socket.close()
 
     def _take(self, link: _Link, report: dict[str, Any]) -> None:
-        """A report that names no server is about the whole host."""
+        """Update the starts with one report of a host.  A report that names no server is about the whole host."""
         if "ports" in report:
             if report["ports"]:  # none arrive if this process is out of descriptors
                 link.ports[report["server"]] = GatewayPorts(report["ports"])
@@ -233,7 +240,7 @@ class Launcher:
 
 
 def _next_report(link: socket.socket) -> dict[str, Any] | None:
-    """Raises LauncherGone."""
+    """Read a host's next report without waiting; None if there is none.  Raises LauncherGone."""
     try:
         flags = socket.MSG_DONTWAIT | socket.MSG_CMSG_CLOEXEC  # socket.recv_fds ignores its flags
         datagram, passed, _, _ = link.recvmsg(MAX_DATAGRAM, socket.CMSG_SPACE(4 * MAX_DESCRIPTORS), flags)
@@ -264,7 +271,7 @@ def _end_soon(*_: object) -> None:
 
 @define
 class _Supervisor:
-    """What the launcher knows of the supervisor. ``code`` is the exit code that it has announced."""
+    """The supervisor process, as the launcher tracks it.  ``code`` is the exit code that it has announced."""
 
     pid: int
     deadline: float | None = None
@@ -283,7 +290,9 @@ class _Supervisor:
         self.deadline = min(self.deadline or float("inf"), time.monotonic() + seconds)
 
     def time_left(self) -> float | None:
-        """None if it need not end. If its time is over, the launcher exits."""
+        """Return the seconds until the supervisor must have ended, or None if it need not end.  If that time is over,
+        the launcher exits.
+        """
         if self.deadline is None:
             return None
         if (left := self.deadline - time.monotonic()) > 0:
@@ -299,7 +308,9 @@ class _Supervisor:
 
 
 class _Kills:
-    """Tells the kernel's kills for lack of memory from other ends, by its count of them."""
+    """Recognises a child that the kernel has killed for lack of memory (an OOM kill), by the kernel's count of such
+    kills.
+    """
 
     POLL_INTERVAL = 60.0  # seconds; the count may be that of other programs too
 
@@ -395,7 +406,9 @@ def _report_end(link: socket.socket, message: str, has_failed: bool) -> None:
 
 
 def _become_host(launcher: int, name: str, orders: socket.socket, log: Log) -> NoReturn:
-    """A host ends in order when its connection is closed. If it fails to, an alarm ends it soon after the launcher."""
+    """Turn this forked process into a host, and run it.  A host ends in order when its connection is closed. If it
+    fails to, an alarm ends it soon after the launcher.
+    """
 
     def hang_up(*_: object) -> None:
         _end_soon()

@@ -22,7 +22,9 @@ _log = Logger()
 
 
 class Options:
-    """The cluster's key file, the addresses of its members, and then the words of `dfs mirror run`."""
+    """The arguments of a hosted mirror: the cluster's key file, the addresses of its members, and then those of `dfs
+    mirror run`.
+    """
 
     def parseOptions(self, words: Sequence[str]) -> None:
         self._key_file = words[0]
@@ -33,7 +35,9 @@ class Options:
         self.settings = settings_of(self.command)
 
     def login(self) -> Login:
-        """Admin's.  The key file is in memory, and is read each time because the key may be changed."""
+        """Derive admin's login from the key file.  The key file is in memory, and is read each time because the key may
+        be changed.
+        """
         return evolve(key_login(self._key_file), meta=self._meta)
 
 
@@ -46,7 +50,10 @@ class LogJournal(Journal):
 
 
 class MirrorService(Service):
-    """:param end: ends this server with a sentence.  `dfs serve` starts it again after a while."""
+    """Runs one mirror as a Twisted service.
+
+    :param end: ends this server with a message.  `dfs serve` starts it again after a while.
+    """
 
     def __init__(self, runner: MirrorRunner, end: Callable[[str], None]) -> None:
         self._runner = runner

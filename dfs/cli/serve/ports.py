@@ -17,13 +17,17 @@ PORT_TIMEOUT = 2.0  # seconds in which a process that is merely ending is report
 
 
 def send_ports(link: socket.socket, report: bytes, listening: Sequence[int]) -> None:
-    """In the gateway's process.  Raises OSError."""
+    """Send the supervisor copies of the gateway's listening sockets, and a descriptor that shows whether this process
+    is dead.  Raises OSError.
+    """
     with open("/proc/self/stat", "rb") as state:
         socket.send_fds(link, [report], [state.fileno(), *listening])
 
 
 class GatewayPorts:
-    """In the supervisor.  It owns the descriptors that :func:`send_ports` has sent."""
+    """The supervisor's copies of a gateway's listening sockets, by which it can free the ports.  It owns the
+    descriptors that :func:`send_ports` has sent.
+    """
 
     def __init__(self, descriptors: Sequence[int]) -> None:
         self._state = descriptors[0]

@@ -33,13 +33,15 @@ REFUSED = ("join", "peers", "install", "recover", "existing", "mirror", "name", 
 
 
 def check(options: argparse.Namespace) -> None:
-    """Raises UsageError for a flag that cannot be obeyed."""
+    """Raise UsageError for a flag that does not go with --read-only."""
     for name in filter(partial(getattr, options), REFUSED):
         raise UsageError(f"--read-only does not go with --{name.replace('_', '-')}", "leave out one of them")
 
 
 def prepare(options: argparse.Namespace) -> None:
-    """Name the temporary folder.  It comes before the servers' processes are forked, which keep their state there."""
+    """Choose the temporary folder for the copy of the metadata.  Call it before the servers' processes are forked,
+    which keep their state there.
+    """
     parent = os.path.realpath(os.environ.get("TMPDIR") or tempfile.gettempdir())
     for path in filter(None, (*options.names, options.metadata)):
         if f"{parent}/".startswith(os.path.join(os.path.realpath(path), "")):
@@ -55,7 +57,9 @@ async def serve(
     runtime: Runtime,
     log: Callable[[str], None],
 ) -> int:
-    """Raises CommandFailed, LauncherGone."""
+    """Serve the disks read-only from a temporary copy of the metadata, until a signal comes.  Raises CommandFailed,
+    LauncherGone.
+    """
     signals = stop_signals()
     folder = options.scratch
     if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:  # a closed terminal must not leave the copy behind
@@ -81,7 +85,9 @@ async def serve(
 
 
 def _announce(urls: list[str], login: str, source: str, is_json: bool, health: Health) -> None:
-    """Only DFS_LOGIN leads here.  A saved login still names the cluster itself."""
+    """Print how to reach the read-only cluster.  Only DFS_LOGIN leads to it, because a saved login still names the real
+    cluster.
+    """
     state = joined(health.verdict.headline, health.verdict.detail)
     if is_json:
         print_json({"urls": urls, "login": login, "metadata": source, "state": state})

@@ -1,4 +1,5 @@
-"""`dfs retire`: empty disks or whole machines of `dfs serve`, and have the cluster forget them.
+"""`dfs retire`: decommission disks or whole machines of `dfs serve`.  Their data moves away, and the cluster forgets
+them.
 
 The command drains and removes the chunk servers. The reconcilers see that and move the metadata members away. Last,
 `dfs serve` deletes the keys from the disk and unlocks it. The cluster does not learn of that, so the command can wait
@@ -48,21 +49,27 @@ STAYING = (NodeState.ALIVE, NodeState.SUSPECT, NodeState.MAINTENANCE)
 
 
 def _path_of(server: Mapping[str, Any]) -> str:
-    """A disk that is missing has only its label."""
+    """Return the path of a chunk server's disk: from its label, which a missing disk still has, or else from its
+    folder.
+    """
     if label := server.get("label"):
         return str(label["path"])
     return str(server["disk"]["folder"]).removesuffix(f"/{CHUNKS}") if server["disk"] else ""
 
 
 def _disk(server: Mapping[str, Any]) -> Disk:
-    """As far as the names of machines depend on it."""
+    """Convert a chunk server of the status document to a Disk, with only the fields from which machines get their
+    names.
+    """
     state = NodeState[server.get("state", "alive").upper()]
     machine = (server.get("label") or {}).get("machine", "")
     return Disk(server["name"], server["address"], "", ("", ""), state, machine=machine)
 
 
 def _disks_of(machine: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
-    """As `dfs status` and `dfs whatif` have it.  Raises CommandFailed where the name of a machine is only a guess."""
+    """Return the names of a machine's disks, grouped as in `dfs status` and `dfs whatif`.  Raises CommandFailed if the
+    machine's name is ambiguous.
+    """
     layout = Layout(tuple(map(_disk, servers)), (), Starter.SERVE)
     found = layout.disks_of(f"[{machine}]" if ":" in machine and machine[0] != "[" else machine)
     hosts = sorted({disk.host for disk in found if machine in layout.machine_names(disk.host)})
@@ -76,7 +83,8 @@ def _disks_of(machine: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
 
 
 def meant(word: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
-    """The disks that a word names: a disk, a machine, a path, or MACHINE:PATH. Raises CommandFailed.
+    """Return the names of the disks that an argument means: a disk, a machine, a path, or MACHINE:PATH.  Raises
+    CommandFailed.
 
     :param servers: the ``chunk_servers`` of the status document.
     """
@@ -167,6 +175,9 @@ def _print_progress(leaving: Collection[NodeInfo], refusal: BadRequest | None) -
 
 
 async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> int:
+    """`dfs retire`: check that the other disks can hold the data, remove these, and say whether they are safe to
+    unplug.
+    """
     status = await client.monitor.status()
     servers = status["chunk_servers"]
     for word in options.names:
@@ -208,7 +219,9 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
 
 
 def _is_here(server: Mapping[str, Any]) -> bool:
-    """Other machines often have disks at the same paths."""
+    """Whether a chunk server's disk is on this machine, and readable.  Its address is checked too, because other
+    machines often have disks at the same paths.
+    """
     host = parse_address(server["address"]).host
     path = _path_of(server)
     is_readable = not network.why_not_free(Address(host, 0)) and os.access(path, os.R_OK)
@@ -216,7 +229,7 @@ def _is_here(server: Mapping[str, Any]) -> bool:
 
 
 async def _wait_for_keys(paths: Sequence[str], reactor: Any) -> None:
-    """Until `dfs serve` has deleted the keys from these disks and has unlocked them.  Raises CommandFailed."""
+    """Wait until `dfs serve` has deleted the keys from these disks and has unlocked them.  Raises CommandFailed."""
     end = reactor.seconds() + KEY_TIMEOUT
     while paths := [path for path in paths if not _is_let_go(path)]:
         if reactor.seconds() > end:
@@ -226,7 +239,9 @@ async def _wait_for_keys(paths: Sequence[str], reactor: Any) -> None:
 
 
 def _advice_for_kept_keys(paths: Sequence[str]) -> str:
-    """`dfs serve` keeps a disk's key on purpose while a former member's folder on it may have changes."""
+    """Return the hint for retired disks that still hold the cluster's key.  `dfs serve` keeps a disk's key on purpose
+    while a former member's folder on it may have changes.
+    """
     folders = sorted(folder for path in paths for folder in glob.glob(f"{glob.escape(path)}/{SET_ASIDE}*"))
     if not folders:
         return OUT_OF_REACH
@@ -237,7 +252,9 @@ def _advice_for_kept_keys(paths: Sequence[str]) -> str:
 
 
 def _is_let_go(path: str) -> bool:
-    """If so, a power cut does not bring the keys back."""
+    """Whether `dfs serve` has deleted the keys from this disk and has unlocked it.  If so, the folder is synced, so
+    that a power cut does not bring the keys back.
+    """
     try:
         folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         try:
@@ -253,7 +270,8 @@ def _is_let_go(path: str) -> bool:
 
 
 def _is_to_be_removed(node: NodeInfo, with_member: Collection[str]) -> bool:
-    """Whether to ask for the removal now.  For a live disk it is repeated, because the answer says what it waits for.
+    """Whether to ask the cluster now to remove this node.  For a live disk it is repeated, because the answer says what
+    it waits for.
 
     :param with_member: the disks that have a metadata member.
     """
@@ -263,12 +281,13 @@ def _is_to_be_removed(node: NodeInfo, with_member: Collection[str]) -> bool:
 
 
 async def _remove(client: Client, node: NodeInfo, discard_unknown: bool) -> BadRequest | None:
-    """Returns the refusal, if the disk cannot be removed now.
+    """Ask the cluster to remove a disk.  Returns the refusal if it cannot be removed now, or else None.
 
     The removal may wait for the owner.  Otherwise the disk's state has changed since it was listed, so the next round
     decides again.  A dead disk may have come back.  A drained one is drained anew whenever one of its chunks loses a
     replica elsewhere, which the removal of another disk causes.  A second listing cannot confirm that, because listings
-    lag behind the tables."""
+    lag behind the tables.
+    """
     change = NodeChange.REMOVE_WITH_UNKNOWN if discard_unknown else NodeChange.REMOVE
     try:
         await client.operator.change(f"{node.name}/{node.node}", change)
@@ -280,8 +299,9 @@ async def _remove(client: Client, node: NodeInfo, discard_unknown: bool) -> BadR
 
 
 async def _reported_nodes(client: Client, reactor: Any) -> Sequence[NodeInfo]:
-    """A new leader knows the free space of a disk only from its first heartbeat.  Until then the disk may
-    count as suspect."""
+    """List the chunk servers, after waiting a while for all to report their free space.  A new leader knows the free
+    space of a disk only from its first heartbeat.  Until then the disk may count as suspect.
+    """
     end = reactor.seconds() + REPORT_TIMEOUT
     while True:
         nodes = await client.operator.nodes()

@@ -1,4 +1,4 @@
-"""What a start prints: how to use the cluster, how much fits, and how safe the files are. Pure."""
+"""Formats the welcome text of `dfs serve`: how to use the cluster, how much fits, and how safe the files are.  Pure."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from dfs.runtime.units import format_size
 
 
 def unknown(why: str) -> Health:
-    """For a cluster that serves, but does not tell its health."""
+    """Return a stand-in Health for a cluster that serves, but does not report its health."""
     detail = joined(sentence_of(why), "`dfs status` asks again.")
     return Health(Verdict(Tone.DOUBT, "How safe the files are is not known.", detail), (), Layout())
 
 
 def safety(health: Health, scheme: Scheme) -> str:
-    """The default scheme, and the verdict of `dfs status`."""
+    """Format the default scheme and the verdict of `dfs status` as one line."""
     return joined(f"Files have {scheme_name(scheme)} by default.", health.verdict.headline, health.verdict.detail)
 
 
 def document(urls: Sequence[str], disks: Mapping[str, str], health: Health, scheme: Scheme) -> dict[str, object]:
-    """For ``--json``.
+    """Build the document that `dfs serve --json` prints at its start.
 
     :param disks: the paths of this machine's disks, by name.
     """
@@ -41,7 +41,9 @@ def document(urls: Sequence[str], disks: Mapping[str, str], health: Health, sche
 def lines(
     urls: Sequence[str], cluster: Sequence[str], health: Health, scheme: Scheme, is_inner: bool = False
 ) -> list[str]:
-    """:param cluster: the flags that name this cluster to the `dfs` command, if any have to.
+    """Format the welcome text.
+
+    :param cluster: the flags that name this cluster to the `dfs` command, if any have to.
     :param is_inner: the URLs lead here only from inside a container.
     """
     where = "  and  ".join(urls)
@@ -70,7 +72,9 @@ def is_in(output: str) -> bool:
 
 
 def _capacity(health: Health, scheme: Scheme, dfs: str) -> str:
-    """What fits, and what would with a cheaper scheme.  None is offered while a disk is missing."""
+    """Say how much data fits, and how much would with a cheaper scheme.  No scheme is suggested while a disk is
+    missing.
+    """
     if health.room is None:
         return "not known yet"
     fits = health.room.fits
