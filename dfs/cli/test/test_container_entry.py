@@ -50,7 +50,7 @@ class EntryTests(SynchronousTestCase):
         """The words for `dfs` after these folders were made in a volume."""
         for name in names:
             (self.home / "volume" / name).mkdir(parents=True)
-        return self.entry["words_of"](program, ["server", "volume"])
+        return self.entry["argv_of"](program, ["server", "volume"])
 
     def test_prepared_buckets(self):
         """Empty folders become buckets at each start, and the disk lies beside them."""
@@ -65,7 +65,7 @@ class EntryTests(SynchronousTestCase):
         (self.home / "volume" / "media").mkdir(parents=True)
         (self.home / "config.env").write_text("MINIO_VOLUMES=volume\nMINIO_DEFAULT_BUCKETS=given\nDFS_TRASH=0")
         os.environ["MINIO_CONFIG_ENV_FILE"] = "config.env"
-        self.assertEqual(self.entry["words_of"]("minio", ["server"]), ["serve", f"{self.home}/volume/.dfs"])
+        self.assertEqual(self.entry["argv_of"]("minio", ["server"]), ["serve", f"{self.home}/volume/.dfs"])
         self.assertEqual(os.environ, {"DFS_CONTAINER": "1", "MINIO_DEFAULT_BUCKETS": "given,media"})
         self.assertIn("DFS_TRASH in MinIO's file of variables is not used", sys.stderr.getvalue())
 
