@@ -8,7 +8,7 @@ frozen values; the other modules observe those values, and act on the result.
     service           the loops of the running process
     idle              what they check instead while nothing changes
     outage            why there is no leader
-    outage_report     tells that to the log, the members and this machine
+    outage_report     reports that to the log, the members and this machine
 
     The disks
     record            what is kept on each disk
@@ -31,7 +31,7 @@ frozen values; the other modules observe those values, and act on the result.
     copies            which redundancy the cluster gets (pure)
     actions           carries the plan out
     metadata_disk     `--metadata`: a disk with a member and no chunks
-    labels            what the cluster is told about the disks
+    labels            the reports that describe the disks to the cluster
     index_memory      the memory that the stored pieces need, and the warning before it runs out (pure)
     backups           has the metadata backed up when that is due
     stopwatches       for how long a condition has held (pure)
@@ -44,7 +44,7 @@ frozen values; the other modules observe those values, and act on the result.
     branches          when a machine leaves its branch (pure)
     rollback          which members may start after some were put back (pure)
     member_starts     lets those start
-    fork_evidence     tells leaders of the changes that they lack
+    fork_evidence     reports to leaders the changes that they lack
     set_aside         what becomes of the folder of a former member
     split_brain       finds a machine that serves by itself
 

@@ -64,7 +64,7 @@ async def report_to_own_leader(machine: Machine, client: Client, served: Lineage
     """Report to our leader each state on this machine that has changes which the leader lacks."""
     for evidence in list(filter(None, _of_other_states(machine, served.lineage))):
         if _is_news(evidence, served):
-            with suppress(DFSError):  # it is told again, and the reconciler may have to replace a member first
+            with suppress(DFSError):  # it is reported again, and the reconciler may have to replace a member first
                 await client.monitor.report_witness(evidence)
 
 
@@ -94,7 +94,7 @@ async def report_to_foreign_leader(
 
     evidence = _of_our_branch(machine, ours, theirs)
     if evidence is not None and _is_news(evidence, leader):
-        with suppress(DFSError):  # it is told again after the next search
+        with suppress(DFSError):  # it is reported again after the next search
             await ask(runtime, address, ReportWitness(evidence), Done, machine.login)
 
 

@@ -159,7 +159,7 @@ async def replay(
 ) -> str:
     """Give the stopped member on this disk the tables of the backup, if its log goes on from there.
 
-    Returns what to tell the owner.  Raises CommandFailed.
+    Returns the message for the owner.  Raises CommandFailed.
 
     :param elsewhere: addresses of the chunk servers of other machines.
     """
@@ -186,8 +186,8 @@ async def finish(machine: Machine, servers: Servers, runtime: Runtime, log: Call
     """Finish a restore that has a running member, by adding the files that are newer than its base.  Returns a message
     on what may be missing, or "" if no restore is unfinished.  Raises CommandFailed.
 
-    The cluster may have gained members while it was unfinished.  Then a failure is only told, because it must not stand
-    in the way of a start, or of a recovery from the loss of those members.
+    The cluster may have gained members while it was unfinished.  Then a failure is only logged, because it must not
+    stand in the way of a start, or of a recovery from the loss of those members.
     """
     for disk, record in _sound_disks(machine):
         if not machine.config.epoch or not machine.has_current_member(record):

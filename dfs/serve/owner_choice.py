@@ -39,7 +39,7 @@ ASK_INTERVAL = 0.5
 
 async def choose(machine: Machine, servers: Servers, runtime: Runtime, log: Callable[[str], None], path: str) -> str:
     """End a fork by going on from the metadata at this real path, which the owner has named with --from.  Returns what
-    to tell the owner.  Raises CommandFailed.
+    to report to the owner.  Raises CommandFailed.
     """
     disk, name = await _folder_at(machine, runtime, path)
     record = disk.record

@@ -282,7 +282,7 @@ async def replay_by_itself(
     """If no member with tables can lead, give one member the tables of the backup, onto which it replays its log.  Its
     log and vote stay, so no change is lost.
 
-    Returns what to tell the owner, or "" if tables are not what the cluster lacks.  Raises CommandFailed.
+    Returns the message for the owner, or "" if tables are not what the cluster lacks.  Raises CommandFailed.
 
     :param elsewhere: addresses of the chunk servers of other machines.
     """

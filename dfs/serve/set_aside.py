@@ -112,7 +112,7 @@ def folder_proof(member: MemberLineage | None, served: LineageReport) -> MemberF
 
 
 async def discard(machine: Machine, path: str, served: LineageReport, runtime: Runtime) -> str:
-    """Erase the folder at this real path for the owner.  Returns what to tell the owner.  Raises CommandFailed."""
+    """Erase the folder at this real path for the owner.  Returns the message for the owner.  Raises CommandFailed."""
     root, name = os.path.split(path)
     disk = next((disk for disk, _ in machine.in_use() if disk.contents and disk.contents.path == root), None)
     if disk is None or disk.contents is None or name not in disk.contents.set_aside:

@@ -95,7 +95,7 @@ def unusable(errors: Mapping[str, Exception]) -> list[str]:
 
 
 async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, member: str) -> str:
-    """Make the reconciler's lone survivor the only member. Returns what to tell the owner. Raises CommandFailed."""
+    """Make the reconciler's lone survivor the only member. Returns the message for the owner. Raises CommandFailed."""
     epoch = machine.config.epoch
     disks = machine.config.disks
     lost = [disks[disk_of(name)].path for name in machine.config.members if name != member and disk_of(name) in disks]
@@ -156,7 +156,7 @@ async def _carry_out(machine: Machine, disk: Disk, folder: Folder, recovery: Rec
 async def resume(machine: Machine, runtime: Runtime) -> str:
     """Finish a failover that a crash has interrupted, unless the other member has gone on since.
 
-    Returns what to tell the owner, or "" if there was nothing. Raises CommandFailed.
+    Returns the message for the owner, or "" if there was nothing. Raises CommandFailed.
     """
     for disk, record in machine.in_use():
         folder = disk.contents.folder if disk.contents and disk.is_present and not disk.hangs else None

@@ -15,7 +15,7 @@ from dfs.protocol.messages import FilePage, ListFiles, ListPublic, ListUsage, Pu
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size
 
-TOP_NAMES = 1000  # that are looked at, at most
+TOP_NAMES = 1000  # at most so many names of the top level are checked
 SHOWN = 5
 
 

@@ -62,8 +62,8 @@ def _print(answer: NodeAnswer, options: argparse.Namespace) -> None:
     if options.json:
         print_json({"node": document(answer.node), "dry_run": is_dry, "sentences": list(answer.sentences)})
         return
-    for sentence in answer.sentences:
-        print(f"dry run: {sentence}" if is_dry else sentence)
+    for message in answer.sentences:
+        print(f"dry run: {message}" if is_dry else message)
     if not is_dry:
         print(f"{answer.node.name} is {answer.node.state.name.lower()}")
 

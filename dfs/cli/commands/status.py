@@ -84,20 +84,20 @@ def _repair_progress(debt: dict[str, Any], healing: dict[str, Any] | None) -> st
 
 def stored(health: Health, document: dict[str, Any]) -> str:
     """Format in one line the default scheme, the free space, and how far conversions are."""
-    room = health.room
+    capacity = health.room
     coding = document.get("redundancy", {})
-    if room is None:
+    if capacity is None:
         return ""
-    parts = [f"as {room.scheme}"]
+    parts = [f"as {capacity.scheme}"]
     if others := len(coding.get("folders", {}).keys() - {"/"}):
         parts.append(f"{count(others, 'bucket')} set separately")
     if health.can_upload is False:
         parts.append("uploads are refused")
-    elif room.written != room.scheme:
-        parts.append(f"new files get {room.written} while disks are missing")
-    if room.fits:
-        lasts = "" if room.full_in is None else f", which lasts about {rounded(room.full_in)}"
-        parts.append(f"free space for about {format_size(room.fits)}{lasts}")
+    elif capacity.written != capacity.scheme:
+        parts.append(f"new files get {capacity.written} while disks are missing")
+    if capacity.fits:
+        lasts = "" if capacity.full_in is None else f", which lasts about {rounded(capacity.full_in)}"
+        parts.append(f"free space for about {format_size(capacity.fits)}{lasts}")
     if coding.get("waiting_bytes"):
         why = f" ({coding['obstacle']})" if coding["obstacle"] else ""
         parts.append(f"{format_size(coding['waiting_bytes'])} wait for their conversion{why}")
@@ -324,8 +324,8 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = (), 
         lines += ["", _disk_table(health.layout, is_verbose)]
 
     lines += ["", _files_line(health)]
-    if room := stored(health, document):
-        lines += _labelled("stored", [room])
+    if line := stored(health, document):
+        lines += _labelled("stored", [line])
     lines.append(f"repair  {repair(document)}")
     lines += [f"mirror  {mirror_line(each)}" for each in document.get("mirrors", ())]
     lines += unprotected_lines(health)
@@ -334,7 +334,7 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = (), 
     lines += exposure_lines(document)
     if is_verbose:
         lines += backup_lines(health)
-        lines += [f"waiting {sentence}" for sentence in (health.healing.paused if health.healing else ())]
+        lines += [f"waiting {message}" for message in (health.healing.paused if health.healing else ())]
     if is_advice_late:
         lines += advice
 
@@ -350,14 +350,14 @@ def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, An
         return [{"text": each.text, "reason": each.reason, "commands": each.lines(cluster)} for each in todo]
 
     verdict = health.verdict
-    room = health.room
+    capacity = health.room
     return {
         "headline": verdict.headline,
         "detail": verdict.detail,
         "can_read": health.can_read,
         "can_upload": health.can_upload,
         "survives": health.survives and asdict(health.survives) | {"counted_ago": health.counted_ago},
-        "room": room and {"bytes": room.fits, "scheme": room.written.word, "full_in": room.full_in},
+        "room": capacity and {"bytes": capacity.fits, "scheme": capacity.written.word, "full_in": capacity.full_in},
         "space": health.space and {holder: getattr(health.space, holder) for holder in HOLDERS},
         "metadata_backup": health.backups and backup_document(health.backups),
         "no_backup": health.unprotected and unprotected_document(health.unprotected),
@@ -405,15 +405,15 @@ async def _status(runtime: Runtime, addresses: list[str], options: argparse.Name
     facts = await gather_facts(runtime, seen, login, replication=settings.chosen(REPLICATION))
     health = assess(facts)
     document = seen.document()
-    sentences = [problem.sentence_for(cluster) for problem in health.problems]
-    document |= {"problems": sentences} if options.check else await exposure(runtime, document, login)
+    messages = [problem.sentence_for(cluster) for problem in health.problems]
+    document |= {"problems": messages} if options.check else await exposure(runtime, document, login)
     if options.json:
         print_json(document | {"health": health_document(health, cluster)})
     elif options.check:
-        print("".join(f"{printable(sentence)}\n" for sentence in sentences), end="")
+        print("".join(f"{printable(message)}\n" for message in messages), end="")
     else:
         print(show(health, document, cluster, options.verbose))
-    return 1 if options.check and sentences else 0
+    return 1 if options.check and messages else 0
 
 
 def _flags(parser: Parser) -> None:

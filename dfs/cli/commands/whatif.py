@@ -114,13 +114,13 @@ def _uploads(left: int, health: Health, replication: int) -> str:
     """Predict whether uploads are whole, degraded or refused with ``left`` disks.  The cluster's default scheme counts,
     unless this client asks for another number of copies.
     """
-    room = health.room
+    capacity = health.room
     scheme = Scheme.copies(replication)
     quorum = replication // 2 + 1
-    if room is not None and replication == DEFAULT_COPIES:
-        scheme = room.scheme
-        quorum = room.quorum
-    return uploads_with(left, scheme, 1 if room is not None and room.lowers_quorum else quorum)
+    if capacity is not None and replication == DEFAULT_COPIES:
+        scheme = capacity.scheme
+        quorum = capacity.quorum
+    return uploads_with(left, scheme, 1 if capacity is not None and capacity.lowers_quorum else quorum)
 
 
 def _is_named(server: Disk | Member, words: Collection[str], layout: Layout) -> bool:

@@ -24,7 +24,7 @@ class Move(NamedTuple):
 
 
 MAX_SHOWN_WORDS = 8
-"""Words of a line that is shown."""
+"""The arguments of a command line that a hint shows."""
 
 
 def line(command: str, *words: str) -> str:
