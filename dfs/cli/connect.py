@@ -57,7 +57,7 @@ def given_settings(settings: Settings) -> dict[str, str]:
 
 
 def open_client(addresses: list[str], settings: Settings, runtime: Runtime, login: Login | None = None) -> Client:
-    """A client with the settings of the command."""
+    """Open a client for these metadata servers, with the settings of the command."""
     from dfs.client.api import ClientOptions, connect
     from dfs.runtime.options import PATIENCE, READ_FROM, SHORT_CIRCUIT
 

@@ -1,4 +1,4 @@
-"""A first S3 key, buckets and webhooks from the environment, for a container that nobody logs in to.
+"""Creates a first S3 key, buckets and webhooks from the environment, for a container that nobody logs in to.
 
 The environment is applied at every start.  What it does not name is left alone.  MinIO's variables count where
 ours are not set.

@@ -28,7 +28,7 @@ def say(text: str) -> None:
 
 
 def make_bar(options: argparse.Namespace) -> Bar:
-    """A progress line for transfers on a terminal."""
+    """Make the command's progress line.  It is drawn only on a terminal, and not with --json."""
     from dfs.cli.output import Bar
 
     label = options.chosen.progress

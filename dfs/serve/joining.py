@@ -1,4 +1,4 @@
-"""A new machine joins the cluster that has invited it."""
+"""Lets a new machine join the cluster that has invited it."""
 
 from __future__ import annotations
 

@@ -526,7 +526,7 @@ class Machine:
         return not self._system.why_not_free(Address(self.interface, port))
 
     def _free_port(self, ports: range, taken: Collection[int]) -> int:
-        """Raises CommandFailed."""
+        """Return the first of these ports that is not ``taken`` and that nobody listens on.  Raises CommandFailed."""
         for port in ports:
             if port not in taken and self._is_free(port):
                 return port
@@ -718,7 +718,7 @@ class Machine:
         return [disk for disk in empty if not self.trouble(disk)]
 
     def trouble(self, disk: Disk) -> Trouble | None:
-        """Why a folder is not used or not well, or None."""
+        """Return why a named folder is not used or not well, or None if it is fine."""
         seen = disk.contents
         if seen is not None and seen.is_unwritable and disk.record is None:
             found = self._objection(seen)

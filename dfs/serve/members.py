@@ -147,7 +147,7 @@ class Placement:
         return member.is_silent_beyond(self._dead_after) and not self.disk(member).is_excused
 
     def voters_on_machine_of(self, disk: str) -> int:
-        """How many staying voters the machine of this disk has."""
+        """Return how many staying voters there are on the machine of this disk."""
         return self.per_machine[self.disks[disk].machine]
 
     def _best_free_disk(self, prepared: Container[str]) -> str | None:

@@ -86,7 +86,9 @@ async def _folder_at(machine: Machine, runtime: Runtime, path: str) -> tuple[Dis
 
 
 async def _check_usable(machine: Machine, runtime: Runtime, disk: Disk, name: str, path: str) -> None:
-    """Raises CommandFailed unless a recovery can read this folder.  The members must be stopped."""
+    """Check that a recovery can read the metadata folder that --from names.  The members must be stopped.  Raises
+    CommandFailed.
+    """
     _, errors = await survivors.find(machine, runtime)
     seen = disk.contents
     if not disk.is_present or seen is None or name not in (*disk.lineages, *seen.set_aside, METADATA):

@@ -193,7 +193,7 @@ def _last_change(base: Base) -> int:
 
 
 def _refuse_if_majority(machine: Machine, current: list[Survivor], others: list[Status]) -> None:
-    """Raises CommandFailed if a member with tables has enough others to be elected."""
+    """Refuse the recovery, by raising CommandFailed, if a member with tables has enough others to be elected."""
     for each in current:
         if not each.has_tables:
             continue

@@ -225,8 +225,9 @@ async def _compare_with_indexes(folder: RestoredFolder, lists: ReplicaLists, tar
 
 
 def _refuse_nothing(cluster: Cluster, bases: Bases) -> None:
-    """Called when no base is usable.  Raises CommandFailed, unless the names are to be rebuilt from the chunks
-    alone."""
+    """Refuse a recovery that has found no usable base, by raising CommandFailed, unless the names may be rebuilt from
+    the chunks alone.
+    """
     if bases.is_named:
         raise CommandFailed(f"the metadata in {bases.current[0].path} cannot be used", "nothing was changed", 3)
     if cluster.has_other_machines:

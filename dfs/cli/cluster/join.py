@@ -15,7 +15,7 @@ from dfs.runtime.interfaces import Runtime
 
 
 def client_of(layout: Layout, runtime: Runtime) -> Client:
-    """A client of the local cluster."""
+    """Open a client for the local cluster, logged in as admin."""
     return connect(layout.own_addresses(), None, runtime=runtime, login=layout.login())
 
 

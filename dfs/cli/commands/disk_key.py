@@ -72,7 +72,9 @@ async def _reported(client: Client, runtime: Runtime) -> Sequence[ChunkServerInf
 
 
 def check_unused(keys: DiskKeys, servers: Sequence[ChunkServerInfo]) -> None:
-    """Raises CommandFailed unless the cluster shows that its disks can do without the former keys."""
+    """Check that no chunk server still needs a former disk key.  Raises CommandFailed if one does, or if that is not
+    known.
+    """
     former = {key_id(key) for key in keys.keys[1:]}
     if behind := [each.name for each in servers if each.disk is not None and each.disk.key in former]:
         raise CommandFailed(f"a former key is still in use on {', '.join(behind)}", f"restart them with {keys.path}")

@@ -73,7 +73,8 @@ def environment_lines(settings: Mapping[str, str]) -> str:
 
 
 def member_count(hosts: int) -> int:
-    """How many of the machines run a metadata server: with three of them one may fail."""
+    """Return how many of the machines run a metadata server: three, so that one may fail, or with fewer machines
+    one."""
     return 3 if hosts >= 3 else 1
 
 

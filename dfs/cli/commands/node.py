@@ -94,7 +94,7 @@ async def _wait(client: Client, number: int, options: argparse.Namespace, clock:
 
 
 def progress(info: NodeInfo) -> str:
-    """A node's state, and how far its drain is."""
+    """Format a node's state, and how far its drain is, as one line."""
     state = info.state.name.lower()
     if info.state is not NodeState.DRAINING and not info.removing:
         return f"{info.name}: {state}"

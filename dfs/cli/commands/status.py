@@ -164,7 +164,9 @@ def leader_line(document: dict[str, Any]) -> str:
 
 
 def disk_line(disk: dict[str, Any]) -> str:
-    """One line about a disk that is not sound; ``disk`` is an item of dfs.client.admin.status.bad_disks."""
+    """Format one line about a disk that has failed or is read-only.  ``disk`` is an item of
+    dfs.client.admin.status.bad_disks.
+    """
     what = "has failed" if disk["state"] == "failed" else "takes no more writes"
     return f"{disk['node']}: the disk of {printable(disk['folder'])} {what}; `dfs status` says what to do"
 

@@ -40,7 +40,7 @@ async def convert(options: argparse.Namespace, runtime: Runtime, say: Callable[[
 
 
 def tables_folder(data: str) -> str:
-    """Where a metadata server's data folder keeps its tables."""
+    """Return the folder of the tables within a metadata server's data folder."""
     inner = os.path.join(data, "tables")
     return inner if os.path.isdir(inner) else data
 

@@ -36,7 +36,9 @@ ROUTINE = frozenset(
 
 @frozen
 class Load:
-    """One operation on one server between two snapshots; ``buckets`` and ``errors`` count per second."""
+    """The requests of one operation on one server between two snapshots.  ``buckets`` (by latency) and ``errors`` are
+    counts per second.
+    """
 
     operation: str
     buckets: list[float]

@@ -312,7 +312,8 @@ async def _reported_nodes(client: Client, reactor: Any) -> Sequence[NodeInfo]:
 
 
 async def _check_rest(client: Client, leaving: list[NodeInfo], staying: list[NodeInfo]) -> None:
-    """Raises CommandFailed if the other disks cannot hold the files."""
+    """Check that the staying disks are enough, in number and in free space, to hold the files.  Raises
+    CommandFailed."""
     policies = (await client.folders.coding()).policies
     copies = max((each.policy.scheme.pieces for each in policies if each.policy), default=DEFAULT_COPIES)
     if len(staying) < copies:
