@@ -1,4 +1,5 @@
-"""The bytes of messages, records and commands.  The annotations of an attrs class say how its fields are written:
+"""The binary serialization of messages, records and commands.  The annotations of an attrs class say how its fields are
+written:
 
 ::
 

@@ -1,4 +1,4 @@
-"""Codec: the bytes of an attrs class, by two functions that are written for it when it is first used.
+"""Codec: encodes and decodes an attrs class, by two functions that are generated for it at its first use.
 
 Problem: a metadata server reads and writes some ten thousand records and messages a second, and construct takes 14 to
 300 us for one.  Design: :mod:`dfs.codec.fields` tells the layout; from it Python source is written, as attrs does for
@@ -55,12 +55,13 @@ T = TypeVar("T")
 
 
 class Malformed(ValueError):
-    """The bytes, or the value, do not fit the declaration; the sentence says why."""
+    """The bytes, or the value, do not fit the declaration of the class.  The message says why."""
 
 
 class UnknownVersion(Malformed):
-    """A newer version wrote this: the version byte is not ours, more fields follow than we know, or an enum has a
-    member that we lack."""
+    """A newer release wrote these bytes: the version byte is not ours, more fields follow than we know, or an enum has
+    a member that we lack.
+    """
 
 
 class Codec(Generic[T]):
@@ -77,7 +78,7 @@ class Codec(Generic[T]):
 
     @cached_property
     def layout(self) -> Layout:
-        """What follows from the annotations."""
+        """The layout of the class's fields, as its annotations declare it."""
         return layout_of(self.cls, self.forms)
 
     @cached_property
@@ -90,7 +91,7 @@ class Codec(Generic[T]):
 
     @property
     def source(self) -> str:
-        """Both functions, to be read by people."""
+        """The Python source of the generated reader and writer, for people to read."""
         return f"{self._reader.source}\n\n{self._writer.source}"
 
     @cached_property
@@ -104,7 +105,7 @@ class Codec(Generic[T]):
         return function
 
     def encode(self, value: T) -> bytes:
-        """Raises Malformed for a value outside the limits."""
+        """The bytes of a value.  Raises Malformed for a value outside the limits."""
         try:
             return self._write(value)
         except (struct.error, UnicodeEncodeError) as error:
@@ -121,7 +122,7 @@ class Codec(Generic[T]):
         return value
 
     def decode_first(self, data: bytes) -> tuple[T, int]:
-        """The value that ``data`` begins with, and where it ends."""
+        """Decode the value that ``data`` begins with.  Returns it, and the offset at which it ends."""
         try:
             value, end = self._read(data, 0)
         except _UNREADABLE as error:
@@ -160,7 +161,7 @@ def _idle() -> NoReturn:
 
 
 class _Members(dict[int, Any]):
-    """Members by number; every other key is refused."""
+    """A table from a stored number to its enum member.  An unknown number raises UnknownVersion."""
 
     def __init__(self, members: dict[int, Any], what: str) -> None:
         super().__init__(members)
@@ -175,7 +176,7 @@ _TRUTH = _Members({0: False, 1: True}, "truth value")
 
 @cache
 def _flags(count: int) -> _Members:
-    """By the value of their byte."""
+    """A table from a byte to the ``count`` booleans that are packed in it."""
     table = {byte: tuple(bool(byte >> place & 1) for place in range(count)) for byte in range(1 << count)}
     return _Members(table, f"set of {count} flags")
 
@@ -190,8 +191,9 @@ def _members(members: type[enum.IntEnum]) -> _Members:
 
 @record
 class _Late:
-    """An object with fields that later versions added: its local name, whether there is just one, and the line that
-    puts it into the list of those of its level."""
+    """An object with fields that later levels added, whose bytes come at the end.  It has its local name, whether it
+    occurs just once, and the number of the line that puts it into the list of its level.
+    """
 
     value: str
     fields: list[Field]
@@ -200,9 +202,10 @@ class _Late:
 
 
 class _Source:
-    """A function in the making: its lines, and the names that they use.
+    """The source of a function that is being generated: its lines, and the names that they use.
 
-    Fields of fixed length gather in ``_run`` and become one call of struct at the next :meth:`flush`."""
+    Fields of fixed length gather in ``_run`` and become one call of struct at the next :meth:`flush`.
+    """
 
     head: str
 
@@ -229,7 +232,7 @@ class _Source:
         return "\n".join([self.head, *self._begin, *filter(None, self._lines)])
 
     def compiled(self) -> Any:
-        """The function itself."""
+        """Compile the generated source, and return the function."""
         code = compile(self.source, f"<{type(self).__name__.strip('_').lower()} of {self._name}>", "exec")
         exec(code, self._names)  # noqa: S102  # of the text above, to which no input comes
         return self._names["function"]
@@ -243,13 +246,13 @@ class _Source:
         return f"v{self._count}"
 
     def constant(self, name: str, value: Any) -> str:
-        """The name of a value that is not written out."""
+        """Make a value available to the generated code, and return the name that it has there."""
         while self._names.setdefault(name, value) is not value:
             name += "_"
         return name
 
     def layout(self) -> struct.Struct:
-        """The run as one struct."""
+        """One struct for all the fields of fixed length that have gathered since the last flush."""
         return struct.Struct(">" + "".join(code for code, _ in self._run))
 
     def late(self, fields: list[Field], value: str) -> None:
@@ -261,8 +264,9 @@ class _Source:
             of_level.append(late)
 
     def late_fields(self) -> Iterator[tuple[str, Field]]:
-        """Lines that go through the objects of the lowest level that is left; the caller adds what is done with each
-        field of the object that has the name."""
+        """Generate the loop over the objects of the lowest level that is left.  Yields each object's local name with
+        each of its added fields, so that the caller generates what is done with it.
+        """
         level = self._level = min(self._late)
         of_level = self._late.pop(level)
         self.line("says = False")
@@ -287,19 +291,19 @@ class _Source:
             self.line(f"says |= {self.differs(value, field)}")
 
     def differs(self, value: str, field: Field) -> str:
-        """Whether the field of an object is not its default."""
+        """Source of an expression that is true if this field of an object does not have its default."""
         if field.default is None:  # ``!=`` would call a method of the value
             return f"{value}.{field.name} is not None"
         return f"{value}.{field.name} != {self.constant('default', field.default)}"
 
     def split(self, layout: Layout) -> tuple[list[Field], list[Field]]:
-        """The fields that stand here, and those that come at the end."""
+        """Split a class's fields into those that are written in place, and those that come at the end."""
         early = [field for field in layout.fields if field.since <= self._level]
         return early, [field for field in layout.fields if field.since > self._level]
 
 
 class _Reader(_Source):
-    """``function(data, at)`` gives the value and where it ends."""
+    """Generates the decoder ``function(data, at)``, which returns the value and the offset at which it ends."""
 
     head = "def function(data, at):"
 
@@ -332,7 +336,7 @@ class _Reader(_Source):
         return name
 
     def read(self, kind: Any) -> str:
-        """Lines that read the field, and the expression that is its value once the run is flushed."""
+        """Generate the lines that read one field.  Returns the expression that is its value after the next flush."""
         match kind:
             case Number(code):
                 return self.fixed(code)
@@ -361,7 +365,7 @@ class _Reader(_Source):
         return self.record(kind)
 
     def length(self, limit: int) -> str:
-        """Lines that read a length or count and check it."""
+        """Generate the lines that read a length or a count and check it.  Returns its local name."""
         name = self.fixed("H")
         self.flush()
         self.line(f"if {name} > {limit}: above({name}, {limit})")
@@ -426,7 +430,7 @@ class _Reader(_Source):
         return f"tuple({name})"
 
     def rest(self) -> None:
-        """The fields that later versions added, level by level, as far as the data goes."""
+        """Generate the lines that read the fields that later levels added, level by level, as far as the data goes."""
         self._names["fill"] = object.__setattr__
         while self._late:
             self.line("if at < len(data):")
@@ -444,7 +448,7 @@ class _Reader(_Source):
 
 
 class _Writer(_Source):
-    """``function(value)`` gives the bytes."""
+    """Generates the encoder ``function(value)``, which returns the bytes."""
 
     head = "def function(value):"
 
@@ -474,7 +478,7 @@ class _Writer(_Source):
             self.line(f"put({self.packed()})")
 
     def write(self, kind: Any, value: str) -> None:
-        """Lines that write the field whose value an expression gives."""
+        """Generate the lines that write one field.  ``value`` is the source of an expression that gives it."""
         match kind:
             case Number(code):
                 self._run.append((code, value))
@@ -546,7 +550,9 @@ class _Writer(_Source):
         self.block(kind.kind, each)
 
     def rest(self) -> None:
-        """The fields that later versions added, up to the last level that says anything."""
+        """Generate the lines that write the fields that later levels added, up to the last level in which a field does
+        not have its default.
+        """
         late = [each for of_level in self._late.values() for each in of_level]
         if all(each.is_single for each in late):  # a quick look whether there is anything to say
             self.line(f"if {' or '.join(self.differs(each.value, field) for each in late for field in each.fields)}:")

@@ -1,4 +1,4 @@
-"""The layout of a class as a ``construct`` declaration: what the compiled codecs are compared with.
+"""The layout of a class as a ``construct`` declaration: the reference that tests compare the compiled codecs with.
 
 It is plain and slow (14 to 300 us a message), follows from the same annotations, and shares no code with
 :mod:`dfs.codec.compile`.  Nothing on a data path imports it.  With it a file or a message can be looked at by hand::
@@ -46,12 +46,13 @@ _NUMBERS = {"B": Int8ub, "H": Int16ub, "I": Int32ub, "Q": Int64ub}
 
 
 def declared(cls: type[Any], forms: Forms | None = None) -> Construct:
-    """Parses and builds exactly one value of an attrs class, without a version byte."""
+    """A construct that parses and builds exactly one value of an attrs class, without a version byte."""
     return _Whole(layout_of(cls, forms))
 
 
 class _Whole(Construct):  # type: ignore[misc]  # construct has no types
-    """A value and what later versions added to its parts, then the end of the data."""
+    """A construct for a whole encoding: the value, the fields that later levels added to it, and the end of the
+    data."""
 
     def __init__(self, layout: Layout) -> None:
         super().__init__()
@@ -89,7 +90,7 @@ class _Whole(Construct):  # type: ignore[misc]  # construct has no types
 
 
 def _next_level(context: Any) -> list[tuple[Any, Field]]:
-    """The objects and fields of the lowest level that is left."""
+    """Advance to the lowest feature level that is left, and return its added fields with their objects."""
     context.level = min(level for level, _, _ in context.late)
     now = [(each, field) for level, each, field in context.late if level == context.level]
     context.late = [late for late in context.late if late[0] != context.level]
@@ -101,7 +102,7 @@ def _says_anything(late: list[tuple[Any, Field]]) -> bool:
 
 
 class _Field(Construct):  # type: ignore[misc]
-    """One kind of field."""
+    """A construct that parses and builds one field of the given kind."""
 
     def __init__(self, kind: Any) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""Reed-Solomon coding of one chunk.  Everything here is CPU work over many bytes, so it runs on a thread.
+"""Reed-Solomon erasure coding of one chunk.  Everything here is CPU work over many bytes, so it runs on a thread.
 
 A chunk is cut into ``k`` slices of ceil(length / k) bytes, and the last one is padded with zeros.  The shard at
 position ``p < k`` is slice ``p``.  The shard at ``p >= k`` is the sum over ``j`` of slice ``j`` times
@@ -42,7 +42,7 @@ def _inverse(a: int) -> int:
 
 
 def _row(k: int, position: int) -> list[int]:
-    """The factors by which a shard is made from the slices."""
+    """The row of the coding matrix for one shard: the factors by which it is made from the ``k`` slices."""
     return [int(j == position) if position < k else _inverse(position ^ j) for j in range(k)]
 
 
@@ -67,7 +67,9 @@ def _table(factor: int) -> bytes:
 
 
 def portable(matrix: Matrix, inputs: Sequence[Bytes], outputs: Sequence[memoryview]) -> None:
-    """A :data:`Multiply` that works everywhere, at about a fortieth of ISA-L's speed."""
+    """Multiply the inputs by a matrix without ISA-L.  This :data:`Multiply` works everywhere, at about a fortieth of
+    ISA-L's speed.
+    """
     from Crypto.Util.strxor import strxor  # clients that decode nothing start without it
 
     plain = [bytes(each) for each in inputs]
@@ -84,7 +86,9 @@ def _product(multiply: Multiply, matrix: Matrix, inputs: Sequence[Bytes]) -> lis
 
 
 def _address(view: memoryview) -> int | None:
-    """Of a contiguous buffer; it is valid while the view lives.  ctypes itself tells it only of writable ones."""
+    """The memory address of a contiguous buffer, valid while the view lives.  ctypes itself gives it only for writable
+    ones.
+    """
     buffer = (ctypes.c_void_p * 16)()  # room for a Py_buffer, whose first field is the address
     ctypes.pythonapi.PyObject_GetBuffer(ctypes.py_object(view), buffer, 0)
     address: int | None = buffer[0]
@@ -94,7 +98,7 @@ def _address(view: memoryview) -> int | None:
 
 def _isal(library: ctypes.CDLL) -> Multiply:
     def pointers(buffers: Sequence[Bytes]) -> tuple[object, object]:
-        """An array of their addresses, and what keeps these valid."""
+        """A C array of the buffers' addresses, and the views that keep these valid."""
         held = [memoryview(each) for each in buffers]
         return (ctypes.c_void_p * len(held))(*map(_address, held)), held
 
@@ -113,7 +117,8 @@ def _isal(library: ctypes.CDLL) -> Multiply:
 
 @cache
 def fastest() -> Multiply:
-    """ISA-L if it is installed and gives the same bytes as :func:`portable`, and else that."""
+    """The fastest matrix multiplication here: ISA-L if it is installed and passes a self-test, else
+    :func:`portable`."""
     from importlib.metadata import PackageNotFoundError, distribution  # here, because it delays every command
 
     matrix = [_row(5, position) for position in range(5, 9)]
@@ -128,7 +133,9 @@ def fastest() -> Multiply:
 
 
 def encode(chunk: Bytes, k: int, positions: Sequence[int], multiply: Multiply | None = None) -> list[Bytes]:
-    """The shards at these positions.  Data shards share their memory with the chunk."""
+    """Cut a chunk into ``k`` slices, and return the shards at these positions.  Data shards share their memory with the
+    chunk.
+    """
     length = -(-len(chunk) // k)
     views = [memoryview(chunk)[at * length : (at + 1) * length] for at in range(k)]
     slices: list[Bytes] = [view if len(view) == length else bytearray(view).ljust(length, b"\0") for view in views]
@@ -137,18 +144,22 @@ def encode(chunk: Bytes, k: int, positions: Sequence[int], multiply: Multiply | 
 
 
 def parity(slices: Sequence[Bytes], positions: Sequence[int], multiply: Multiply | None = None) -> list[bytearray]:
-    """The parity shards at these positions.  It works as well on the same range of every slice."""
+    """Compute the parity shards at these positions from the data slices.  It works as well on the same range of every
+    slice.
+    """
     rows = [_row(len(slices), position) for position in positions]
     return _product(multiply or fastest(), rows, slices)
 
 
 def write_parity(slices: Sequence[Bytes], outputs: Sequence[memoryview]) -> None:
-    """As :func:`parity`, for the first parity shards, into memory that is there."""
+    """Compute the first parity shards from the data slices, and write them into the buffers ``outputs``."""
     fastest()([_row(len(slices), len(slices) + at) for at in range(len(outputs))], slices, outputs)
 
 
 def decode(shards: Mapping[int, Bytes], multiply: Multiply | None = None) -> list[Bytes]:
-    """The ``k`` slices, from exactly ``k`` shards by position.  Raises ValueError if the shards differ in length."""
+    """Reconstruct the ``k`` data slices from exactly ``k`` shards, given by position.  Raises ValueError if the shards
+    differ in length.
+    """
     k = len(shards)
     if len(set(map(len, shards.values()))) != 1:
         raise ValueError("the shards of a chunk must be equally long")
@@ -205,7 +216,9 @@ def sha256_of(parts: Iterable[Bytes]) -> bytes:
 
 
 def _rows(shards: Iterable[Parts]) -> Iterator[tuple[memoryview, ...]]:
-    """The same range of each, one range after the other.  Raises ValueError if they differ in length."""
+    """Walk through several shards in step, and yield the same range of each.  Raises ValueError if they differ in
+    length.
+    """
     return zip(*(cut(parts, 0, sum(map(len, parts))) for parts in shards), strict=True)
 
 
@@ -219,7 +232,7 @@ def _first(parts: Iterable[Bytes], length: int) -> list[memoryview]:
 
 
 def encode_parts(chunk: Parts, k: int, positions: Sequence[int], step: int) -> list[list[memoryview]]:
-    """As :func:`encode`.  Each shard comes in parts of ``step`` bytes."""
+    """Like :func:`encode`, for a chunk that lies in several buffers.  Each shard comes in parts of ``step`` bytes."""
     length = -(-sum(map(len, chunk)) // k)
     shards = {at: list(cut(chunk, at * length, length, step)) for at in range(k)}
     wanted = [position for position in positions if position >= k]
@@ -240,10 +253,12 @@ def decode_parts(shards: Mapping[int, Parts], length: int) -> list[memoryview]:
 
 
 def recover(shards: Mapping[int, Parts], position: int) -> list[memoryview] | None:
-    """A range of one slice, from the same range of exactly ``k`` shards by position.  None if it fails its check.
+    """Reconstruct a range of one data slice from the same range of exactly ``k`` shards, given by position.  None if it
+    fails its check.
 
     No hash covers a range.  So the parity that was given is made again from the result.  Only the true slices give it,
-    and this direction does not use the inverted matrix."""
+    and this direction does not use the inverted matrix.
+    """
     used = [at for at in shards if at >= len(shards)]
     found = []
     for row in _rows(shards.values()):

@@ -1,4 +1,4 @@
-"""How the fields of an attrs class are written: the annotations of the class say it, and nothing else does.
+"""The annotations that say how the fields of an attrs class are written as bytes.  Nothing else decides that.
 
 ::
 
@@ -18,7 +18,7 @@ annotation                       bytes
 U8, U16, U32, U64                1, 2, 4 or 8
 Bytes16, Bytes32, any Raw(n)     exactly so many
 bool                             u8, 0 or 1
-Bit                              a bool; neighbours share a u8, the first is its lowest bit
+Bit                              a bool; adjacent ones share a u8, the first is its lowest bit
 an IntEnum                       u8, the number of a member
 Text(limit) of a str             length u16 in bytes, then UTF-8
 Blob(limit) of bytes             length u16, then the bytes
@@ -53,14 +53,14 @@ from dfs.codec.record import record
 
 @record
 class Number:
-    """An unsigned integer; ``code`` is its letter in ``struct``."""
+    """Marks a field as an unsigned integer.  ``code`` is its format letter in ``struct``."""
 
     code: str
 
 
 @record
 class Raw:
-    """Exactly ``length`` bytes."""
+    """Marks a field of exactly ``length`` bytes."""
 
     length: int
 
@@ -74,7 +74,7 @@ class Text:
 
 @record
 class Blob:
-    """At most ``limit`` bytes."""
+    """Marks a field of at most ``limit`` bytes, which is written with its length."""
 
     limit: int
 
@@ -88,12 +88,12 @@ class AtMost:
 
 @record
 class _Bit:
-    """Marks a flag that shares its byte with its neighbours."""
+    """Marks a boolean that shares one byte with the adjacent ones."""
 
 
 @record
 class Since:
-    """Marks a field that a later version added, by a number that only rises."""
+    """Marks a field that this feature level added (dfs.protocol.levels)."""
 
     level: int
 
@@ -112,12 +112,12 @@ Bytes32 = Annotated[bytes, Raw(32)]
 
 @record
 class Flag:
-    """0 or 1."""
+    """The kind of field for a bool: one byte, 0 or 1."""
 
 
 @record
 class Bits:
-    """Flag number ``place`` of the ``count`` that share a byte."""
+    """The kind of field for a packed bool: bit number ``place`` of the ``count`` that share a byte."""
 
     place: int
     count: int
@@ -125,14 +125,14 @@ class Bits:
 
 @record
 class Choice:
-    """A member of an enum."""
+    """The kind of field for a member of an enum: one byte with its number."""
 
     members: type[enum.IntEnum]
 
 
 @record
 class Maybe:
-    """None, or a value of ``kind``."""
+    """The kind of field for an optional value: None, or a value of ``kind``."""
 
     kind: Any
 
@@ -147,7 +147,7 @@ class Items:
 
 @record
 class Absent:
-    """Not written: the field always has this value where the class is read."""
+    """The kind of field that is not written at all.  It always has this value when the class is decoded."""
 
     value: Any
 
@@ -206,7 +206,9 @@ def level_of(kind: Any, value: Any, minimum: int = 0) -> int:
 
 
 def at_level(kind: Any, value: Any, level: int) -> Any:
-    """The value as a reader of this level can take it: the fields that later levels added are at their defaults."""
+    """A copy of a value that a reader of this feature level can decode: the fields that later levels added have their
+    defaults.
+    """
     if isinstance(kind, Maybe) and value is not None:
         return at_level(kind.kind, value, level)
     if isinstance(kind, Items):
@@ -221,7 +223,7 @@ def at_level(kind: Any, value: Any, level: int) -> Any:
 
 
 def _packed(fields: list[Field]) -> Iterator[Field]:
-    """Each run of neighbouring bits told which byte it shares."""
+    """Yield the fields, with each run of adjacent Bit fields assigned to the bits of one shared byte."""
     for is_bit, run in groupby(fields, key=lambda field: isinstance(field.kind, _Bit)):
         together = list(run)
         for place, field in enumerate(together):
@@ -229,8 +231,9 @@ def _packed(fields: list[Field]) -> Iterator[Field]:
 
 
 def _annotations(cls: type[Any]) -> dict[str, Any]:
-    """By field, those that were inherited too.  Names are looked up in the module of the class, never in the class,
-    where ``bytes`` may be a field."""
+    """The annotations of a class by field name, inherited ones included.  Names are looked up in the module of the
+    class, never in the class, where ``bytes`` may be a field.
+    """
     found: dict[str, Any] = {}
     for base in reversed(cls.__mro__):
         found |= get_annotations(base, globals=vars(sys.modules[base.__module__]), locals={}, eval_str=True)

@@ -1,4 +1,4 @@
-"""The lines of the audit log that a recorded change stands for.  Pure."""
+"""Turns a change that the tables have recorded into lines of the audit log.  Pure."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ _ACTIONS = {
 
 
 def time_text(seconds: float) -> str:
-    """A wall time as the lines have it.  These texts sort as the times do."""
+    """Format a wall time for the audit log, as ISO 8601 in UTC.  These texts sort as the times do."""
     return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds")
 
 
 @lru_cache(256)
 def action_text(choices: tuple[int, ...]) -> str:
-    """The field ``action`` of a request that takes one action of each of these choices."""
+    """The ``action`` field of an audit line: one action name for each set of alternatives that the request needs."""
     return ",".join(filter(None, dict.fromkeys(map(action_name, choices))))
 
 
 def lines_of(change: AuditedChange, position: int | None) -> list[Line]:
-    """One line for each name.
+    """The audit lines for a recorded change, one for each name that it touched.
 
     :param position: None if the tables do not have the change.
     """

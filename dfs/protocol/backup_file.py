@@ -39,7 +39,7 @@ _HEAD = struct.Struct(">4sIQ16s")
 
 
 class BadBackup(ValueError):
-    """The message is the end of a sentence that begins with the backup."""
+    """A backup cannot be read.  The message says why, and is worded to follow the backup's name ("is damaged")."""
 
 
 @frozen
@@ -58,7 +58,7 @@ class BackupHead:
 
 
 def read_head(start: bytes | bytearray) -> BackupHead | None:
-    """None if the beginning of a backup is too short.  Raises BadBackup."""
+    """Parse the header from the first bytes of a backup.  None if they are too few yet.  Raises BadBackup."""
     if len(start) < _HEAD.size + 2:
         return None
     version, key_number, wall_ms, salt = _HEAD.unpack_from(start)
@@ -90,7 +90,7 @@ def seal_block(head: BackupHead, key: bytes, number: int, data: bytes) -> bytes:
 
 
 class BackupReader:
-    """Takes the file in pieces of any size.
+    """Decrypts and decompresses a backup file, which is fed to it in pieces of any size.
 
     :param key_of: raises BadBackup if it has no key for this head.
     :ivar head: once it has come.  It can be trusted after the first block.
@@ -103,7 +103,9 @@ class BackupReader:
         self.head: BackupHead | None = None
 
     def receive(self, piece: bytes | bytearray) -> Iterator[bytes]:
-        """The blocks of the snapshot stream that are complete now.  Raises BadBackup."""
+        """Take the next bytes of the file, and yield the blocks of the snapshot stream that are complete now.  Raises
+        BadBackup.
+        """
         buffer = self._buffer
         buffer += piece
         if self.head is None:

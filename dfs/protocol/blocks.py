@@ -28,7 +28,7 @@ def piece_crcs(data: memoryview) -> tuple[int, ...]:
 
 
 def cut_blocks(data: memoryview, offset: int) -> list[Block]:
-    """Blocks over ``data``, which lies at ``offset`` (a multiple of PIECE) of its chunk, with their checksums."""
+    """Cut ``data`` into blocks, with their checksums.  It lies at ``offset`` of its chunk, a multiple of PIECE."""
     blocks = []
     for start in range(0, len(data), BLOCK):
         run = data[start : start + BLOCK]
@@ -37,8 +37,9 @@ def cut_blocks(data: memoryview, offset: int) -> list[Block]:
 
 
 def first_unsound(block: Block) -> int | None:
-    """The number of the first piece of the block whose bytes do not have the checksum that it carries, None if all
-    do.  Its memoryviews may be cut anywhere; in one they are fastest."""
+    """The number of the block's first 64 KiB piece that does not match its checksum, or None if all do.  The block's
+    memoryviews may be cut anywhere; a single one is fastest.
+    """
     crcs = block.crcs
     if len(block.pieces) == 1 and len(block.pieces[0]) == block.length and len(crcs) == -(-block.length // PIECE):
         data = block.pieces[0]

@@ -1,6 +1,6 @@
 """Counters of the requests that one process serves.
 
-A request costs two looks at the clock, one callback and a few additions.  Nothing is formatted until somebody asks.
+A request costs two readings of the clock, one callback and a few additions.  Nothing is formatted until somebody asks.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ FAULTS = (
 
 
 class Durations:
-    """A histogram that grows."""
+    """A histogram of the durations of one operation."""
 
     def __init__(self) -> None:
         self._counts = [0] * (len(BOUNDS) + 1)
@@ -65,7 +65,7 @@ class RequestCounters:
         self._errors: dict[tuple[str, str], int] = {}
 
     def count(self, operation: str, seconds: float, code: str = "", is_fault: bool = False) -> None:
-        """A request ended, with the error ``code`` or well."""
+        """Count a finished request.  ``code`` names its error, or is "" for success."""
         if operation not in self._durations and len(self._durations) >= MAX_OPERATIONS - 1:
             operation = OTHER
         if code:
@@ -78,7 +78,7 @@ class RequestCounters:
         self._durations[operation].add(seconds)
 
     def failed(self, operation: str, error: BaseException | None, seconds: float = 0.0) -> None:
-        """A request ended with an exception."""
+        """Count a request that ended with an exception."""
         if isinstance(error, errors.DFSError):
             self.count(operation, seconds, type(error).__name__, isinstance(error, FAULTS))
         elif isinstance(error, CancelledError):

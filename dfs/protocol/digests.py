@@ -1,4 +1,5 @@
-"""Digests that are compared with what metadata has recorded: of the bytes that a reader gets, and of inventories.
+"""Checksums that are compared with what the metadata has recorded: of the bytes that a reader gets, and of inventories
+(anti-entropy).
 
 A chunk is known by its SHA-256.  A shard is known by its fast hash (XXH3-128) with a tag behind it, in the same 32
 bytes, or by its SHA-256.  A data shard of the second kind may have a fast hash besides, which can only accept bytes: if
@@ -48,7 +49,7 @@ class _FastDigest:
 
 
 def is_fast(recorded: bytes) -> bool:
-    """Whether the recorded hash of a piece is a fast one."""
+    """Whether a recorded hash is a tagged XXH3-128, and not a SHA-256."""
     return recorded.endswith(FAST_TAG)
 
 
@@ -57,7 +58,9 @@ def new_digest(fast: bool) -> Digest:
 
 
 def hash_of(parts: Iterable[Bytes], fast: bool) -> bytes:
-    """The hash of the parts, joined, as it is recorded."""
+    """Hash the joined parts, in the 32-byte form that the metadata records: a tagged XXH3-128 if ``fast``, else
+    SHA-256.
+    """
     digest = new_digest(fast)
     for part in parts:
         digest.update(part)
@@ -103,12 +106,12 @@ class Comparison:
 
 
 def matches(content: Bytes, committed: bytes, fast_hash: bytes | None = None) -> bool:
-    """A :class:`Comparison` of bytes that are all there."""
+    """Whether bytes have their committed hash.  It is a :class:`Comparison` for bytes that are all at hand."""
     return (fast_hash is not None and xxh3_128(content).digest() == fast_hash) or has_hash((content,), committed)
 
 
 def replica_hash(file_id: int, index: int, number: int) -> int:
-    """One replica's share of a digest."""
+    """The hash of one replica, as a number.  The digest of an inventory's range is the sum of these."""
     said = _REPLICA.pack(file_id, index, number)
     return int.from_bytes(blake2b(said, digest_size=DIGEST_LENGTH).digest(), "big")
 
@@ -119,5 +122,5 @@ def sum_of_hashes(replicas: Iterable[bytes]) -> int:
 
 
 def digest_of(total: int) -> bytes:
-    """A sum of shares as it travels; removes may have made it negative."""
+    """Encode a sum of replica hashes as the 16 bytes that are sent.  The sum may be negative after removals."""
     return (total % _MODULUS).to_bytes(DIGEST_LENGTH, "big")

@@ -1,7 +1,7 @@
-"""The tree of errors that cross the wire, one class a code.
+"""The errors that cross the wire, with one class for each error code.
 
 Each class says what its receiver had better do (:class:`Advice`) and which exit
-code the command line gives it.  Codes are never reused.  A sentence for the user
+code the command line gives it.  Codes are never reused.  A message for the user
 is the first argument; ``hint`` says what to do next; ``nodes`` names the nodes
 concerned and ``leader`` the address to go to, where there is one.
 
@@ -21,7 +21,7 @@ CHECK_MTU = "check the MTU of each interface, VPN and tunnel on the way"
 
 
 class Advice(enum.Enum):
-    """What a caller does with an error."""
+    """Whether a caller should give up after an error, retry, or try another node."""
 
     FAIL = "fail"  # the same request will fail again
     RETRY = "retry"  # the same request, a little later
@@ -61,7 +61,7 @@ class InternalError(DFSError):
 
 
 class BadRequest(DFSError):
-    """The request breaks a rule of the protocol or a limit; the sentence names it."""
+    """The request breaks a rule of the protocol or a limit.  The message says which."""
 
     code = 2
 
@@ -312,7 +312,7 @@ class ClusterFull(NoSpace):
 
 
 class FileTooLarge(NoSpace):
-    """The file is larger than the room on the disks.  Smaller ones still fit."""
+    """The file is larger than the free space on the disks.  Smaller ones still fit."""
 
     code = 45
     since = LEVEL_6
@@ -331,7 +331,8 @@ BY_CODE: dict[int, type[DFSError]] = {
 
 
 def error_of(code: int, message: str, hint: str = "", nodes: tuple[str, ...] = (), leader: str = "") -> DFSError:
-    """The error that a peer told, or that the tables remember.  An unknown code gives InternalError.
+    """Rebuild an error from the code and texts that a peer sent or the tables stored.  An unknown code gives
+    InternalError.
 
     Before level 5, three errors were told apart by their words only.  Released clients still look for these words and
     the tables remember them, so they must not change.

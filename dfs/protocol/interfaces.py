@@ -33,8 +33,9 @@ PROTOCOL_VERSIONS = (1, 1)
 
 @record
 class PeerInfo:
-    """Who is at the other end, as Hello established it.  ``trusted``: it proved the cluster key.
-    ``name`` of an untrusted peer is only what it says of itself."""
+    """The peer of a connection, as the handshake identified it.  It is ``trusted`` if it proved the cluster key.  The
+    ``name`` of an untrusted peer is only its own claim.
+    """
 
     role: Role
     name: str
@@ -53,11 +54,12 @@ class PeerInfo:
 
 @frozen
 class Identity:
-    """What we say of ourselves in Hello.  ``cluster`` b"" means: not known yet (a client learns it from the
-    first answer).  ``key`` is a server's ring, or what a key file holds; a client has b"" there, and a ``credential``
-    unless it is a guest.  ``founding`` (16 bytes, b"": not
-    known) tells two clusters of one key apart: nodes of different ones refuse one another.  ``versions``: the lowest
-    and the highest version of the protocol that this node speaks."""
+    """The identity and the credentials that this node or client presents in Hello.  ``cluster`` b"" means: not known
+    yet (a client learns it from the first answer).  ``key`` is a server's ring, or what a key file holds; a client has
+    b"" there, and a ``credential`` unless it is a guest.  ``founding`` (16 bytes, b"": not known) tells two clusters of
+    one key apart: nodes of different ones refuse one another.  ``versions``: the lowest and the highest version of the
+    protocol that this node speaks.
+    """
 
     role: Role
     name: str
@@ -72,9 +74,10 @@ class Identity:
 
 @record
 class Block:
-    """A run of a chunk's bytes on its way.  ``offset`` is a multiple of PIECE; ``pieces`` are memoryviews in
-    order with ``length`` bytes together (at most BLOCK), cut anywhere; ``crcs`` has one CRC-32C for each PIECE
-    of data, the last one perhaps shorter.  Nobody has checked them yet: the sink does, off the reactor thread."""
+    """A checksummed run of a chunk's bytes, as streams carry it.  ``offset`` is a multiple of PIECE; ``pieces`` are
+    memoryviews in order with ``length`` bytes together (at most BLOCK), cut anywhere; ``crcs`` has one CRC-32C for each
+    PIECE of data, the last one perhaps shorter.  Nobody has checked them yet: the sink does, off the reactor thread.
+    """
 
     offset: int
     length: int
@@ -83,7 +86,7 @@ class Block:
 
 
 class IIncomingStream(Interface):
-    """The receiver's hold on a stream."""
+    """The receiver's handle on a stream of blocks, by which it pauses or refuses the stream."""
 
     missing = Attribute("Bytes that the block that is coming still waits for, an int; 0 while none is.")
 
@@ -101,17 +104,17 @@ class IBlockSink(Interface):
     """Takes a stream's blocks.  Exactly one of end_received and stream_failed comes last."""
 
     def block_received(block: Block) -> None:
-        """The next block.  It must return at once; whoever is behind pauses the stream."""
+        """Take the stream's next block.  It must return at once; a sink that falls behind pauses the stream."""
 
     def end_received(length: int, sha256: bytes) -> None:
-        """The sender sent all: this many bytes with this SHA-256 (whole chunk; b"" for a range)."""
+        """Called when the sender has sent all: ``length`` bytes, with the whole chunk's SHA-256, or b"" for a range."""
 
     def stream_failed(error: DFSError) -> None:
-        """The sender aborted, the connection ended, or its bytes were malformed."""
+        """Called when the sender aborted, the connection ended, or the stream's bytes were malformed."""
 
 
 class IOutgoingStream(Interface):
-    """The sender's hold on a stream."""
+    """The sender's handle on a stream of blocks, by which it writes and ends the stream."""
 
     buffered = Attribute("Bytes written and not yet taken by the kernel, an int; also once the stream is over.")
 
@@ -125,15 +128,16 @@ class IOutgoingStream(Interface):
         """Give the stream up, telling the other side why; idempotent; the connection stays usable."""
 
     def register_producer(producer: IPushProducer) -> None:
-        """pauseProducing and resumeProducing are called as the transport fills and drains (high-water mark 1 MiB);
-        stopProducing when the stream failed or the connection is gone."""
+        """Register a producer for backpressure.  It is paused and resumed as the transport fills and drains (high-water
+        mark 1 MiB), and stopped when the stream fails or the connection is gone.
+        """
 
     def unregister_producer() -> None:
         """Remove the stream's producer.  Idempotent."""
 
 
 class IPut(IOutgoingStream):
-    """A chunk on its way to a chunk server."""
+    """The outgoing stream that uploads a chunk to a chunk server, with that server's answer."""
 
     answer = Attribute("Deferred[ChunkWritten]; fails with DFSError, also before all was sent: then stop sending.")
 
@@ -150,8 +154,9 @@ class IConnection(Interface):
     last_received = Attribute("The clock's seconds when bytes last came.")
 
     def call(request: object, timeout: float) -> Deferred[object]:
-        """Ask and get the answer, a class of dfs.protocol.messages.  Fails with DFSError (DeadlinePassed after
-        ``timeout`` seconds, Disconnected).  Cancelling tells the other side to stop."""
+        """Send a request, and return a Deferred for its answer, a class of dfs.protocol.messages.  Fails with DFSError
+        (DeadlinePassed after ``timeout`` seconds, Disconnected).  Cancelling tells the other side to stop.
+        """
 
     def open_put(request: object, timeout: float) -> IPut:
         """Open a PutChunk stream; ``timeout`` bounds the time without any progress, in seconds."""
@@ -161,30 +166,34 @@ class IConnection(Interface):
         ``timeout`` bounds the time without any progress, while not paused by us.  Cancelling ends it."""
 
     def send(payload: bytes) -> bool:
-        """A one-way message of opaque bytes (RAFT and SNAPSHOT connections).  False if it was dropped; never raises."""
+        """Send a one-way message of opaque bytes, on a RAFT or SNAPSHOT connection.  False if it was dropped; never
+        raises.
+        """
 
     def close() -> None:
-        """Finish what is written, then close."""
+        """Send what was written so far, then close the connection."""
 
     def retire() -> None:
-        """Close once none of our calls waits for its answer any more."""
+        """Close the connection as soon as none of our calls waits for its answer."""
 
     def abort(reason: DFSError | None = None) -> None:
-        """Close now.  Whatever waits on it fails with Disconnected, in the words of ``reason``."""
+        """Close the connection at once.  Whatever waits on it fails with Disconnected and the message of ``reason``."""
 
     def ping() -> None:
         """Send a few bytes that need no answer."""
 
     def tcp_info() -> TcpInfo | None:
-        """What the kernel knows of it, where it tells."""
+        """The kernel's TCP statistics for this connection, or None if the system gives none."""
 
     def when_closed() -> Deferred[DFSError]:
         """A new Deferred that fires with the reason once the connection has ended."""
 
 
 class IService(Interface):
-    """What a listening node gives to its connections.  Methods may be coroutines (``async def``) where a Deferred is
-    named.  An exception that is no DFSError is logged and reaches the peer as InternalError without details."""
+    """The request handlers that a listening node provides to its connections.  Methods may be coroutines (``async
+    def``) where a Deferred is named.  An exception that is no DFSError is logged and reaches the peer as InternalError
+    without details.
+    """
 
     def connected(connection: IConnection) -> None:
         """Called when a connection has completed Hello."""
@@ -198,15 +207,18 @@ class IService(Interface):
     def put_opened(
         connection: IConnection, request: object, stream: IIncomingStream
     ) -> tuple[IBlockSink, Deferred[object]]:
-        """A peer opens a PutChunk: the sink for its blocks, and the answer (which may fail early).  The answer is
-        never cancelled: a stream that ends early says so to the sink, and what became whole goes on."""
+        """Accept a peer's PutChunk.  Returns the sink for its blocks and a Deferred for the answer, which may fail
+        early.  The answer is never cancelled: a stream that ends early says so to the sink, and what became whole goes
+        on.
+        """
 
     def get_opened(connection: IConnection, request: object, stream: IOutgoingStream) -> Deferred[object]:
-        """A peer asks for a GetChunk: fires with ChunkHead; blocks may be written to ``stream`` from then on
-        (writing before it fires is an error), ended by ``end`` or ``abort``."""
+        """Serve a peer's GetChunk.  The Deferred fires with the ChunkHead.  Only from then on may blocks be written to
+        ``stream``, which is ended by ``end`` or ``abort``.
+        """
 
     def message_received(connection: IConnection, payload: bytes) -> None:
-        """A one-way message.  Raises DFSError where the connection is to end with that reason."""
+        """Handle a one-way message.  Raising a DFSError ends the connection with that reason."""
 
 
 @record
@@ -221,11 +233,12 @@ class SharedReplica:
 
 
 class IShortCircuit(Interface):
-    """What a chunk server does for a metadata server in its own process (doc/adr/short-circuit.md).  No byte of a file
-    passes here.  The metadata server has checked the client's rights."""
+    """The calls that a metadata server makes directly to a chunk server in its own process (doc/adr/short-circuit.md).
+    No byte of a file passes here.  The metadata server has checked the client's rights.
+    """
 
     def locate(ref: ChunkRef) -> ReplicaPlace | None:
-        """Where a replica lies now.  None if it is to be read over a socket."""
+        """The file and offset at which a replica lies now, or None if it must be read over a socket."""
 
     def store(memory: str, replicas: Sequence[SharedReplica], is_batch: bool) -> Deferred[list[int]]:
         """Make replicas durable from shared memory, and give their numbers.  Those of a batch are packed.  Fails with

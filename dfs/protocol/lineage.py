@@ -1,4 +1,4 @@
-"""Whether one state of the metadata descends from another (doc/adr/lineage.md).  Pure.
+"""Detects forks: whether one state of the metadata descends from another (doc/adr/lineage.md).  Pure.
 
 A new leader begins a *run*, which gets a random id, unless its own process has begun the latest one.  So two copies of
 a state that both go on never share a run again, whatever their clocks, terms and counters say.  A *change* is a command
@@ -39,7 +39,9 @@ class Order(enum.Enum):
 
 @record
 class Run:
-    """:ivar index: of its first log entry.  The run at 0 stands for all that a cluster did before it kept runs.  Its id
+    """A stretch of the log that one leader's process began, known by a random id.
+
+    :ivar index: of its first log entry.  The run at 0 stands for all that a cluster did before it kept runs.  Its id
         is the cluster's epoch, and each of its entries counts as a change.
     :ivar changes: how many came before it.
     :ivar time_ms: the cluster time of its beginning.  ``wall_ms`` is the wall time, which is only shown.
@@ -58,7 +60,7 @@ class Run:
 
 @record
 class Lineage:
-    """The latest runs of a state, the oldest first, and how far the last one has come.
+    """The ancestry of a state of the metadata: its latest runs, the oldest first, and how far the last one has come.
 
     :ivar changed_ms: the cluster time of its last change.
     :ivar term: of the entry at ``index``.
@@ -74,17 +76,19 @@ class Lineage:
 
     @property
     def has_runs(self) -> bool:
-        """False until all members of its cluster have had LINEAGE_LEVEL."""
+        """Whether the cluster records runs, which it does once all its members have had LINEAGE_LEVEL."""
         return bool(self.runs and self.runs[-1].index)
 
     @property
     def changed_run(self) -> Run | None:
-        """The run of its last change, if that is still listed."""
+        """The run in which the last change was made, or None if that run is no longer listed."""
         return self.runs[count - 1] if (count := self._until_change) else None
 
     @property
     def stage(self) -> tuple[tuple[Run, ...], Run | None]:
-        """It differs after the beginning of a run, and after its first change.  A witness is written at once then."""
+        """A value that changes when a run begins, and at the run's first change.  Fork evidence is written at once
+        then.
+        """
         return self.runs[-1:], self.changed_run
 
     @property
@@ -100,15 +104,16 @@ class Lineage:
         return evolve(self, runs=self.runs[-count:])
 
     def position(self) -> Lineage:
-        """The little that a witness keeps: some runs up to the last change.  The latest run is among them too, because
-        a cluster that only reads goes on to drop the others."""
+        """A shortened lineage to keep as fork evidence: some runs up to the last change.  The latest run is among them
+        too, because a cluster that only reads goes on to drop the others.
+        """
         end = self._until_change
         runs = *self.runs[max(0, end - POSITION_RUNS) : end], *self.runs[end:][-1:]
         return Lineage(runs, 0, self.changes, self.changed_ms)
 
 
 LINEAGE_CODEC: Codec[Lineage] = Codec(Lineage, 1)
-"""For the files of witnesses."""
+"""Encodes a lineage for the files that keep fork evidence."""
 
 
 def without_runs(epoch: int, index: int) -> Lineage:
@@ -118,7 +123,7 @@ def without_runs(epoch: int, index: int) -> Lineage:
 
 @record
 class Parting:
-    """Where two states have parted.
+    """The point at which two states of the metadata diverged.
 
     :ivar changes: how many they share; 0 if they list no common run.
     :ivar wall_ms: 0 if it is not known.
@@ -131,6 +136,7 @@ class Parting:
 
 
 def parting(ours: Lineage, theirs: Lineage) -> Parting:
+    """Find the point at which two lineages diverged: the end of the latest run that both list."""
     positions = {run: at for at, run in enumerate(theirs.runs)}
     for at in reversed(range(len(ours.runs))):
         if (run := ours.runs[at]) in positions:
@@ -140,7 +146,9 @@ def parting(ours: Lineage, theirs: Lineage) -> Parting:
 
 
 def compare(ours: Lineage, theirs: Lineage) -> Order:
-    """Only a state that is CONTAINED may be replaced by ours, and only one that is AHEAD may replace ours."""
+    """Compare another state's lineage with ours.  Only a state that is CONTAINED may be replaced by ours, and only one
+    that is AHEAD may replace ours.
+    """
     shared = parting(ours, theirs).changes
     if theirs.changes <= shared:
         return Order.CONTAINED
@@ -168,7 +176,7 @@ def have_parted(one: Lineage, other: Lineage) -> bool:
 
 
 def _end(lineage: Lineage, at: int) -> tuple[int, int]:
-    """The changes and the cluster time at the end of one of its runs."""
+    """The number of changes and the cluster time at the end of the lineage's run with the index ``at``."""
     if following := lineage.runs[at + 1 : at + 2]:
         return following[0].changes, following[0].time_ms
     return lineage.changes, lineage.changed_ms

@@ -20,12 +20,12 @@ def escaped(text: str) -> str:
 
 
 def overlap(one: str, other: str) -> bool:
-    """Whether a name can begin with both."""
+    """Whether one name can begin with both prefixes."""
     return one.startswith(other) or other.startswith(one)
 
 
 class _Part:
-    """What stands between two ``*``.  A piece that is None is a ``?``."""
+    """The part of a pattern between two ``*``.  A piece that is None stands for a ``?``."""
 
     def __init__(self, pieces: list[str | None]) -> None:
         self.text = "".join(piece or "?" for piece in pieces)
@@ -39,7 +39,8 @@ class _Part:
 
 
 class Pattern:
-    """
+    """A parsed wildcard pattern that names are matched against.
+
     :ivar beginning: the text before the first wildcard.
     :ivar is_literal: it has no wildcard.
     :ivar is_prefix: it matches just the names that start with ``beginning``.
@@ -81,9 +82,9 @@ class Pattern:
         return True
 
     def covers(self, prefix: str) -> bool:
-        """Whether it matches every name that starts with ``prefix``."""
+        """Whether the pattern matches every name that starts with ``prefix``."""
         return self._is_open and self.matches(prefix)
 
     def touches(self, prefix: str) -> bool:
-        """Whether it may match a name that starts with ``prefix``."""
+        """Whether the pattern may match some name that starts with ``prefix``."""
         return self.beginning.startswith(prefix) or (not self.is_literal and prefix.startswith(self.beginning))

@@ -1,4 +1,5 @@
-"""How a chunk is protected against lost disks.  Metadata servers and clients judge a chunk by the same rules.
+"""Replication and erasure coding: how a chunk is protected against lost disks.  Metadata servers and clients judge a
+chunk by the same rules.
 
 A chunk is stored as whole copies, or as the shards of an erasure code (dfs.codec.erasure).  A shard is stored like any
 chunk, under the file id and generation of its chunk and an index of its own:
@@ -52,8 +53,9 @@ LARGE_CODED_CHUNK = 32 << 20  # see doc/adr/large-chunks.md
 
 @frozen
 class Scheme:
-    """A chunk is stored as ``data + parity`` pieces on different disks, and any ``data`` of them give its bytes.
-    With ``data`` 1 each piece is a whole copy."""
+    """A redundancy scheme: a number of copies, or an erasure code.  A chunk is stored as ``data + parity`` pieces on
+    different disks, and any ``data`` of them give its bytes.  With ``data`` 1 each piece is a whole copy.
+    """
 
     data: U8
     parity: U8
@@ -73,7 +75,7 @@ class Scheme:
         return scheme
 
     def check(self) -> None:
-        """Raises BadRequest unless dfs can store it."""
+        """Check that dfs supports this scheme.  Raises BadRequest."""
         if self.data == 1 and not 1 <= self.pieces <= MAX_REPLICATION:
             raise BadRequest(f"the number of copies must be from 1 to {MAX_REPLICATION}, not {self.pieces}")
         if self.data != 1 and not (self.data <= MAX_DATA and 1 <= self.parity <= min(self.data, MAX_PARITY)):
@@ -135,8 +137,10 @@ class Policy:
 
 
 def follows_policy(copies: int, spec: FileSpec | None) -> bool:
-    """A file keeps the copies that its writer asked for.  Where it is not recorded who chose them, two or three copies
-    are taken for a default, and any other number for the writer's wish."""
+    """Whether a file's redundancy follows its folder's policy, and not the number of copies that its writer asked for.
+    Where it is not recorded who chose them, two or three copies are taken for a default, and any other number for the
+    writer's wish.
+    """
     chosen_by = spec.copies if spec else CopiesChosenBy.UNKNOWN
     return chosen_by is CopiesChosenBy.FOLDER or (chosen_by is CopiesChosenBy.UNKNOWN and 2 <= copies <= DEFAULT_COPIES)
 
@@ -154,7 +158,7 @@ def chunk_of(index: int) -> int:
 
 
 def data_of(index: int) -> int:
-    """How many pieces like this one give the chunk."""
+    """How many pieces like the one with this index are needed to read the chunk: ``k`` for a shard, 1 for a copy."""
     return index >> 4 & 15 if is_shard(index) else 1
 
 
@@ -177,13 +181,15 @@ def piece_name(index: int) -> str:
 
 
 def can_be_coded(index: int, length: int, name: str) -> bool:
-    """Small chunks keep their copies, because shards would save little and cost many records."""
+    """Whether a chunk may be erasure-coded, by its index, its length and its file's name.  Small chunks keep their
+    copies, because shards would save little and cost many records.
+    """
     return length > PIECE and index < MAX_CODED_CHUNKS and len(name.encode()) + SHARD_LABEL_OVERHEAD <= MAX_NAME
 
 
 @record
 class ShardLabel:
-    """What a shard says of its chunk, so that a rebuild needs nothing but shards.
+    """The facts about its chunk that each shard stores, so that lost metadata can be rebuilt from shards alone.
 
     :ivar description: that of the chunk's copies, None if they had none.
     """
@@ -194,7 +200,9 @@ class ShardLabel:
     description: Description | None
 
     def encode(self) -> Description:
-        """The name in the label becomes ``rs1.M.LENGTH.SHA256``, NUL and the former name.  Raises BadRequest."""
+        """Encode this as a replica's description, whose name becomes ``rs1.M.LENGTH.SHA256``, NUL and the former name.
+        Raises BadRequest.
+        """
         said = self.description or Description(Label("", None, MIN_CHUNK_SIZE, DEFAULT_COPIES), False, 0)
         name = f"rs1.{self.parity}.{self.length}.{self.sha256.hex()}\0{said.label.name}"
         if len(name.encode()) > MAX_NAME:
@@ -216,7 +224,7 @@ class ShardLabel:
 
 
 def crowding(scheme: Scheme, machines: Sequence[int]) -> int | None:
-    """The most pieces on one machine if they are spread evenly.  None if there are too few disks."""
+    """The most pieces of a chunk that one machine gets if they are spread evenly.  None if there are too few disks."""
     limits = range(1, scheme.pieces + 1)
     return next(
         (per_machine for per_machine in limits if sum(min(per_machine, disks) for disks in machines) >= scheme.pieces),
@@ -225,7 +233,7 @@ def crowding(scheme: Scheme, machines: Sequence[int]) -> int | None:
 
 
 def losses_survived(scheme: Scheme, pieces: Collection[int]) -> int:
-    """How many places may be lost, whichever they are, by a chunk that has so many pieces in each."""
+    """How many failure domains a chunk can lose, whichever they are, given the number of its pieces in each."""
     left = sum(pieces)
     for count, lost in enumerate(sorted(pieces, reverse=True)):
         left -= lost
@@ -259,7 +267,9 @@ def drives_survived(scheme: Scheme, machines: Sequence[int], drives: Sequence[in
 
 
 def best_scheme(machines: Sequence[int]) -> Scheme:
-    """What ``auto`` chooses: the cheapest of the usual schemes that survives a machine, if there are several."""
+    """The scheme that ``auto`` chooses: the cheapest of the usual ones that survives a lost machine, if there are
+    several machines.
+    """
     for scheme in (Scheme(4, 2), Scheme(3, 2), Scheme(2, 2), Scheme(2, 1)):
         per_machine = crowding(scheme, machines)
         if per_machine is not None and (len(machines) == 1 or per_machine <= scheme.parity):
@@ -317,7 +327,8 @@ def capacity_for(scheme: Scheme, free: Sequence[Sequence[int]]) -> int:
 
 
 def current_capacity(scheme: Scheme, disks: Collection[tuple[str, Hashable, int]]) -> int:
-    """The room that users are told of.  New files get copies while the disks are too few for the scheme.
+    """The bytes of files that still fit, as users are shown them.  New files get copies while the disks are too few for
+    the scheme.
 
     :param disks: machine, device and free bytes of each working disk.  Disks on one device share their free bytes.
     """

@@ -1,4 +1,5 @@
-"""What the changes of a state have done, so that a fork can say how its sides differ (doc/adr/lineage.md).  Pure.
+"""Counts what the changes of the metadata have done, so that the owner can be shown how the branches of a fork differ
+(doc/adr/lineage.md).  Pure.
 
 Tallies are only shown, and nothing is decided by them.  Each member counts what it applies, so they may have gaps.
 """
@@ -18,7 +19,9 @@ MAX_COUNT = 1 << 31  # from which a tally takes no more changes
 
 
 class Effect(enum.IntEnum):
-    """Something that a change has done.  A batch has many effects, and a refused command has none."""
+    """A kind of effect that a change can have, as tallies count them.  A batch has many effects, and a refused command
+    has none.
+    """
 
     FILE_STORED = 0
     FILE_DELETED = 1
@@ -30,7 +33,9 @@ class Effect(enum.IntEnum):
 
 @record
 class Tally:
-    """The effects of the changes above the number ``after``, up to ``upto``.  ``counts`` has one for each Effect."""
+    """The counted effects of the changes with numbers above ``after``, up to ``upto``.  ``counts`` has one for each
+    Effect.
+    """
 
     after: U64
     upto: U64
@@ -42,7 +47,8 @@ Tallies = Annotated[tuple[Tally, ...], AtMost(MAX_TALLIES)]
 
 
 def with_new_tally(tallies: Tallies, changes: int) -> Tallies:
-    """Begin a tally after so many changes.  Empty ones are dropped, and then the oldest."""
+    """The tallies with a new one that begins after ``changes`` changes.  Empty ones are dropped, and then the
+    oldest."""
     used = (each for each in tallies if each.after < each.upto)
     return (*used, Tally(changes, changes))[-MAX_TALLIES:]
 
@@ -61,9 +67,9 @@ def with_change(tallies: Tallies, number: int, effects: Sequence[Effect]) -> Tal
 
 
 def effects_since(shared: int, own: Tallies, others: Tallies) -> tuple[Counter[Effect], int]:
-    """What one side has done after the ``shared`` changes, and how many of its changes that accounts for.
+    """The effects of one branch's changes after the ``shared`` ones, and how many of its changes they account for.
 
-    A tally that reaches across the parting counts only if the other side has its part up to the parting.
+    A tally that reaches across the parting counts only if the other branch has its part up to the parting.
     """
     effects: Counter[Effect] = Counter()
     counted = 0

@@ -89,7 +89,7 @@ class Properties:
 
 
 class LockMode(enum.IntEnum):
-    """Who can shorten a retention."""
+    """The mode of an object lock, which decides who can shorten its retention."""
 
     NONE = 0
     GOVERNANCE = 1  # a user with the right `manage`
@@ -98,7 +98,9 @@ class LockMode(enum.IntEnum):
 
 @frozen
 class Lock:
-    """Protects a version or a snapshot until the wall time ``until_ms``, and for as long as it has a legal hold."""
+    """An object lock.  It protects a version or a snapshot until the wall time ``until_ms``, and for as long as it has
+    a legal hold.
+    """
 
     mode: LockMode = LockMode.NONE
     until_ms: U64 = 0
@@ -107,10 +109,11 @@ class Lock:
 
 @frozen
 class When:
-    """Which file a name stands for in a read: the one that it had at ``stamp``, or its version ``version_id``.
+    """Selects a file of the past for a read: the one that had the name at ``stamp``, or the version ``version_id``.
 
     ``exact_in``: refuse with HistoryGone unless that moment of this top folder is exact.
-    ``is_deleted``: instead, a name that has no file now stands for the last one that it had, and no other is found."""
+    ``is_deleted``: instead, a name that has no file now stands for the last one that it had, and no other is found.
+    """
 
     stamp: U64 = 0
     exact_in: Name | None = None
@@ -128,7 +131,7 @@ class CopiesChosenBy(enum.IntEnum):
 
 @record
 class Provenance:
-    """What a version or a delete marker was at the service that it comes from.  Only an admin may give one.
+    """The time and identity that an imported version or delete marker had at its source.  Only an admin may give one.
 
     :ivar time_ms: the wall time at which it was written there.  It becomes the time of the file.
     :ivar age_ms: how old it is by the clock of that service.  Rules of expiry count on from there.
@@ -151,11 +154,13 @@ FromElsewhere = Annotated[Provenance | None, Since(LEVEL_6)]
 
 @record
 class FileSpec:
-    """What a writer asks the cluster to guarantee for a new file.  It travels whole from the request to the record.
+    """The guarantees that a writer asks for a new file, such as a lock.  It travels whole from the request to the
+    record.
 
     Unlike Properties, SetProperties cannot replace it.
 
-    ``fence`` is as in Operation, for small files, which get their names without one.  It is not stored."""
+    ``fence`` is as in Operation, for small files, which get their names without one.  It is not stored.
+    """
 
     lock: Lock | None = None
     copies: CopiesChosenBy = CopiesChosenBy.UNKNOWN
@@ -181,7 +186,9 @@ S3_TIME = "mtime"  # where rclone notes the time by which it finds changes
 
 
 def with_checksums(properties: Properties | None, of: Properties | None) -> Properties | None:
-    """The properties with the ETAG and CHECKSUM of others.  These two describe bytes, so they follow the bytes."""
+    """A copy of ``properties`` with the ETAG and CHECKSUM of the properties ``of``.  These two describe bytes, so they
+    follow the bytes.
+    """
     given = properties or Properties()
     source = of or Properties()
     changes = {key: source.get(key) or None for key in (ETAG, CHECKSUM) if source.get(key) != given.get(key)}
@@ -204,7 +211,7 @@ def without_tags(properties: Properties | None) -> Properties:
 
 
 def length_of(properties: Properties | None) -> int:
-    """Bytes of the texts in them."""
+    """The bytes of UTF-8 in a file's content type and own properties, which MAX_PROPERTIES limits."""
     if properties is None:
         return 0
     texts = [properties.content_type, *(f"{each.key}{each.value}" for each in properties.own)]
@@ -234,19 +241,22 @@ def check_name(name: str) -> None:
 
 
 def cluster_id_of(cluster_key: bytes) -> bytes:
-    """The 16-byte id of the cluster that a key makes: who holds the key knows it, and it tells nothing of the key."""
+    """Derive the 16-byte cluster id from a cluster key.  The id reveals nothing of the key."""
     if len(cluster_key) > KEY_LENGTH:  # a ring, which names it (dfs.protocol.security.ring)
         return cluster_key[1:17]
     return hmac.new(cluster_key, b"dfs cluster id 1", hashlib.sha256).digest()[:16]
 
 
 def chunk_id(cluster: bytes, file_id: FileId, index: int) -> ChunkId:
-    """SHA-256(cluster id, file id u64, index u32): for folders, display and the wire, never a key of the tables."""
+    """The id of a chunk: SHA-256(cluster id, file id u64, index u32).  It is for folders, display and the wire, and
+    never a key of the tables.
+    """
     return ChunkId(hashlib.sha256(cluster + file_id.to_bytes(8, "big") + index.to_bytes(4, "big")).digest())
 
 
 def file_digest(chunk_hashes: bytes) -> bytes:
-    """SHA-256 over the concatenated 32-byte chunk hashes in index order (shown as ``dfs1:`` + hex)."""
+    """The digest of a file: SHA-256 over the 32-byte hashes of its chunks in order.  It is shown as ``dfs1:`` and
+    hex."""
     return hashlib.sha256(chunk_hashes).digest()
 
 
@@ -266,14 +276,15 @@ HISTORY_SHIFT = 40
 
 
 def may_delete(bound: Generation, generation: Generation) -> bool:
-    """Whether an order to delete up to and including ``bound`` reaches a replica of ``generation``: never one of
-    another history, whose metadata was lost, nor one issued after the order (S16)."""
+    """Whether an order to delete the generations up to and including ``bound`` applies to a replica of ``generation``.
+    It never applies to one of another history, whose metadata was lost, nor to one issued after the order (S16).
+    """
     return generation <= bound and generation >> HISTORY_SHIFT == bound >> HISTORY_SHIFT
 
 
 @frozen(order=True)
 class ChunkRef:
-    """One generation of one chunk: what every write, read, copy, delete and file on disk names."""
+    """Identifies one generation of one chunk.  Every write, read, copy, delete and file on disk names one."""
 
     file_id: FileId
     index: int
@@ -289,7 +300,8 @@ class Role(enum.IntEnum):
 
 
 class Purpose(enum.IntEnum):
-    """What a connection is for: kinds never mix, so bulk bytes never delay a heartbeat or a vote."""
+    """The kind of traffic that a connection carries.  Kinds never mix, so bulk bytes never delay a heartbeat or a
+    vote."""
 
     CONTROL = 1
     BULK = 2
@@ -298,7 +310,7 @@ class Purpose(enum.IntEnum):
 
 
 class NodeState(enum.IntEnum):
-    """A chunk server as metadata sees it."""
+    """The state of a chunk server, as the metadata sees it."""
 
     ALIVE = 1
     SUSPECT = 2
@@ -309,7 +321,7 @@ class NodeState(enum.IntEnum):
 
 
 class GrantKind(enum.IntEnum):
-    """What a grant allows."""
+    """The operation on a chunk that a grant allows."""
 
     PUT = 1
     COPY = 2
@@ -327,7 +339,7 @@ know this reads it back like any other."""
 
 @record
 class Grant:
-    """Leave from metadata for one operation on one generation of a chunk.
+    """A signed permission from the metadata for one operation on one generation of a chunk.
 
     ``expires_ms`` is cluster time.  ``evidence`` is, for DELETE, the log index of the entry that ended
     the file; for PUT what stands for the file's label (dfs.protocol.security.labels); for COPY it may be
@@ -358,8 +370,9 @@ Readable = Annotated[ReadGrant | None, Since(LEVEL_4)]
 
 @record
 class Label:
-    """What the chunks of a file say of it, so that names can be rebuilt from chunk servers alone.  ``size`` is None
-    where it was not known when the upload began."""
+    """The name and shape of a file as its replicas store them, so that names can be rebuilt from chunk servers alone.
+    ``size`` is None where it was not known when the upload began.
+    """
 
     name: Name
     size: U64 | None
@@ -369,8 +382,9 @@ class Label:
 
 @record
 class PartKey:
-    """Which part of which multipart upload.  Number 0 is a recipe of the file ``owner``, from ``first_row`` on;
-    metadata vouches for its ``sha256`` in the label, so no client can store a recipe of its own making."""
+    """Identifies one part of a multipart upload.  Number 0 is a recipe of the file ``owner``, from ``first_row`` on;
+    metadata vouches for its ``sha256`` in the label, so no client can store a recipe of its own making.
+    """
 
     owner: U64
     number: U16
@@ -387,9 +401,11 @@ def label_name(name: str, part: PartKey | None) -> str:
 
 
 def label_note(name: str, properties: Properties | None) -> str:
-    """What stands before the name in a label, so that a rebuild finds time, mode, content type and a link's target.
+    """Encode a file's time, mode, content type and link target as a prefix for the name in its label, so that a rebuild
+    finds them.
 
-    It is "" where there is nothing to keep, or where it does not fit beside the name."""
+    It is "" where there is nothing to keep, or where it does not fit beside the name.
+    """
     if properties is None:
         return ""
     kind = properties.content_type
@@ -400,7 +416,7 @@ def label_note(name: str, properties: Properties | None) -> str:
 
 
 def split_label(text: str) -> tuple[Properties | None, str]:
-    """The properties that :func:`label_note` put before a label's name, and the rest."""
+    """Split the name in a label into the properties that :func:`label_note` put before it, and the rest."""
     found = re.match(r"a1\.([0-9]{1,20})\.([0-9]{1,5})\.([0-9]{1,3})\.([^\0]*)\0", text)
     if found is None:
         return None, text
@@ -417,8 +433,10 @@ def parse_label_name(text: str) -> tuple[str, PartKey | None]:
 
 @record
 class Description:
-    """What a replica says of its file.  ``last``: no chunk follows this one.  ``written_ms`` is the wall time at which
-    the chunk was stored first, for display and for the order of events after a disaster; 0: to be set by the writer."""
+    """The facts about its file that a replica stores in its footer.  ``last``: no chunk follows this one.
+    ``written_ms`` is the wall time at which the chunk was stored first, for display and for the order of events after a
+    disaster; 0: to be set by the writer.
+    """
 
     label: Label
     last: bool
@@ -427,8 +445,9 @@ class Description:
 
 @record
 class Target:
-    """A place in a put's tree: ``parent`` is the position in the list of who forwards to it
-    (the receiver of the put is position 0, whose parent is 0 too)."""
+    """One chunk server in the tree along which a chunk is forwarded.  ``parent`` is the position, in the list of
+    targets, of the server that forwards to it.  The receiver of the put has position 0 and parent 0.
+    """
 
     node: NodeNumber
     name: NodeName

@@ -25,7 +25,9 @@ CONNECT_TIMEOUT = 5.0
 
 @frozen(order=True)
 class Address:
-    """Where a node listens.  ``host`` is an IP literal without brackets or a name; ``port`` 1 to 65535."""
+    """The host and port at which a node listens.  ``host`` is an IP literal without brackets or a name; ``port`` 1 to
+    65535.
+    """
 
     host: str
     port: int
@@ -40,7 +42,7 @@ class Address:
 
 
 def parse_address(text: str) -> Address:
-    """``host:port``, ``1.2.3.4:port`` or ``[::1]:port``; raises SettingError with a sentence."""
+    """Parse ``host:port``, ``1.2.3.4:port`` or ``[::1]:port``.  Raises SettingError."""
     if "://" in text:
         raise SettingError(
             f"{text!r} is not an address: write host:port, without {text.partition('://')[0].strip()}://"
@@ -60,7 +62,7 @@ def parse_address(text: str) -> Address:
 
 
 def parse_addresses(text: str) -> tuple[Address, ...]:
-    """Addresses separated by commas, each once, in their order; empty text is none."""
+    """Parse addresses that are separated by commas, and drop repeated ones.  An empty text gives none."""
     parts = [part for part in text.split(",") if part.strip()]
     return tuple(dict.fromkeys(parse_address(part) for part in parts))
 
@@ -104,7 +106,7 @@ class _LookedUp:
 
 
 def parse_domains(text: str) -> tuple[str, ...]:
-    """Host names that are separated by commas, in lower case.  Raises SettingError."""
+    """Parse host names that are separated by commas, into lower case.  Raises SettingError."""
     domains = tuple(dict.fromkeys(word.strip().lower().removesuffix(".") for word in text.split(",")))
     for domain in domains:
         if len(domain) > 250 or not re.fullmatch(r"[\w-]{1,63}(\.[\w-]{1,63})*", domain, re.ASCII):
@@ -118,7 +120,7 @@ Networks = tuple[IPv4Network | IPv6Network, ...]
 
 
 def parse_networks(text: str) -> Networks:
-    """IP addresses or networks that are separated by commas.  Raises SettingError."""
+    """Parse IP addresses or networks that are separated by commas.  Raises SettingError."""
     try:
         return tuple(ip_network(word.strip(), strict=False) for word in text.split(","))
     except ValueError:
@@ -126,5 +128,5 @@ def parse_networks(text: str) -> Networks:
 
 
 def is_http_url(text: str) -> bool:
-    """Whether it is an http:// or https:// address, with a path or without, and with no query."""
+    """Whether a text is an http:// or https:// URL, with a path or without, and with no query."""
     return re.fullmatch(rf"https?://({HOST}|\[[0-9a-f:]+\])(:\d+)?(/[^?#]*)?", text) is not None

@@ -1,4 +1,4 @@
-"""How long to wait before the next try: exponential, with full jitter.
+"""Exponential backoff with full jitter: how long to wait before a retry.
 
 Full jitter (a uniform draw from nothing to the bound) spreads a crowd of
 callers best: Brooker, "Exponential Backoff And Jitter", AWS, 2015.  Twisted's own
@@ -18,7 +18,7 @@ MIN_STARTING_DELAY = 0.05
 def full_jitter(
     random: random.Random, first: float = FIRST_DELAY, limit: float = MAX_DELAY, factor: float = 2.0
 ) -> Callable[[int], float]:
-    """A policy: the seconds to wait after ``attempt`` failures (an int from 0 on).
+    """Make a backoff policy: a function that gives the seconds to wait after ``attempt`` failures, counted from 0.
 
     The bound of the draw is ``first * factor ** attempt``, at most ``limit``.  It fits ClientService's
     ``retryPolicy``.  Only ``random.random()`` is used.
@@ -45,14 +45,14 @@ def while_starting(delay: float, age: float) -> float:
 
 
 class Backoff:
-    """One caller's count of failures in a row."""
+    """Counts one caller's failures in a row, and gives the delay before each retry."""
 
     def __init__(self, policy: Callable[[int], float]) -> None:
         self._policy = policy
         self.failures = 0
 
     def next_delay(self) -> float:
-        """A try failed: the seconds to wait before the next."""
+        """Count a failure, and return the seconds to wait before the next try."""
         delay = self._policy(self.failures)
         self.failures += 1
         return delay

@@ -1,7 +1,7 @@
-"""Memory that the servers of one process share.
+"""A memory budget that the servers of one process share.
 
 Each of these servers has a reactor of its own, and may end without any notice (:mod:`dfs.runtime.reactors`).  So a
-server never wakes another: whoever waits looks again by itself, and every claim expires.
+server never wakes another: whoever waits polls by itself, and every claim expires.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 CODING_MEMORY = 128 << 20  # three repairs of large chunks at 4+2
-POLL_INTERVAL = 0.025  # seconds between two looks of a claim that waits
+POLL_INTERVAL = 0.025  # seconds between two polls of a claim that waits
 
 
 @define(eq=False)
@@ -27,14 +27,16 @@ class Claim:
 
 
 class Budget:
-    """Claims are granted in the order of asking.  Whoever asks for more than ``size`` gets all of it."""
+    """A budget of ``size`` bytes, whose claims are granted first come, first served.  A larger claim gets all of it."""
 
     def __init__(self, size: int) -> None:
         self.size = size
         self._claims: list[Claim] = []
 
     async def claim(self, clock: IReactorTime, count: int, seconds: float) -> Claim:
-        """Wait until the bytes are free.  They count as free again after ``seconds``, even if they are still held."""
+        """Wait until ``count`` bytes are free, and claim them.  They count as free again after ``seconds``, even if
+        they are still held.
+        """
         claim = Claim(min(count, self.size))
         while True:
             now = clock.seconds()

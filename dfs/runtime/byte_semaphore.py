@@ -14,7 +14,7 @@ T = TypeVar("T")
 
 
 class ByteSemaphore:
-    """Bytes that several may hold at once, given in the order of asking.  Who asks for more than there are gets all.
+    """A semaphore of ``size`` bytes, which serves its waiters in order.  A request for more than that gets all of it.
 
     :ivar waits: how many have had to wait so far.
     """
@@ -38,7 +38,7 @@ class ByteSemaphore:
         return waiting
 
     def release(self, count: int) -> None:
-        """Give back what :meth:`acquire` gave for the same number."""
+        """Release bytes.  ``count`` must be the number that :meth:`acquire` was called with."""
         self._free += min(count, self.size)
         self._give()
 

@@ -26,7 +26,9 @@ def usable_memory(root: Path = Path("/")) -> int:
 
 
 def _total_memory(root: Path) -> int:
-    """An LXC container may not see the cgroup that limits it.  Then only lxcfs tells the limit, in /proc/meminfo."""
+    """The machine's memory in bytes.  An LXC container may not see the cgroup that limits it.  Then only lxcfs tells
+    the limit, in /proc/meminfo.
+    """
     physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     try:
         found = re.search(r"^MemTotal: +([1-9]\d*) kB", (root / "proc/meminfo").read_text(), re.MULTILINE)
@@ -36,7 +38,7 @@ def _total_memory(root: Path) -> int:
 
 
 def memory_share(limit: int, part: int) -> int:
-    """Bytes for a cache or a budget: ``limit``, but at most one in ``part`` of the usable memory.  Blocks."""
+    """The bytes to give to a cache or a budget: ``limit``, but at most 1/``part`` of the usable memory.  Blocks."""
     return min(limit, usable_memory() // part)
 
 

@@ -15,8 +15,11 @@ T = TypeVar("T")
 
 
 async def gather(reactor: Any, coroutines: Iterable[Coroutine[Deferred[Any], Any, T]]) -> list[T]:
-    """Run all; their results in order.  At the first failure, or when cancelled, the others are cancelled and
-    waited for, so that nothing goes on behind the caller's back; then that first failure is raised."""
+    """Run coroutines concurrently, and return their results in order.
+
+    At the first failure, or when this is cancelled, the others are cancelled and waited for, so that nothing goes on
+    behind the caller's back.  Then that first failure is raised.
+    """
     running = [Deferred.fromCoroutine(each) for each in coroutines]
     everything = gatherResults(running, consumeErrors=True)
     try:
@@ -65,7 +68,7 @@ def cancel_each(works: Iterable[Deferred[Any]]) -> None:
 
 
 def cancellable(inner: Deferred[T], unwanted: Callable[[T], object] = lambda _: None) -> Deferred[T]:
-    """``inner``, to be awaited: who cancels the waiting sees CancelledError at once, whatever ``inner`` makes of it.
+    """Wrap ``inner`` so that cancelling the wrapper raises CancelledError at once, whatever ``inner`` makes of it.
 
     So our own giving up is never mistaken for a Cancelled that a peer told, which may be tried again.  A result
     that comes too late goes to ``unwanted``, to be let go of.
@@ -95,7 +98,9 @@ def pause(reactor: Any, seconds: float) -> Deferred[None]:
 
 
 def after(work: Deferred[Any]) -> Deferred[None]:
-    """Fires when ``work`` has ended, good or bad.  Cancelling it leaves the work alone."""
+    """A Deferred that fires when ``work`` has ended, whether it succeeded or failed.  Cancelling it leaves the work
+    alone.
+    """
     ended: Deferred[None] = Deferred()
 
     def end(result: T) -> T:

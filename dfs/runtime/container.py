@@ -19,7 +19,9 @@ def platform() -> str:
 
 
 def has_private_network(interfaces: Path = Path("/sys/class/net")) -> bool:
-    """Whether only published ports lead here.  Each interface of such a container is one end of a pair.  Blocks."""
+    """Whether this container has a network of its own, so that only published ports lead to it.  Each interface of such
+    a container is one end of a pair.  Blocks.
+    """
     if platform() != CONTAINER:
         return False
     with suppress(OSError):

@@ -1,6 +1,6 @@
-"""What both twistd plugins do before the process goes to the background.
+"""The option parsing, start-up checks and exit that the twistd plugins share.
 
-A start that must be refused is refused here, while standard error is still the user's: one sentence, exit code 1,
+A start that must be refused is refused here, while standard error is still the user's: one message, exit code 1,
 with and without ``-n``.  What can only be found later ends the process through :func:`end_process`.
 """
 
@@ -28,11 +28,11 @@ from dfs.runtime.settings import Setting, Settings, resolve, text_of
 _log = Logger()
 
 GC_THRESHOLD = 10_000
-"""How many more objects there must be than at the last look; some megabytes of cycles at most wait for it."""
+"""New objects between two garbage collections.  Some megabytes of cycles at most wait for one."""
 
 
 def spare_garbage_collector(reactor: Any) -> None:
-    """Once the reactor runs (everything is imported then, and twistd has forked), look for garbage less often.
+    """Make garbage collection rarer once the reactor runs, when everything is imported and twistd has forked.
 
     A full run of the collector walks everything that was ever imported: 80 ms and more, in which no request is
     answered.  So what is there by now is never looked at again, and new objects only when there are many of them.
@@ -93,7 +93,7 @@ def _stop(reactor: Any) -> None:
 
 
 def exit_now() -> None:
-    """Exit with 1, whatever still runs."""
+    """Flush the output and exit with code 1 at once, whatever still runs."""
     for stream in (sys.stdout, sys.stderr):
         if stream is not None and not stream.closed:
             with contextlib.suppress(OSError):  # nobody reads it any more
@@ -105,8 +105,9 @@ MAX_NODE_NAME = 255
 
 
 class DaemonOptions(usage.Options):
-    """Options of a plugin: a mistake is one sentence on standard error and exit code 1 (twistd's own way is a page of
-    usage and exit code 0).  Subclasses say ``program`` and give :meth:`check`."""
+    """The base class for a twistd plugin's options.  A mistake gives one line on standard error and exit code 1, where
+    twistd would print a page of usage and exit with 0.  Subclasses set ``program`` and implement :meth:`check`.
+    """
 
     program = ""
 
@@ -119,7 +120,7 @@ class DaemonOptions(usage.Options):
             raise SystemExit(f"{self.program}: {failure.message}; {failure.hint}") from None
 
     def postOptions(self) -> None:
-        """See twisted.python.usage: the values are there."""
+        """Resolve the settings, choose the log and check both, once Twisted has parsed the flags."""
         settings = self.read_settings(os.environ)
         self["settings"] = settings
         if self.parent is not None:
@@ -127,13 +128,15 @@ class DaemonOptions(usage.Options):
         self.check(settings)
 
     def check(self, settings: Settings) -> None:
-        """Raise SettingError with a sentence for what cannot work."""
+        """Check the options and settings.  A subclass raises SettingError here for what cannot work."""
 
     def try_start(self) -> None:
-        """The last checks before the server is built. Blocks. Raises SystemExit with a sentence."""
+        """Make the last checks before the server is built.  Blocks.  Raises SystemExit with a message."""
 
     def read_settings(self, environment: Mapping[str, str]) -> Settings:
-        """Flags, then the environment, then the file of ``--config``, then defaults.  Raises SettingError."""
+        """Resolve each setting from the flags, else the environment, else the file of ``--config``, else its default.
+        Raises SettingError.
+        """
         path = self["config"]
         text = ""
         if path:
@@ -145,7 +148,9 @@ class DaemonOptions(usage.Options):
         return resolve(SHARED, self, environment, text, path or "")
 
     def check_user(self, folder: str, made_first: str) -> None:
-        """See :func:`dfs.runtime.owners.check_owner`; with twistd's --uid the process does not stay root."""
+        """Refuse to run as root in another user's folder (:func:`dfs.runtime.owners.check_owner`), unless twistd's
+        --uid drops root.
+        """
         if self.parent is None or not self.parent.get("uid"):
             check_owner(folder, made_first)
 
@@ -158,12 +163,14 @@ class DaemonOptions(usage.Options):
 
 
 def setting_flags(settings: Iterable[Setting[Any]]) -> list[list[Any]]:
-    """optParameters for settings; a flag that is not given leaves the word to the environment and the file."""
+    """Twisted's ``optParameters`` for these settings.  They have no defaults, so the environment and the file can
+    decide.
+    """
     return [[setting.flag.removeprefix("--"), None, None, setting.help] for setting in settings]
 
 
 def check_node_name(name: str) -> str:
-    """A node's name; raises SettingError."""
+    """Return a node's name if it is valid.  Raises SettingError."""
     usable = all(letter.isprintable() and letter not in " =,/" for letter in name)
     if not usable or not 1 <= len(name.encode()) <= MAX_NODE_NAME:
         raise SettingError(
@@ -173,7 +180,7 @@ def check_node_name(name: str) -> str:
 
 
 def check_rack(label: str) -> str:
-    """A rack's label, "" for none; raises SettingError."""
+    """Return a rack's name if it is valid; "" stands for no rack.  Raises SettingError."""
     if not label.isprintable() or len(label.encode()) > MAX_NODE_NAME:
         raise SettingError(
             f"{label!r} is not a valid rack name: use up to {MAX_NODE_NAME} bytes without control characters"

@@ -1,10 +1,10 @@
-"""What can go wrong in the run-time seams."""
+"""The exceptions of timeouts, threads, settings and name look-ups, and those with which a command fails."""
 
 from __future__ import annotations
 
 
 class DeadlineExceeded(Exception):
-    """What was waited for did not come within ``seconds``; it was cancelled."""
+    """An operation did not end within ``seconds``, and was cancelled."""
 
     def __init__(self, what: str, seconds: float) -> None:
         super().__init__(f"{what} did not end within {seconds:g} s")
@@ -21,7 +21,7 @@ class ThreadsStopped(Exception):
 
 
 class SettingError(ValueError):
-    """A setting's value or name cannot be used; the text is a sentence for the user."""
+    """A setting's value or name cannot be used.  The message is for the user."""
 
 
 class NameNotFound(Exception):
@@ -34,7 +34,7 @@ class NameNotFound(Exception):
 
 
 class CommandFailed(Exception):
-    """A command's own failure: a sentence, a hint, an exit code."""
+    """A command has failed, with a message for the user, a hint at what to do, and an exit code."""
 
     def __init__(self, message: str, hint: str = "", exit_code: int = 1) -> None:
         super().__init__(message)
@@ -44,7 +44,7 @@ class CommandFailed(Exception):
 
 
 class UsageError(Exception):
-    """What was asked cannot be meant; exit code 2."""
+    """The arguments of a command are invalid.  It exits with code 2."""
 
     def __init__(self, message: str, hint: str = "see dfs --help") -> None:
         super().__init__(message)

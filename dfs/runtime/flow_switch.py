@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred
 
 
 class FlowSwitch:
-    """Open or closed: coroutines wait until it is open.  The producer side of a transport's flow control."""
+    """A switch at which coroutines wait while it is shut.  It is the producer's side of a transport's flow control."""
 
     def __init__(self) -> None:
         self._waiting: list[Deferred[None]] = []
@@ -23,7 +23,7 @@ class FlowSwitch:
             each.callback(None)
 
     async def passed(self) -> None:
-        """Wait until the gate is open."""
+        """Wait until the switch is open."""
         while not self.is_open:
             waiter: Deferred[None] = Deferred(self._waiting.remove)
             self._waiting.append(waiter)

@@ -1,4 +1,4 @@
-"""What every room takes as an argument: threads, time, chance.
+"""The runtime that servers are given: thread pools, clock and randomness.  The simulator passes its own.
 
 Time and sockets are Twisted's own reactor slices (IReactorTime, IReactorTCP);
 production passes the global reactor with a monotonic clock installed, the
@@ -32,24 +32,26 @@ class ISerialExecutor(Interface):
         """
 
     def busy_with() -> tuple[object, float]:
-        """Where its thread is, and how many seconds of the processor it has used so far.  The place is None while it
-        is idle.  Two places are equal if the thread is still at the same instruction of the same Python call."""
+        """The place in the code at which the executor's thread is, and the CPU seconds that it has used so far.  The
+        place is None while it is idle.  Two places are equal if the thread is still at the same instruction of the same
+        Python call.
+        """
 
     def stop() -> Deferred[None]:
-        """Refuse further calls; fires when the last one ended."""
+        """Refuse further calls.  The Deferred fires when the last queued one has ended."""
 
 
 class IThreads(Interface):
-    """The thread seam: all blocking work goes through it."""
+    """The thread pool through which all blocking work goes, so that the simulator can replace it."""
 
     def run(function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         """Call ``function`` on a pooled thread.  The Deferred fires on the reactor thread.  No order is promised."""
 
     def serial_executor(name: str) -> ISerialExecutor:
-        """A new executor.  It lives until its ``stop``."""
+        """Make a serial executor: one thread that runs calls in order.  It lives until its ``stop``."""
 
     def stop() -> Deferred[None]:
-        """Stop all; fires when every thread ended."""
+        """Stop the pool and all executors.  The Deferred fires when every thread has ended."""
 
 
 UNBOUNDED = 1 << 20
@@ -61,7 +63,7 @@ LocalServers = dict[tuple[bytes, str], Any]
 
 @frozen
 class Runtime:
-    """What a node is given to live on.
+    """Everything that a node takes from its environment: the reactor, threads, clocks and randomness.
 
     :ivar reactor: provides IReactorTime and IReactorTCP; ``seconds()`` is monotonic.
     :ivar random: for time-outs, jitter and choices; only ``random()`` and ``getrandbits()`` of it

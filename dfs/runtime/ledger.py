@@ -1,4 +1,4 @@
-"""What the gateway processes of one `dfs serve` inherit: numbers in shared memory, and a socket by which they meet.
+"""The ledger: counters in shared memory for the gateway processes of one `dfs serve`, and a socket that connects them.
 
 The ledger has a row for each process, and the first gateway has row 0. A process writes only its own row, a whole word
 at a time, so there is no lock that a killed process could leave behind. The price is that two processes may take the
@@ -43,7 +43,7 @@ class Column(IntEnum):
 
 
 class Tally:
-    """A column of the ledger, as one process sees it."""
+    """One counter of the ledger, summed over all processes.  This process writes only its own cell."""
 
     def __init__(self, cells: memoryview, row: int, own: int) -> None:
         self.cells = cells
@@ -66,7 +66,8 @@ class Tally:
 
 
 class Ledger:
-    """The ledger as the process with ``row`` sees it. By default it is that of a gateway that runs alone.
+    """The counters that the gateway processes share, as the process with this ``row`` sees them.  By default it is that
+    of a gateway that runs alone.
 
     :param descriptors: of the memory, and of the two ends of the lobby. They stay open for as long as `dfs serve` runs.
     """
@@ -101,7 +102,9 @@ class Ledger:
         return cls(rows, row, (memory, inner, outer))
 
     def text(self, row: int) -> str:
-        """What :meth:`parse` makes the ledger of this row from, in a process that has inherited it."""
+        """Describe the ledger as a text, from which a child process that inherited it attaches to this row by
+        :meth:`parse`.
+        """
         return ",".join(map(str, (self.rows, row, *self._descriptors)))
 
     def lobby(self) -> socket.socket:
@@ -122,7 +125,7 @@ class Ledger:
             tally.set(tally.own)
 
     def clear(self, row: int) -> None:
-        """Free what a process held that has ended or hangs."""
+        """Zero the counters in the row of a process that has ended or hangs, which frees what it held."""
         for tally in self._tallies.values():
             tally.cells[row] = 0
 

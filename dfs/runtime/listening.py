@@ -20,7 +20,7 @@ after 1 s, 3 s, 7 s, and a new leader is called by all chunk servers at once.  T
 
 
 def server_endpoint(reactor: Any, description: str) -> IStreamServerEndpoint:
-    """The endpoint of a description.  Raises SettingError where it is none."""
+    """Parse an endpoint description into a server endpoint, with our backlog.  Raises SettingError if it is invalid."""
     try:
         endpoint: IStreamServerEndpoint = serverFromString(reactor, description)
         if description.startswith(("tcp:", "tcp6:")) and "backlog=" not in description:
@@ -34,14 +34,17 @@ def server_endpoint(reactor: Any, description: str) -> IStreamServerEndpoint:
 
 
 def everywhere(address: Address) -> str:
-    """The description of the port of an advertised address, on all interfaces.  A name may be one of either family:
-    where the machine can, it gets a socket for both."""
+    """The endpoint description that listens on all interfaces at the port of an advertised address.  A host name may be
+    IPv4 or IPv6, so it gets a socket for both where the machine has them.
+    """
     both = isIPv6Address(address.host) or (not address.is_ip and socket.has_dualstack_ipv6())
     return f"{'tcp6' if both else 'tcp'}:{address.port}"
 
 
 def check_port_free(description: str) -> None:
-    """Raise SettingError where an endpoint description is none, or its TCP port is in use or not ours to take."""
+    """Check that an endpoint description is valid, and that its TCP port is free and ours to take.  Raises
+    SettingError.
+    """
     endpoint = server_endpoint(_Probe(), description)
     if not description.startswith(("tcp:", "tcp6:")):
         return
@@ -56,7 +59,7 @@ def check_port_free(description: str) -> None:
 
 
 class _Probe:
-    """Stands for a reactor: takes the port and gives it back."""
+    """A stand-in for a reactor that only binds a port and releases it, to see whether it is free."""
 
     def listenTCP(self, port: int, factory: object, backlog: int, interface: str) -> None:
         family = socket.AF_INET

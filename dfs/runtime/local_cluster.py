@@ -1,4 +1,6 @@
-"""Where a cluster is looked for when nobody names one: in the file that `dfs cluster up` writes."""
+"""Finds the default cluster in the file that `dfs cluster up` writes, and has the names that `dfs serve` gives to
+disks.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,7 @@ METADATA = "metadata"
 
 
 def read_cluster_file(folder: str) -> dict[str, Any] | None:
-    """What is written of the cluster in ``folder``, None where there is none.  Blocks; raises SettingError."""
+    """Read the cluster.toml in ``folder``, or return None if there is none.  Blocks; raises SettingError."""
     path = os.path.join(folder, CLUSTER_FILE)
     try:
         with open(path, "rb") as file:
@@ -50,14 +52,15 @@ def meta_addresses(folder: str, document: dict[str, Any]) -> list[str]:
 
 
 def gateway_url(document: dict[str, Any] | None) -> str:
-    """Where the gateway of a cluster file serves, "" where it has none."""
+    """The URL of the gateway in a cluster file, or "" if it has none."""
     address = document.get("gateway") if document else None
     return f"http://{address}".replace("//0.0.0.0:", "//127.0.0.1:") if address else ""
 
 
 def check_own(folder: str, nodes: Mapping[str, str]) -> list[str]:
-    """The addresses of these metadata servers of a folder, given by name.  Blocks; raises SettingError where servers of
-    another folder run there: whoever copied a cluster must not change the original by its copy."""
+    """Check that the metadata servers at these addresses run from this folder, and return the addresses.  Blocks.
+    Raises SettingError if servers of another folder run there: a copy of a cluster must not change the original.
+    """
     strangers = [address for name, address in nodes.items() if _is_stranger(folder, name, address)]
     if strangers:
         raise SettingError(

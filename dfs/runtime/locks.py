@@ -20,7 +20,9 @@ class _Releases:
     release: Callable[[], None]
 
     def __aexit__(self, kind: type[BaseException] | None, *_: object) -> Deferred[Any]:
-        """A holder that is collected as garbage, as in a killed simulated process, must not run those that wait."""
+        """Release the lock, unless its holder is being collected as garbage.  In a killed simulated process, that must
+        not run those that wait.
+        """
         if kind is not GeneratorExit:
             self.release()
         return succeed(False)
@@ -46,7 +48,8 @@ class Semaphore(_Releases, DeferredSemaphore):
 
 
 async def locked(lock: Lock | Semaphore, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
-    """Do this while holding the lock.  A coroutine that is dropped (its program died) passes the lock to nobody."""
+    """Run ``work`` while holding the lock.  A coroutine that is dropped, because its process died, does not release
+    it."""
     await lock.acquire()
     try:
         result = await work()

@@ -44,7 +44,7 @@ def format_json(event: LogEvent) -> str | None:
 
 
 def json_observer(file: TextIO) -> ILogObserver:
-    """Writes each event to ``file``."""
+    """A log observer that writes each event to ``file`` as a line of JSON."""
     observer: ILogObserver = FileLogObserver(file, format_json)
     return observer
 
@@ -54,7 +54,7 @@ _chosen: list[tuple[TextIO | str, Callable[[TextIO], ILogObserver]]] = []
 
 
 def choose_log(twistd: Any, is_json: bool) -> None:
-    """Have twistd log to where it logs anyway: as JSON if asked, and with a bound on the old files.
+    """Configure twistd's log, in its usual place: as JSON if asked, and with a bound on the number of old files.
 
     :param twistd: its options, before their own ``postOptions``.
     """
@@ -67,7 +67,8 @@ def choose_log(twistd: Any, is_json: bool) -> None:
 
 
 def twistd_observer() -> ILogObserver:
-    """What twistd calls, once the process is where it stays."""
+    """Open the log that :func:`choose_log` has chosen.  twistd calls this once the process has gone to the
+    background."""
     ((place, observer),) = _chosen
     if not isinstance(place, str):
         return observer(place)

@@ -1,4 +1,4 @@
-"""How the C library treats the memory of a process that moves chunks.
+"""Tunes glibc's malloc for a process that moves chunks.
 
 By itself glibc gives the MiBs of a chunk back to the kernel, and the next chunk pays a page fault for every 4 KiB.
 That is a quarter of the work of a gateway, or of a chunk server that codes.  Other C libraries stay as they are.
@@ -70,8 +70,10 @@ def release_when_idle(
 
 
 class Collector:
-    """A failure in Twisted is a cycle that holds its frames, and with them the buffers of a transfer.  The garbage
-    collector counts objects and not bytes, so it would come too late."""
+    """Runs the garbage collector soon after a transfer has failed.  A failure in Twisted is a cycle that holds its
+    frames, and with them the buffers of a transfer.  The garbage collector counts objects and not bytes, so it would
+    come too late.
+    """
 
     def __init__(self, clock: IReactorTime) -> None:
         self._clock = clock

@@ -1,4 +1,4 @@
-"""Looking host names up, when the name servers are slow or dead.
+"""DNS look-ups that bear slow or dead name servers.
 
 With the first of two name servers dead each look-up takes 5 s and then succeeds (resolv.conf(5)), and getaddrinfo(3)
 can be neither cut short nor cancelled.  So a look-up goes on whatever becomes of those who asked: who asks again waits
@@ -40,7 +40,7 @@ def look_up(host: str) -> Hosts:
 
 
 class Names:
-    """The names that one process has looked up.
+    """Resolves host names for one process.  It shares concurrent look-ups, and remembers the last good addresses.
 
     :param run: calls a function on some thread, as IThreads.run does.
     """
@@ -53,7 +53,7 @@ class Names:
         self._waiting: dict[str, list[Deferred[Hosts]]] = {}
 
     def is_resolving(self, host: str) -> bool:
-        """Whether the name servers have not answered yet."""
+        """Whether a look-up of this host is still waiting for the name servers."""
         return host in self._running
 
     def addresses(self, host: str) -> Deferred[Hosts]:

@@ -37,7 +37,7 @@ class WriteQuorum:
 
 
 def probe_interval(text: str) -> float:
-    """A second at least: with less, a busy disk would count as failed."""
+    """Parse the interval of the disk probe.  It is a second at least: with less, a busy disk would count as failed."""
     seconds = parse_duration(text)
     if seconds < 1:
         raise SettingError(f"{text!r} is too short: write 1s or more")
@@ -45,7 +45,7 @@ def probe_interval(text: str) -> float:
 
 
 def parse_write_quorum(text: str) -> WriteQuorum:
-    """``majority``, ``all`` or a number from 1 on."""
+    """Parse a write quorum: ``majority``, ``all`` or a number from 1 on."""
     if text in ("majority", "all"):
         return WriteQuorum(text)
     if text.isascii() and text.isdigit() and 1 <= int(text) <= 255:
@@ -54,7 +54,7 @@ def parse_write_quorum(text: str) -> WriteQuorum:
 
 
 def positive_duration(text: str) -> float:
-    """A duration above 0."""
+    """Parse a duration that must be above 0."""
     seconds = parse_duration(text)
     if seconds <= 0:
         raise SettingError(f"{text!r} must be more than 0")
@@ -87,7 +87,7 @@ def size(minimum: int, maximum: int, step: int = 1) -> Callable[[str], int]:
 
 
 def or_none(parse: Callable[[str], int]) -> Callable[[str], int | None]:
-    """A parser that takes nothing as well, and gives None for it."""
+    """Wrap a parser so that it gives None for an empty text."""
     return lambda text: parse(text) if text else None
 
 

@@ -1,4 +1,4 @@
-"""Who owns what a server is given: its folder and the cluster's key."""
+"""Checks the owners and permissions of a server's folder and key files."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ _log = Logger()
 
 
 def check_owner(folder: str, made_first: str) -> None:
-    """Raise SettingError where root would work in a folder that is in use by somebody else: what root writes there,
-    the owner cannot read any more.
+    """Refuse to work as root in another user's folder, since that user could not read what root writes there.  Raises
+    SettingError.
 
     :param made_first: a file that is in each folder that is in use; its owner counts.
     """
@@ -77,7 +77,7 @@ def copy_access(old: str, new: str) -> None:
 
 
 def open_key(path: str, what: str = "the cluster key") -> str:
-    """What to say of a key file that everybody may read, "" for another one."""
+    """The warning for a key file that everybody may read, or "" if it is private."""
     try:
         is_open = bool(os.stat(path).st_mode & 0o004)
     except OSError:
@@ -87,7 +87,7 @@ def open_key(path: str, what: str = "the cluster key") -> str:
 
 
 def warn_of_open_key(path: str, what: str = "the cluster key") -> None:
-    """A line in the log."""
+    """Log a warning if everybody may read the key file."""
     if sentence := open_key(path, what):
         _log.warn("{sentence}", sentence=sentence)
 
@@ -107,13 +107,13 @@ def share_a_disk(one: str, other: str) -> bool:
 
 
 def key_on_disk(path: str, folder: str) -> str:
-    """What to say of a key file on the same file system as an encrypted folder, "" for another one."""
+    """The warning for a key file on the same file system as the encrypted folder, or "" if it lies elsewhere."""
     folder = _existing(folder)
     is_shared = os.path.exists(path) and share_a_disk(path, folder)
     return f"whoever takes the disk of {folder} gets the key {path} with it: move the key away" if is_shared else ""
 
 
 def warn_of_key_on_disk(path: str, folder: str) -> None:
-    """A line in the log."""
+    """Log a warning if the key file lies on the same file system as the encrypted folder."""
     if sentence := key_on_disk(path, folder):
         _log.warn("{sentence}", sentence=sentence)

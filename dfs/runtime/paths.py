@@ -1,4 +1,4 @@
-"""Paths of this machine, as people type them."""
+"""Checks that a path which a user typed is a local one."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from dfs.runtime.errors import UsageError
 
 
 def check_local(path: str) -> None:
-    """Raises UsageError for what other tools read as another machine, so that it never becomes a local folder.
+    """Refuse a path that looks remote, such as ``host:dir`` or a URL, so that it never becomes a local folder.  Raises
+    UsageError.
 
     A time of day, as in ``log-10:30``, is no host, and neither is a plain ``name:`` that exists here already.
     """

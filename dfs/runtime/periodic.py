@@ -46,12 +46,12 @@ def until_next(now: float, interval: float) -> float:
 
 
 class Ticker:
-    """Calls ``body(ticks)`` every ``interval`` seconds; owned by a Service that starts and stops it.
+    """Calls ``body(ticks)`` every ``interval`` seconds.  The Service that owns it starts and stops it.
 
-    Who has nothing to do for a while says so by :meth:`rest`, and tells by :meth:`poll` when something else woke the
-    process: no interval is lost, and fewer timers wake a process at rest.
+    An idle owner lengthens the interval by :meth:`rest`, and calls :meth:`poll` when something else woke the process.
+    So no interval is lost, and fewer timers wake an idle process.
 
-    :param body: takes the number of intervals since its last call, at least 1; returns nothing.
+    :param body: takes the number of intervals since its last call: 1, or more after a stall or a rest.
     :param name: for the log.
     :ivar late: by how many seconds the present call came later than it was due.
     """
@@ -77,9 +77,10 @@ class Ticker:
         return self._loop.running
 
     def start(self, now: bool = False) -> None:
-        """The first call comes after one interval, or within this call with ``now``.  Fine when running.
+        """Start ticking, unless it runs already.  The first call comes after one interval, or at once with ``now``.
 
-        An interval of whole seconds counts from the last whole second of the clock."""
+        An interval of whole seconds counts from the last whole second of the clock.
+        """
         if not self.running:
             began = self._clock.seconds()
             self._began = math.floor(began) if self.interval % 1 == 0 else began
@@ -123,7 +124,7 @@ class Ticker:
             _log.failure("{name}: one run failed; the next will run as scheduled", name=self.name)
 
     def _tick(self) -> None:
-        """A call of the loop, which sets its timer when this is over: by the interval that it has then."""
+        """Handle a call of the LoopingCall: run the body if it is due, and set the interval to the next call."""
         self.late = max(0.0, self._clock.seconds() - self._began - self._set_for * self.interval)
         self._count()
         self.late = 0.0
@@ -137,7 +138,7 @@ class Ticker:
         return self._set_for * self.interval - since
 
     def _end_of_rest(self) -> int:
-        """The interval with which the present rest ends."""
+        """The number of the interval at whose end the next tick is due, given the present rest."""
         end = self._done + self._rest
         return end - int(self._began + end) % self._rest if self.interval == 1 else end
 
@@ -179,7 +180,7 @@ class Rounds:
         self._begin(self._work, False)
 
     def extra(self, work: Work) -> None:
-        """Do this other work now, unless a round is under way.  A tick that comes meanwhile follows it."""
+        """Run this other work as a round now, unless a round is under way.  A tick that comes meanwhile follows it."""
         self._begin(work, True)
 
     def _begin(self, work: Work, is_extra: bool) -> None:
@@ -247,7 +248,7 @@ class Periodic:
             loop.cancel()
 
     def wake(self) -> None:
-        """Something is due: do not wait for the interval to end."""
+        """Begin the next round now, or as soon as the present one has ended."""
         self._is_woken = True
         pause = self._pause
         self._pause = None

@@ -1,7 +1,7 @@
 """Several reactors that share one event loop on one thread.
 
 Each server of a shared process has a reactor of its own, so all its timers and sockets can be dropped without touching
-those of its neighbours. The reactors share one epoll set, one heap of timers and one queue of calls from threads.
+those of the others. The reactors share one epoll set, one heap of timers and one queue of calls from threads.
 
 A small request is some twenty events, and Twisted's own loop spent about twenty Python calls on each: on log contexts,
 on comparing timers, and on its wake-up pipe. This loop spends about five.
@@ -73,7 +73,9 @@ class Loop:
             _eventfd_write(self._waker, 1)
 
     def remove(self, reactor: SharedReactor) -> None:
-        """Close its connections and ports. Its timers, and calls that threads still make, never run."""
+        """Take a reactor out of the loop, and close its connections and ports.  Its timers, and calls that threads
+        still make, never run.
+        """
         former = self.current
         self.current = reactor
         reactor.running = False
@@ -155,11 +157,11 @@ class SharedReactor(EPollReactor):
 
     @property
     def waited(self) -> float:
-        """See :class:`Loop`."""
+        """The seconds for which the shared loop has been idle so far."""
         return self._loop.waited
 
     def installWaker(self) -> None:
-        """The loop has one for all."""
+        """Do nothing: the shared loop has one waker for all its reactors."""
 
     def addReader(self, reader: Any) -> None:
         if self.running:  # a paused connection may be resumed while its reactor is removed; nobody would serve it

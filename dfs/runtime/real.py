@@ -1,4 +1,4 @@
-"""What a node lives on in production."""
+"""The Runtime of production, as opposed to the simulator's."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _CHUNK_SERVERS: dict[tuple[bytes, str], Any] = {}
 
 
 def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
-    """The kernel's clocks and entropy, real threads.
+    """Make a Runtime with the kernel's clocks and entropy, and real threads.
 
     :param reactor: a real reactor, already monotonic (:func:`dfs.runtime.clock.install_monotonic`).
     :raises SettingError: DFS_ENCRYPT is malformed.

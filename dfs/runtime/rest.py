@@ -1,4 +1,4 @@
-"""The one rule for routine jobs: each rests at least twenty times as long as it ran (doc/adr/walks.md).
+"""Limits the duty cycle of routine jobs: each rests at least twenty times as long as it ran (doc/adr/walks.md).
 
 A fixed period suits one size only.  A job that takes a second in a small cluster takes hours in a large one, and would
 then never end.  So each job has a usual period, and this rule stretches it.  Pure.
@@ -17,7 +17,7 @@ def rest_after(worked: float) -> float:
 
 
 class Rest:
-    """The rest that one job owes.  Times are monotonic seconds.
+    """Tracks how long one routine job must still rest before its next run.  Times are monotonic seconds.
 
     :ivar until: no routine run begins before.
     """
@@ -26,9 +26,9 @@ class Rest:
         self.until = float("-inf")
 
     def add(self, worked: float, now: float) -> None:
-        """The job has worked for so many seconds."""
+        """Record that the job has worked for ``worked`` seconds, which lengthens its rest."""
         self.until = max(self.until, now - MAX_CREDIT) + rest_after(worked)
 
     def left(self, now: float) -> float:
-        """The seconds that are still owed; 0 once the rest is over."""
+        """The seconds that the job must still rest; 0 once the rest is over."""
         return max(0.0, self.until - now)

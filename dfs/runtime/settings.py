@@ -27,7 +27,7 @@ class Setting(Generic[T]):
     The definition of a setting.
 
     :ivar name: the environment variable, with the prefix.
-    :ivar parse: text to value; raises ValueError (SettingError) with a sentence.
+    :ivar parse: text to value; raises ValueError (SettingError) with a message.
     :ivar default: as a user would write it.
     :ivar unit: what a bare number means; empty where there is none.
     """
@@ -51,7 +51,7 @@ class Setting(Generic[T]):
 
 @frozen
 class Origin:
-    """Where a value came from, as the user would name it, and the text that stood there."""
+    """The place that a setting's value came from, as the user would name it, and the text that stood there."""
 
     place: str
     text: str
@@ -59,7 +59,7 @@ class Origin:
 
 
 class Settings:
-    """The values of one table, each with its origin."""
+    """The resolved values of a table of settings, each with the place that it came from."""
 
     def __init__(self, values: Mapping[str, Any], origins: Mapping[str, Origin]) -> None:
         self._values = dict(values)
@@ -148,8 +148,9 @@ def _find(
 
 
 def text_of(content: bytes) -> str:
-    """The text of a file that people edit, as whatever editor saved it: UTF-8, or UTF-16 as some of Windows write it,
-    with a byte-order mark or without.  Raises UnicodeDecodeError."""
+    """Decode a file that people edit, however their editor saved it: as UTF-8 or UTF-16, with a byte-order mark or
+    without.  Raises UnicodeDecodeError.
+    """
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         return content.decode("utf-16")
     if b"\0" in content[:2]:
@@ -158,7 +159,7 @@ def text_of(content: bytes) -> str:
 
 
 def pasted(text: str, keeps_spaces: bool = False) -> str:
-    """A key or a secret without what pasting adds around it: a byte-order mark, line ends and spaces.
+    """Strip from a key or a secret what pasting adds around it: a byte-order mark, line ends and spaces.
 
     :param keeps_spaces: for a secret that exists already, because that may begin or end with a space.
     """
@@ -167,7 +168,9 @@ def pasted(text: str, keeps_spaces: bool = False) -> str:
 
 
 def parse_file(table: Iterable[Setting[Any]], text: str, name: str) -> dict[str, str]:
-    """The TOML file as text by key.  An unknown key is refused: a misspelt setting must not be silently inert."""
+    """Parse a TOML file of settings into their texts by key.  An unknown key is refused: a misspelt setting must not be
+    silently inert.
+    """
     import difflib  # here, because few commands read a file
     import tomllib
 

@@ -9,7 +9,8 @@ from typing import Protocol
 from attrs import define, frozen
 
 REMOVED = ("it was removed from the cluster", "belongs to a node that was removed")
-"""In the last words of a metadata server after `dfs meta remove`, and of a chunk server after `dfs node remove`."""
+"""Parts of the exit message of a metadata server after `dfs meta remove`, and of a chunk server after `dfs node
+remove`."""
 
 FIRST_DELAY = 1.0
 MAX_DELAY = 30.0
@@ -19,7 +20,7 @@ STEADY_AFTER = 10.0
 
 @frozen
 class Ending:
-    """Why a server does not run. ``is_final``: it is not to be started again."""
+    """The reason why a server has ended.  With ``is_final`` it is not to be started again."""
 
     message: str
     is_final: bool = False
@@ -46,7 +47,7 @@ class _History:
 class Supervisor:
     """Starts a server again when it ends: at once the first time, then after ever longer delays.
 
-    :param log: gets one sentence for each end, unless the reason is that of the time before.
+    :param log: gets one message for each end, unless the reason is that of the time before.
     """
 
     def __init__(self, seconds: Callable[[], float], log: Callable[[str], None]) -> None:
@@ -55,7 +56,9 @@ class Supervisor:
         self._histories: dict[str, _History] = {}
 
     def keep(self, servers: Iterable[Server]) -> None:
-        """Look after these servers once, and forget all others."""
+        """Poll these servers once, and restart those that have ended and whose delay is over.  All others are
+        forgotten.
+        """
         now = self._seconds()
         former = self._histories
         self._histories = {}
@@ -77,7 +80,7 @@ class Supervisor:
 
 
 def stop_signals() -> list[int]:
-    """Take over SIGTERM and Ctrl-C. The list gets each one that arrives."""
+    """Install handlers for SIGTERM and Ctrl-C.  Returns a list to which each signal that arrives is appended."""
     signals: list[int] = []
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda number, _: signals.append(number))

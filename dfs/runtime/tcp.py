@@ -1,4 +1,4 @@
-"""What the kernel knows of a TCP connection: Linux's ``struct tcp_info``.
+"""Reads the kernel's statistics of a TCP connection: Linux's ``struct tcp_info``.
 
 The peer's kernel acknowledges bytes however busy its process or its disk is.  So these figures tell of the network
 alone, which no timing of answers can.
@@ -15,7 +15,7 @@ LAYOUT = struct.Struct("=3xB20xI40xI48xQQ8xII16xQQ")
 
 
 class TcpInfo(NamedTuple):
-    """The fields of LAYOUT, under the kernel's names.  Times are microseconds."""
+    """The kernel's statistics of a TCP connection, under its own names for them.  Times are microseconds."""
 
     probes: int  # of a closed window, not answered yet
     unacked: int  # packets

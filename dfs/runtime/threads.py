@@ -40,7 +40,7 @@ _Call = tuple[Callable[..., Any], tuple[Any, ...], "Deferred[Any]"]
 
 
 class Completions:
-    """Results on their way from all threads to the reactor thread, in batches."""
+    """Carries results from the worker threads to the reactor thread, in batches."""
 
     def __init__(self, reactor: IReactorFromThreads) -> None:
         self._reactor = reactor
@@ -107,7 +107,7 @@ class Workers:
 
     @property
     def ended(self) -> bool:
-        """Stopped, with every thread gone."""
+        """Whether the workers were stopped and all their threads have ended."""
         return self._stopping and self._ended == len(self._threads)
 
     def stop(self) -> Deferred[None]:
@@ -133,7 +133,7 @@ class Workers:
         thread.start()
 
     def _work(self) -> None:
-        """The body of each thread: calls, one after the other, until told to end."""
+        """The body of each thread: run queued calls one after the other, until the queue gives None."""
         take = self._calls.get
         add = self._completions.add
         while (call := take()) is not None:
@@ -185,7 +185,7 @@ class PoolThreads:
         return self.workers(name, 1)
 
     def workers(self, name: str, size: int) -> Workers:
-        """Threads for calls that are not to keep the pool's waiting."""
+        """Make a separate pool of at most ``size`` threads, for calls that must not hold up the main pool."""
         if self._stopped:
             raise ThreadsStopped(name)
         self._others = [each for each in self._others if not each.ended]
@@ -210,8 +210,9 @@ def owner_of(thread: threading.Thread) -> str:
 
 
 def _frame_of(thread: int) -> FrameType:
-    """Python 3.11 may collect garbage while it holds the lock of its list of threads, and can then wait for that lock
-    for ever (CPython's gh-106883)."""
+    """The present stack frame of a thread, taken with the garbage collector off.  Python 3.11 may collect garbage while
+    it holds the lock of its list of threads, and can then wait for that lock for ever (CPython's gh-106883).
+    """
     was_enabled = gc.isenabled()
     gc.disable()
     try:

@@ -35,7 +35,7 @@ _NUMBER = re.compile(r"([0-9]{1,18}(?:\.[0-9]{1,9})?)\s*([A-Za-z]*)", re.ASCII)
 
 
 def parse_size(text: str) -> int:
-    """Bytes of ``4MiB``, ``64k``, ``1.5 GB`` or ``4096``; raises SettingError."""
+    """Parse a size such as ``4MiB``, ``64k``, ``1.5 GB`` or ``4096`` into bytes.  Raises SettingError."""
     found = _NUMBER.fullmatch(text.strip())
     if found is None or found[2].lower() not in SIZES:
         raise SettingError(f"{text!r} is not a size: write it as in 4MiB, 64KiB or 4194304")
@@ -46,7 +46,7 @@ def parse_size(text: str) -> int:
 
 
 def parse_duration(text: str) -> float:
-    """Seconds of ``30``, ``1.5h``, ``10m``, ``250ms``; raises SettingError."""
+    """Parse a duration such as ``30``, ``1.5h``, ``10m`` or ``250ms`` into seconds.  Raises SettingError."""
     found = _NUMBER.fullmatch(text.strip())
     if found is None or found[2].lower() not in DURATIONS:
         raise SettingError(f"{text!r} is not a duration: write it as in 30, 250ms, 10m, 1.5h or 7d")
@@ -54,8 +54,9 @@ def parse_duration(text: str) -> float:
 
 
 def parse_age(text: str) -> float:
-    """Seconds of a duration that decides how long files live.  It needs a clear unit, so that a bare 30 is not taken
-    for seconds where days were meant.  Raises SettingError."""
+    """Parse into seconds a duration that decides how long files live.  It needs a clear unit, so that a bare 30 is not
+    taken for seconds where days were meant.  Raises SettingError.
+    """
     found = _NUMBER.fullmatch(text.strip())
     if found is None or found[2].lower() not in AGES:
         raise SettingError(f"write {text!r} with a clear unit, as in 30d, 12h or 90min")
@@ -65,7 +66,7 @@ def parse_age(text: str) -> float:
 
 
 def format_size(size: int) -> str:
-    """``4194304`` as ``4.0 MiB``; below a KiB the exact bytes."""
+    """Format a number of bytes, such as ``4194304`` as ``4.0 MiB``.  Below a KiB it is exact."""
     if size < 1024:
         return f"{size} B"
     amount = float(size)
@@ -77,7 +78,7 @@ def format_size(size: int) -> str:
 
 
 def format_duration(seconds: float) -> str:
-    """``0.25`` as ``250 ms``, ``42`` as ``42 s``, ``3725`` as ``1 h 2 min``."""
+    """Format seconds: ``0.25`` as ``250 ms``, ``42`` as ``42 s``, ``3725`` as ``1 h 2 min``."""
     if seconds < 0.9995:
         return f"{seconds * 1000:.0f} ms"
     whole = round(seconds)

@@ -1,4 +1,4 @@
-"""Names ``twistd dfs-chunk``."""
+"""Registers ``twistd dfs-chunk``, a chunk server.  dfs.chunkserver.tap does the rest."""
 
 from twisted.application.service import ServiceMaker
 

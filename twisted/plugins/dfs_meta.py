@@ -1,4 +1,4 @@
-"""``twistd dfs-meta``: a metadata server.  Names only; dfs.metaserver.tap does the rest."""
+"""Registers ``twistd dfs-meta``, a metadata server.  dfs.metaserver.tap does the rest."""
 
 from twisted.application.service import ServiceMaker
 

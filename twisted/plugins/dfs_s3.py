@@ -1,4 +1,4 @@
-"""``twistd dfs-s3``: a gateway.  Names only; dfs.gateway.tap does the rest."""
+"""Registers ``twistd dfs-s3``, an S3 gateway.  dfs.gateway.tap does the rest."""
 
 from twisted.application.service import ServiceMaker
 

@@ -1,17 +1,17 @@
-"""How connections come and stay.
+"""Opening connections, keeping them, and finding out which servers answer.
 
 ::
 
-    dial           open a connection and prove who speaks
-    listen         take connections, up to a bound
-    floor          before an upgrade: whether the other servers are new enough
+    dial           opens a connection, and authenticates it
+    listen         accepts connections, up to a limit
+    floor          checks before an upgrade that the other servers are new enough
     link           one connection that is opened again whenever it ends
-    pool           connections for streams of bytes, kept for a while
-    tickets        a client's pool, whose connections prove a ticket from metadata
-    paths          which chunk servers are far, slow or silent
-    hangs          which of them hang, although their machine answers
-    probes         whether large packets pass
+    pool           a pool of connections for streams of chunks
+    tickets        a client's pool, whose connections authenticate with a ticket from the metadata
+    paths          measures which chunk servers are far, slow or silent
+    hangs          detects those that hang although their machine answers
+    probes         detects paths that lose large packets (MTU black holes)
     control_pool   one connection for requests to each server
-    leader         find the metadata server that leads, and ask it
-    successor      who leads now, while the leader keeps a call waiting
+    leader         sends requests to the metadata leader, with retries
+    successor      failover: finds the new leader while the old one keeps a call waiting
 """

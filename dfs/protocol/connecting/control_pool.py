@@ -1,4 +1,4 @@
-"""CONTROL connections to several addresses, one for each, opened when first wanted."""
+"""A pool of CONTROL connections, one for each address, each opened when it is first needed."""
 
 from __future__ import annotations
 
@@ -42,15 +42,19 @@ class ControlConnections:
         self.probes = Probes(runtime.reactor, lambda address: connect(runtime, address, self.identity, Purpose.CONTROL))
 
     def cluster_time_ms(self) -> int:
-        """Cluster time by the Hellos so far and our own monotonic clock since; 0 before the first; never goes back."""
+        """An estimate of the cluster time, from the Hellos so far and our monotonic clock since.  It is 0 before the
+        first Hello, and never goes back.
+        """
         if not self._time_ms:
             return 0
         return self._time_ms + int((self._runtime.reactor.seconds() - self._time_at) * 1000)
 
     def get(self, address: str, timeout: float, wait: float | None = None) -> Deferred[IConnection]:
-        """The connection to ``address``.  Fails as :func:`dfs.protocol.connecting.dial.connect` does; ``timeout``
-        counts for the attempt that this call begins.  After ``wait`` seconds (``timeout`` where it is not given) it
-        fails with DeadlinePassed.  That, or to cancel, gives up the result, not the attempt: who asks again shares it.
+        """Get the connection to ``address``, and open it if there is none.  Fails as
+        :func:`dfs.protocol.connecting.dial.connect` does.
+
+        ``timeout`` bounds an attempt that this call begins.  After ``wait`` seconds (by default ``timeout``) the call
+        fails with DeadlinePassed.  Neither that nor cancelling ends the attempt, so a later call shares it.
         """
         if self._stopped:
             return fail(Disconnected("the connections were stopped"))
@@ -103,8 +107,10 @@ class ControlConnections:
                 waiter.errback(failure)
 
     def failed(self, connection: IConnection, address: str, error: DFSError) -> None:
-        """A call failed.  Where the connection ended, or was silent, the next to ask gets another: one that a firewall
-        forgot says nothing of its end.  Those that still wait on a silent one may be answered."""
+        """Note that a call on a connection failed.  If the connection ended or was silent, the next caller gets a new
+        one, because a connection that a firewall forgot never reports its end.  Calls that still wait on a silent one
+        may yet be answered.
+        """
         if isinstance(error, Disconnected):
             self._forget(connection, address)
             connection.abort()
@@ -115,7 +121,7 @@ class ControlConnections:
                 self.probes.start(address)
 
     def retire(self) -> None:
-        """Calls under way are answered; the next ones get new connections."""
+        """Stop using the open connections.  Calls under way are still answered, and later ones get new connections."""
         while self._open:
             self._open.popitem()[1].retire()
 
@@ -128,7 +134,7 @@ class ControlConnections:
         self._forget(connection, address)
 
     def stop(self) -> Deferred[None]:
-        """Close all; fires when they are closed."""
+        """Close all connections.  The Deferred fires when they are closed."""
         self._stopped = True
         self.probes.stop()
         for opening in list(self._opening.values()):

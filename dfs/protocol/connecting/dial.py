@@ -23,12 +23,14 @@ from dfs.runtime.interfaces import Runtime
 
 
 def no_time() -> int:
-    """The cluster time of a node that does not know it."""
+    """Return 0, which is the cluster time that a node states in Hello while it does not know it."""
     return 0
 
 
 class _Dial:
-    """One attempt: from the socket to the end of Hello.  Whatever ends it first decides; the rest is undone."""
+    """One attempt to connect, from the socket to the end of Hello.  The first success, failure or timeout decides it,
+    and whatever else is under way is undone.
+    """
 
     def __init__(self, runtime: Runtime, address: str, make: Callable[[_Dial], Connection], timeout: float) -> None:
         self._runtime = runtime
@@ -69,7 +71,7 @@ class _Dial:
         return connection
 
     def established(self) -> None:
-        """Hello is finished."""
+        """Complete the attempt with its connection, because Hello has finished."""
         if not self._over and self._connection is not None:
             self._finish()
             self.result.callback(self._connection)

@@ -1,4 +1,4 @@
-"""Tells a chunk server whose process hangs from one that waits for its disk.
+"""A failure detector for chunk servers: it tells one whose process hangs from one that only waits for its disk.
 
 The kernel of a stopped process still accepts connections and acknowledges bytes, so its path looks sound
 (dfs.protocol.connecting.paths).  And the answer to a put may rightly take half a minute.  But Hello needs no disk.  So
@@ -38,8 +38,10 @@ Server = tuple[str, str]  # address and name
 
 @define
 class _Wait:
-    """``quiet``: the seconds that count against the server.  ``greeted_at``: their number when it was greeted.
-    ``acked``: bytes by connection, at the last tick."""
+    """How long one server has kept us waiting.  ``quiet`` is the seconds of silence that count against it, and
+    ``greeted_at`` their number when it was greeted on a new connection.  ``acked`` has the bytes that each connection
+    had acknowledged at the last tick.
+    """
 
     heard: float = -math.inf
     quiet: float = 0.0
@@ -53,12 +55,11 @@ class _Wait:
 
 
 class HangDetector:
-    """
-    Watches the servers that one pool waits for.
+    """Watches the servers that one connection pool waits for, and cuts off those that hang.
 
     :param awaited: gives these servers, each with all its open connections.
     :param can_dial: false while a new connection to an address would wait for somebody else, such as DNS.
-    :param cut: ends all that waits for a server, with a sentence that says why.
+    :param cut: ends all that waits for a server, with a message that says why.
     """
 
     def __init__(
@@ -82,7 +83,7 @@ class HangDetector:
         self._timer: IDelayedCall | None = None
 
     def watch(self) -> None:
-        """Tick until no server is waited for."""
+        """Start the timer unless it runs.  It stops by itself when no server is waited for."""
         self._timer = self._timer or self._clock.callLater(TICK, self._tick)
 
     def stop(self) -> None:
@@ -93,7 +94,7 @@ class HangDetector:
             greeting.cancel()
 
     def greeted(self, server: Server) -> None:
-        """A server has finished Hello."""
+        """Note that a server has finished Hello, so it does not hang any more."""
         if (since := self._hanging.pop(server, None)) is not None:
             self._paths.resumed(server[0], was_dropout=self._clock.seconds() - since < MAX_DROPOUT_SECONDS)
 

@@ -1,9 +1,9 @@
-"""Asks whichever metadata server leads, for as long as there is hope.
+"""Sends requests to the metadata leader: finds it, follows redirects, and retries across a failover.
 
 Requests to metadata are exactly-once or idempotent, so a lost answer is asked
 for again.  Where an error's advice is to retry or to go elsewhere this does so, along the
 hints of NotLeader, with a short seeded back-off, until ``patience`` seconds have passed.
-Then one sentence names what was tried.
+Then one message names what was tried.
 
 The members of the metadata cluster may change while the caller lives: now and then the leader is asked who they are, so
 that the caller finds them when those that it was given are gone.
@@ -60,7 +60,7 @@ _LEAVE = (Disconnected, DeadlinePassed, Unavailable)
 
 
 class Route:
-    """Where to ask next.  Pure.
+    """Chooses the address of the metadata server that gets the next request.  Pure.
 
     :ivar leader: the address that is taken for the leader's, "" when there is no reason to prefer one.
     """
@@ -81,7 +81,7 @@ class Route:
         return tuple(dict.fromkeys(self._members + self._addresses + self._hinted))
 
     def next_address(self) -> str:
-        """The leader's, else the next in turn."""
+        """The address to try next: the leader's if it is known, else the next one round-robin."""
         if self.leader:
             self._led_at = self._turn
             return self.leader
@@ -107,8 +107,9 @@ class Route:
         return self._reader
 
     def learn(self, members: Sequence[str]) -> None:
-        """The leader says that these are all the members.  Former ones stay as a last resort, because a leader whose
-        disk was put back names old members, and gives way later."""
+        """Record the addresses of all members, as the leader has listed them.  Former ones stay as a last resort,
+        because a leader whose disk was put back names old members, and gives way later.
+        """
         self._former = tuple(each for each in (*self._former, *self._members) if each not in members)[-MAX_HINTS:]
         self._members = tuple(members)[:MAX_HINTS]
 
@@ -128,7 +129,7 @@ class Route:
 
 
 class Attempts:
-    """What one call has tried, and what follows from it.  Pure.
+    """The errors of one call's tries so far, from which it decides whether and where to retry.  Pure.
 
     :param loses_large: whether large packets are known to be lost on the way to an address.
     """
@@ -146,11 +147,13 @@ class Attempts:
         self._redirects = 0
 
     def wait(self, address: str) -> float:
-        """Seconds to wait for a connection before the next is tried beside it."""
+        """The seconds to wait for a connection to this address, before the next address is tried in parallel."""
         return FIRST_WAIT * 2.0 ** self._silent.get(address, 0)
 
     def not_connected(self, address: str, error: DFSError) -> None:
-        """``address`` was not reached.  Raises the error when every address that was given refuses us."""
+        """Record that no connection to ``address`` came about.  Raises the error if the login is denied, or if every
+        address that was given refuses us.
+        """
         self._errors[address] = error
         self._route.leave(address)
         is_silent = isinstance(error, DeadlinePassed | NoRoute)
@@ -173,7 +176,8 @@ class Attempts:
             self._refused.discard(address)
 
     def failed(self, address: str, error: DFSError, is_cut_short: bool = False) -> bool:
-        """``address`` answered with an error, or not at all: whether to go on at once.  Raises what is final.
+        """Record that ``address`` answered with an error, or not at all, and return whether to retry without a pause.
+        Raises what is final.
 
         :param is_cut_short: the try had only the rest of the patience, so silence does not replace an earlier reason.
         """
@@ -194,7 +198,7 @@ class Attempts:
         return False
 
     def give_up(self, patience: float) -> Unavailable:
-        """The error that names what was tried, or what the one that leads lacks."""
+        """The error with which the call gives up.  It names what the leader lacks, or else what was tried."""
         if (lack := self._lack()) is not None:
             return Unavailable(f"{lack.message} (after {patience:g} s)", lack.hint, tuple(self._errors))
         hint = "run `dfs status`; check the addresses, and that a majority of the metadata servers run"
@@ -207,7 +211,7 @@ class Attempts:
         )
 
     def obstacle(self) -> str:
-        """Why the call has not succeeded yet."""
+        """A message that says why the call has not succeeded yet."""
         lack = self._lack()
         return self._tried() if lack is None else lack.message
 
@@ -238,7 +242,7 @@ def _not_learnt(failure: Failure) -> None:
 
 
 class LeaderCaller:
-    """Calls to the leader of the metadata servers at ``addresses``."""
+    """Sends requests to the leader of the metadata servers at ``addresses``, with retries and failover."""
 
     def __init__(
         self, runtime: Runtime, identity: Identity, addresses: Sequence[str], service: IService | None = None
@@ -260,7 +264,7 @@ class LeaderCaller:
 
     @property
     def cluster(self) -> bytes:
-        """The cluster id that was learned, b"" before."""
+        """The cluster id that the servers have stated, or b"" before the first connection."""
         return self._connections.cluster
 
     @property
@@ -280,7 +284,7 @@ class LeaderCaller:
 
     @property
     def identity(self) -> Identity:
-        """What we say of ourselves on connections made from now on."""
+        """The identity that we present in Hello on connections made from now on."""
         return self._connections.identity
 
     @identity.setter
@@ -296,7 +300,7 @@ class LeaderCaller:
         self._connections.watcher = watcher
 
     def obstacle(self, after: float) -> str:
-        """Why a call has not been answered for more than ``after`` seconds, "" where there is none."""
+        """A message that says why a call has waited for more than ``after`` seconds, or "" if none has."""
         for attempts, since in self._waiting.items():
             if self._runtime.reactor.seconds() - since > after:
                 return attempts.obstacle()
@@ -309,9 +313,11 @@ class LeaderCaller:
     def call(
         self, request: object, timeout: float = 5.0, patience: float = 30.0, anyone: bool = False
     ) -> Deferred[object]:
-        """Ask the leader, or with ``anyone`` whatever member; each try has ``timeout`` seconds.  Fails with the error
-        of the answer when its advice is to fail, else with Unavailable after ``patience`` seconds.  Cancelling gives up
-        (Cancelled)."""
+        """Send a request to the leader, or with ``anyone`` to any member, and retry until it is answered.
+
+        Each try has ``timeout`` seconds.  The call fails at once with an error that a retry cannot mend, and with
+        Unavailable after ``patience`` seconds.  Cancelling it gives Cancelled.
+        """
         if self._stopped:
             return fail(Disconnected("the connection to the metadata servers was stopped"))
         if self._fan_out is None and not any(each.startswith(LOOPBACK) for each in self._addresses):
@@ -324,7 +330,7 @@ class LeaderCaller:
         return running.addBoth(self._ended, running, attempts)
 
     async def call_member(self, address: str, request: object, timeout: float) -> object:
-        """Ask this member, once.  Raises DFSError."""
+        """Send a request to the member at this address, without a retry.  Raises DFSError."""
         connection = await self._connections.get(address, timeout)
         try:
             return await connection.call(request, timeout)
@@ -391,7 +397,7 @@ class LeaderCaller:
                 await self._sleep(delay)
 
     def _connect_to_all(self) -> None:
-        """Where the first connection takes long, open the others beside it: any of these members may lead."""
+        """Connect to all members at once if the first connection is still not open, since any of them may lead."""
         for address in self._addresses if self.is_far is None else ():
             self._connections.get(address, CONNECT_TIMEOUT).addErrback(_not_learnt)  # type: ignore[unused-awaitable]
 

@@ -1,4 +1,4 @@
-"""A connection that comes back: the long-lived control link between two nodes."""
+"""A long-lived connection between two nodes that reconnects by itself, with backoff."""
 
 from __future__ import annotations
 
@@ -147,7 +147,7 @@ class Link(Service):
         self._was_reached = True
 
     def _failed(self, error: DFSError) -> float:
-        """Tell of a failed try or a lost connection; return how long to wait."""
+        """Report a failed try or a lost connection, and return the seconds to wait before the next try."""
         now = self._runtime.reactor.seconds()
         self._lost_at = now if self._lost_at is None else self._lost_at
         if not self._has_warned and now - self._lost_at >= WARN_AFTER:

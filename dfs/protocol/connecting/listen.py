@@ -24,15 +24,17 @@ _LOG_INTERVAL = 10.0
 
 
 class ServerFactory(Factory):
-    """Makes a connection of each that comes, up to a limit, at most half of the file descriptors.  Beyond it the oldest
-    stranger that asks nothing goes, so that idle strangers keep no node out; without one the newest is closed at once.
+    """Accepts connections up to a limit, which is at most half of the file descriptors.
 
-    :ivar identity: what we say of ourselves; a node that learns its cluster later puts the new identity here.
+    At the limit, the oldest idle connection without the cluster key is dropped, so that strangers keep no node out.  If
+    there is none, the new connection is closed at once.
+
+    :ivar identity: what we present in Hello; a node that learns its cluster later puts the new identity here.
     :ivar connections: those that are open now, Hello finished or not.
     :ivar secret_of: gives the secret of a client's claim and session token, or raises DFSError.
-    :ivar refused: is told the claim and the address of each login that was denied.
-    :ivar refused_node: is told the name that a refused node gave, and the number of its cluster key.
-    :ivar refused_old: is told the name of a server that is too old, and a sentence that says so.
+    :ivar refused: called with the claim and the address of each login that was denied.
+    :ivar refused_node: called with the name that a refused node gave, and the number of its cluster key.
+    :ivar refused_old: called with the name of a server that is too old, and a message that says so.
     """
 
     noisy = False
@@ -116,13 +118,15 @@ class ServerFactory(Factory):
             self._logged_at = now
 
     def close_retired(self, held: Container[int]) -> None:
-        """End the connections of nodes and tickets whose cluster key is not among these; their dialers come again."""
+        """Close the connections that were authenticated by a cluster key that is not in ``held``, or by a ticket of
+        one.  Their dialers reconnect.
+        """
         for connection, handshake in list(self.connections.items()):
             if handshake.cluster_key is not None and handshake.cluster_key not in held:
                 connection.close()
 
     def stop(self) -> None:
-        """Accept no more, and close what is open."""
+        """Accept no more connections, and close the open ones."""
         self._stopped = True
         for connection in list(self.connections):
             connection.close()
@@ -131,5 +135,5 @@ class ServerFactory(Factory):
 def server_factory(
     runtime: Runtime, identity: Identity, service: IService, cluster_time: Callable[[], int] = no_time
 ) -> ServerFactory:
-    """The factory to listen with; ``cluster_time`` gives ours in ms, for Hello."""
+    """Make the factory for a server's listening port.  ``cluster_time`` gives our cluster time in ms, for Hello."""
     return ServerFactory(runtime, identity, service, cluster_time)

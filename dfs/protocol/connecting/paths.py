@@ -1,12 +1,12 @@
-"""What a process knows of the network between itself and each chunk server: far, slow or silent.
+"""Measures the network path from this process to each chunk server, to find those that are far, slow or silent.
 
-Bytes that our kernel took are not bytes received, and a server that answers late may only be busy.  So a path is judged
-by what the peer's kernel acknowledges (dfs.runtime.tcp).  A path within this machine is not judged.  Nor is
+Bytes that our kernel took are not bytes received, and a server that answers late may only be busy.  So a path is
+measured by what the peer's kernel acknowledges (dfs.runtime.tcp).  A path within this machine is not measured.  Nor is
 any where the system does not tell: there only timeouts and dfs.protocol.connecting.hangs apply.
 
 - **Far**: its shortest round trip is much longer than another path's.
 - **Slow**: it carries less than SLOW_RATE bytes/s over all its connections, and another path carries SLOW_RATIO times
-  as much.  Where all paths are slow none is: the narrow place is our own link.
+  as much.  Where all paths are slow none is: the bottleneck is our own link.
 - **Silent**: it acknowledges nothing for MAX_SILENCE seconds.  Its connections are cut, and it counts as silent until a
   probe passes.  A connection that only waits is pinged, so that there is something to acknowledge.
 
@@ -41,7 +41,9 @@ MAX_IDLE_BYTES = 1024  # bytes in a tick that pings and short answers may accoun
 
 @define
 class Rate:
-    """Bytes over seconds of sending, in windows.  A window ends after SLOW_RATE bytes or when its time is up.  Pure."""
+    """Measures the throughput of sending, in windows.  A window ends after SLOW_RATE bytes or when its time is up.
+    Pure.
+    """
 
     _count: int = 0
     _seconds: float = 0.0
@@ -103,7 +105,7 @@ class Paths:
     forgotten.
 
     :param dial: opens a connection to an address and a name.
-    :param cut: ends all connections to an address, with a sentence that says why.
+    :param cut: ends all connections to an address, with a message that says why.
     """
 
     def __init__(
@@ -122,30 +124,34 @@ class Paths:
     # ---- what is known
 
     def round_trip(self, address: str) -> float:
-        """The shortest, in seconds; infinite until a connection was made."""
+        """The shortest round trip to this address, in seconds.  It is infinite until a connection was made."""
         return self._get(address).round_trip
 
     def is_unknown(self, address: str) -> bool:
-        """Whether no connection was made, and none was tried lately."""
+        """Whether the distance to this address is still to be measured: no connection was made, and none was tried
+        lately.
+        """
         path = self._get(address)
         return path.round_trip == math.inf and self._clock.seconds() - path.used > REDIAL_AFTER
 
     def is_far(self, address: str, others: Iterable[str]) -> bool:
-        """Whether one of the others is much nearer.  An address that was never dialed is not far."""
+        """Whether one of the ``others`` has a much shorter round trip than this address.  An address that was never
+        dialed is not far.
+        """
         path = self._get(address)
         if path.round_trip <= NEAR_ROUND_TRIP or path.used == -math.inf:
             return False
         return any(path.round_trip > 2 * self.round_trip(other) + NEAR_ROUND_TRIP for other in others)
 
     def is_silent(self, address: str) -> bool:
-        """Asking about a silent path has it probed."""
+        """Whether the server at this address has stopped answering.  If so, this call also starts a probe."""
         path = self._get(address)
         if path.is_silent:
             self.probes.start(address)
         return path.is_silent
 
     def silence(self, address: str) -> float:
-        """The seconds for which it may be silent."""
+        """The seconds for which the path to this address may be silent before its connections are cut."""
         path = self._get(address)
         return path.silence if self._clock.seconds() - path.cut_at <= REMEMBER_SECONDS else MAX_SILENCE
 
@@ -172,7 +178,7 @@ class Paths:
                 found.append(BadPath(path.name, math.ceil(path.rate.value)))
         return tuple(found[:MAX_NODES])
 
-    # ---- what the pool tells
+    # ---- what the pool reports
 
     def wanted(self, address: str, name: str) -> None:
         """Record that a connection to ``address`` was requested."""
@@ -184,7 +190,7 @@ class Paths:
             del self._paths[min(self._paths, key=lambda each: self._paths[each].used)]
 
     def connected(self, address: str, connection: IConnection, seconds: float) -> None:
-        """TCP and Hello took so long."""
+        """Record the round trip of a new connection, for which TCP and Hello together took ``seconds``."""
         path = self._get(address)
         info = connection.tcp_info()
         if connection.is_local:
@@ -196,11 +202,12 @@ class Paths:
         path.round_trip = min(path.round_trip, measured)
 
     def unanswered(self, address: str) -> None:
-        """A try to connect has timed out, or the server hangs."""
+        """Mark the path as silent, because a try to connect has timed out or the server hangs."""
         self._get(address).is_silent = True
 
     def resumed(self, address: str, was_dropout: bool) -> None:
-        """A server that hung answers again."""
+        """Note that a server that hung answers again.  After a mere dropout it may be silent twice as long next
+        time."""
         path = self._get(address)
         path.is_silent = False
         if was_dropout:
@@ -208,7 +215,7 @@ class Paths:
             path.cut_at = self._clock.seconds()
 
     def watch(self, address: str, connection: IConnection) -> None:
-        """The connection is in use from now on."""
+        """Start measuring a connection, which is in use from now on."""
         if not connection.is_local and (info := connection.tcp_info()):
             self._get(address).samples[connection] = _Sample(info)
             self._timer = self._timer or self._clock.callLater(TICK, self._tick)
@@ -241,7 +248,7 @@ class Paths:
                 self._check_silence(address, path)
 
     def _measure(self, path: _Path) -> bool:
-        """Sample its connections: whether data has moved on any."""
+        """Sample the TCP statistics of a path's connections.  Returns whether data has moved on any of them."""
         sent = 0
         received = 0
         seconds = 0.0

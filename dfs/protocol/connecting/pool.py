@@ -1,4 +1,4 @@
-"""Connections for streams: a few for each address, kept for the next stream."""
+"""A pool of BULK connections for streams of chunks: a few for each address, kept for reuse."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _Key = tuple[str, str]
 
 @define(eq=False)
 class _Slots:
-    """What there is for one address and expected name."""
+    """The connections to one server, and the callers that wait for one."""
 
     count: int = 0  # open or being opened
     idle: list[IConnection] = Factory(list)
@@ -41,7 +41,8 @@ class _Early:
 
 
 class BulkPool:
-    """At most ``per_address`` BULK connections to each address; whoever wants one more waits for a release.
+    """A pool of at most ``per_address`` BULK connections to each address.  A caller that needs one more waits for a
+    release.
 
     A connection that is busy with a stream when it is released, that ended, or that holds bytes which its peer did not
     take, is not kept.
@@ -65,8 +66,9 @@ class BulkPool:
         self._hangs = HangDetector(runtime.reactor, self.paths, self._awaited, self._dial, self._can_dial, self._leave)
 
     def acquire(self, address: str, expect: str = "") -> Deferred[IConnection]:
-        """An idle connection, or a new one; the caller has it alone until ``release``.  Fails as
-        :func:`dfs.protocol.connecting.dial.connect` does.  Cancelling gives the place up."""
+        """Take an idle connection, or open a new one.  The caller has it alone until ``release``.  Fails as
+        :func:`dfs.protocol.connecting.dial.connect` does.  Cancelling withdraws the request.
+        """
 
         def watch(connection: IConnection) -> IConnection:
             self.paths.watch(address, connection)
@@ -75,8 +77,9 @@ class BulkPool:
         return self._take((address, expect)).addCallback(watch)
 
     def explore(self, address: str, expect: str) -> Deferred[None] | None:
-        """Open a connection to a server whose distance is unknown, and keep it.  The Deferred is shared, and fires when
-        the try has ended in any way; None where none runs."""
+        """Open a connection to a server whose distance is unknown, in order to measure it, and keep it in the pool.
+        Returns a shared Deferred that fires when the try has ended in any way, or None if no try runs.
+        """
         key = (address, expect)
 
         def ended(outcome: IConnection | Failure) -> None:
@@ -191,7 +194,7 @@ class BulkPool:
         return found
 
     def _leave(self, key: _Key, message: str) -> None:
-        """Fail all that waits for a server that hangs."""
+        """Fail all connections, dials and waiters of a server that hangs."""
         slots = self._slots.get(key, _Slots())
         error = DeadlinePassed(message, nodes=(key[0],))
         dials = list(slots.dials)

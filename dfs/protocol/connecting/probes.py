@@ -1,4 +1,4 @@
-"""Finds out whether a server that did not answer is gone, or only its large packets are lost.
+"""Detects MTU black holes: finds out whether a server that did not answer is gone, or only large packets are lost.
 
 A tunnel with a small MTU whose ICMP is filtered passes Hello and heartbeats, and stops each connection at its first
 full packet.  So a probe says Hello and asks for a large echo.  If that does not come, it says Hello once more, since
@@ -31,7 +31,7 @@ class Probes:
     Background probes for paths that lose large packets, one at a time for each address.
 
     :param dial: opens a connection to an address.
-    :param passed: told of an address that passes large messages both ways.
+    :param passed: called with an address that passes large messages both ways.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Finds the successor of a leader that keeps calls waiting.
+"""Speeds up a failover: finds the successor of a hanging leader while calls to it still wait.
 
 A leader that hangs closes no connection, so its callers would wait for their whole timeout although another member
 leads long since.  A shorter timeout would fail a leader that is only slow.  Instead the other members are asked while a
@@ -22,8 +22,7 @@ QUESTION_TIMEOUT = 2.0
 
 
 class SuccessorSearch:
-    """
-    Watches the calls of one LeaderCaller.
+    """Watches the calls of one LeaderCaller.  While one is late, it asks the other members whether they lead.
 
     :param members: gives their addresses.
     :param ask: sends one request to an address, with a timeout.

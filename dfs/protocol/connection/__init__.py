@@ -2,14 +2,14 @@
 
 ::
 
-    connection       the shell: a transport, and what is asked and answered on it
-    hello            who is at the other end, and may it be here
-    requests         questions in progress, both ways
-    streams          a chunk's blocks, both ways, with flow control
-    frames           the bytes that all of it travels in
-    buffers          what was received and is not yet a whole frame
+    connection       the Twisted protocol, which hands each frame to the part that it is for
+    hello            the handshake, which authenticates the peer
+    requests         the requests in progress, in both directions
+    streams          the streams of a chunk's blocks, in both directions, with backpressure
+    frames           the framing of all bytes on the wire
+    buffers          a pool of receive buffers
     keepalive        pings, and the end of a silent connection
-    deadlines        when a request or a stream is given up
-    transport        Twisted's transport, with a bound on what is unsent
-    bulk_transport   the same for many bytes: large reads, one call for many pieces
+    deadlines        the timeouts of all requests, on one timer
+    transport        Twisted's transport, with batched writes and a bound on what is unsent
+    bulk_transport   reading and writing without copies, for the bytes of chunks
 """

@@ -1,4 +1,4 @@
-"""Receive buffers that are used again.
+"""A pool of receive buffers, which are reused from block to block.
 
 A newly allocated MiB costs 256 page faults.  A buffer that was just used is already mapped and in the CPU cache.
 
@@ -36,26 +36,29 @@ def is_free(buffer: bytearray) -> bool:
 
 
 def can_detect_views() -> bool:
-    """Whether this interpreter refuses at all: PyPy does not, and a view of ours would see the next block's bytes."""
+    """Whether this interpreter refuses to resize a bytearray that has a view.  PyPy does not, so no buffer may be
+    reused there: an old view would see the next block's bytes.
+    """
     buffer = bytearray(2)
     with memoryview(buffer):
         return not is_free(buffer)
 
 
 class Buffers:
-    """Gives buffers; used on the reactor thread only, though views of them may end on any."""
+    """A pool of receive buffers.  Use it on the reactor thread only; views of the buffers may be dropped on any."""
 
     def __init__(self, kept: int = MAX_KEPT) -> None:
         self._limit = kept if can_detect_views() else 0
         self._kept: deque[bytearray] = deque()
 
     def __len__(self) -> int:
-        """How many are kept, in use or not."""
+        """How many buffers the pool keeps, in use or not."""
         return len(self._kept)
 
     def take(self, length: int) -> memoryview:
-        """Room for ``length`` bytes (at most BUFFER_LENGTH), whatever is in it; free again when no view of it is
-        left."""
+        """A buffer of ``length`` bytes (at most BUFFER_LENGTH) with arbitrary content.  It returns to the pool when no
+        view of it is left.
+        """
         if length <= MAX_UNPOOLED_LENGTH:
             return memoryview(bytearray(length))
         for _ in range(len(self._kept)):

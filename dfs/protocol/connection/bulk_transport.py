@@ -14,7 +14,7 @@ closing, stays the transport's, and the simulated sockets carry it like real one
 - **Waking**: while a block is being filled nothing can be done with a part of it, so the kernel
   is asked to wake us for WAKE_BYTES bytes at once (SO_RCVLOWAT), or for what is missing.
 
-Rejected: a thread for each connection that blocks in the kernel (no twin in the simulation, and
+Rejected: a thread for each connection that blocks in the kernel (no counterpart in the simulation, and
 the number of threads would be the bound of connections).
 
 Invariant: while ``unsent`` is not 0, nothing is written to the transport's own buffer, so the order is kept.
@@ -49,7 +49,7 @@ _BUSY = (EAGAIN, EWOULDBLOCK, ENOBUFS)
 
 
 class BulkTransport:
-    """Takes a TCP transport over, from :meth:`attach` to its end.
+    """Replaces the reading and writing of Twisted's TCP transport with calls that copy nothing, from :meth:`attach` on.
 
     :param received: called when the bytes of a receive are in the decoder; tells whether to read on.
     :param full: called at the high-water mark; the transport tells its producer to go on.
@@ -73,7 +73,7 @@ class BulkTransport:
         self._transport.doWrite = self._write
 
     def lost(self) -> None:
-        """The transport is gone: let go of it, and of what it did not send."""
+        """Detach from a transport whose connection has ended, and drop the bytes that were not sent."""
         self._transport.__dict__.pop("doRead", None)
         self._transport.__dict__.pop("doWrite", None)
         self._waiting.clear()
@@ -109,7 +109,7 @@ class BulkTransport:
     # ---- sending
 
     def write(self, pieces: Sequence[bytes | memoryview]) -> None:
-        """Send, in order; the pieces must not change afterwards."""
+        """Send the pieces in order, and queue what the kernel does not take.  They must not change afterwards."""
         if not self._waiting:
             length = sum(map(len, pieces))
             sent = self._send(pieces)
@@ -127,7 +127,9 @@ class BulkTransport:
             self._full()
 
     def _send(self, pieces: Sequence[bytes | memoryview]) -> int:
-        """Bytes that the kernel took; -1 after an error, which the transport meets again and then closes."""
+        """Hand the pieces to the kernel, and return how many bytes it took.  Returns -1 after an error, which the
+        transport then meets again and closes on.
+        """
         if not self._transport.connected:
             return -1
         try:

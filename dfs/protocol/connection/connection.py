@@ -53,8 +53,11 @@ _FINAL = (Forbidden,)
 
 @implementer(IConnection)
 class Connection(Protocol):
-    """:param established: called once Hello is finished, with no argument; :param ended: with the reason, once, also
-    when Hello never finished."""
+    """The Twisted protocol of one connection: it runs the handshake, and then carries requests, streams and messages.
+
+    :param established: called without an argument, once Hello is finished.
+    :param ended: called once with the reason, also if Hello never finished.
+    """
 
     def __init__(
         self,
@@ -137,7 +140,7 @@ class Connection(Protocol):
             self._pump_call = self._reactor.callLater(0, self._pump)
 
     def _pump(self) -> None:
-        """Hand out whole frames while we read."""
+        """Dispatch the complete frames that have arrived, for as long as reading is not paused."""
         if self._pumping:
             return
         self._pumping = True
@@ -159,7 +162,7 @@ class Connection(Protocol):
             self._pumping = False
 
     def _introduced(self, frame: Frame) -> None:
-        """A frame of Hello."""
+        """Pass a frame to the handshake, which has not finished yet, and send its reply."""
         self._port.write(self._handshake.receive(frame))
         established = self._handshake.established
         if established is not None:
@@ -213,7 +216,7 @@ class Connection(Protocol):
         self._port.abort()
 
     def _fail(self, error: DFSError) -> None:
-        """The peer broke a rule, or told us that we did: end this connection."""
+        """End the connection because of a protocol error, which either we or the peer found."""
         self._reason = error
         if not self._port.closing:
             is_logged_elsewhere = self._handshake.established is None or isinstance(
@@ -232,7 +235,9 @@ class Connection(Protocol):
 
     @property
     def expendable(self) -> bool:
-        """Whether a listener that is full may cut it off: the peer proved nothing, and nothing is in progress."""
+        """Whether a listener at its limit may drop this connection: Hello is unfinished, or the peer has not proven the
+        cluster key and nothing is in progress.
+        """
         established = self._handshake.established
         return established is None or not (established.trusted or self._is_busy())
 
@@ -279,7 +284,7 @@ class Connection(Protocol):
         if frame.request == 0:
             self._reason = error
             self._port.close()
-        elif isinstance(error, UnknownRequest) and self.peer.level < LEVEL:  # its own sentence names only a code
+        elif isinstance(error, UnknownRequest) and self.peer.level < LEVEL:  # its own message names only a code
             message = f"this feature needs a newer version of dfs on all servers, and {self.peer.name} is not upgraded"
             self._asked.failed(frame.request, UnknownRequest(message, "`dfs status` shows the versions"))
         else:

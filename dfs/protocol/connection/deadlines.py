@@ -29,14 +29,14 @@ class Deadlines:
         return len(self._due)
 
     def begin(self, request_id: int, seconds: float) -> None:
-        """``expired`` is called in ``seconds``, unless it is ended before."""
+        """Set a request's deadline: ``expired`` is called in ``seconds``, unless :meth:`end` comes first."""
         due = self._reactor.seconds() + seconds
         self._due[request_id] = (due, seconds)
         if self._timer is None or due < self._set_for:
             self._wake(due, seconds)
 
     def _wake(self, due: float, seconds: float) -> None:
-        """Look at ``due``, which is in ``seconds``, at the latest."""
+        """Make sure that the timer fires by the time ``due``, which is ``seconds`` from now."""
         if self._timer is None:
             self._set_for = due
             self._timer = self._reactor.callLater(seconds, self._expire_due)

@@ -75,7 +75,7 @@ _WRONG_SUM = "a frame's checksum does not match its bytes"
 
 
 class FrameType(enum.IntEnum):
-    """What a frame is."""
+    """The type of a frame, as its header states it."""
 
     HELLO = 1
     WELCOME = 2
@@ -97,7 +97,7 @@ BLOCK_TYPE = int(FrameType.BLOCK)
 
 @record
 class Frame:
-    """One frame received.  ``block`` is there for a BLOCK that is wanted, the ``body`` for all other types."""
+    """A received frame.  A BLOCK that is wanted has its ``block``, and every other type has its ``body``."""
 
     type: FrameType
     code: int
@@ -107,7 +107,7 @@ class Frame:
 
 
 def encode_frame(type: FrameType, code: int, request: int, body: bytes = b"") -> bytes:
-    """A frame that is no BLOCK."""
+    """Encode a frame of any type but BLOCK."""
     if len(body) > MAX_BODY:
         raise BadRequest(f"a frame of {len(body)} bytes is above the limit of {MAX_BODY}")
     checksum = crc32c(body, crc32c(_COVERED.pack(VERSION, type, code, request)))
@@ -115,7 +115,7 @@ def encode_frame(type: FrameType, code: int, request: int, body: bytes = b"") ->
 
 
 def block_frame(request: int, block: Block) -> list[bytes | memoryview]:
-    """The pieces of a BLOCK frame; its data are not copied."""
+    """Encode a BLOCK frame as a list of buffers to send, without copying its data."""
     head = _BLOCK_HEAD.pack(block.offset, block.length) + struct.pack(f">{len(block.crcs)}I", *block.crcs)
     checksum = crc32c(head, crc32c(_COVERED.pack(VERSION, FrameType.BLOCK, 0, request)))
     header = _HEADER.pack(len(head) + block.length, checksum, VERSION, FrameType.BLOCK, 0, request)
@@ -134,17 +134,17 @@ def seal(cipher: CipherState, pieces: Sequence[bytes | memoryview]) -> bytes | m
 
 
 def encode_block(request: int, block: Block) -> bytes:
-    """A BLOCK frame in one."""
+    """Encode a BLOCK frame as one byte string."""
     return b"".join(block_frame(request, block))
 
 
 def encode_end(request: int, length: int, sha256: bytes) -> bytes:
-    """END: the stream had this many bytes; ``sha256`` has 32 bytes, or none for a range."""
+    """Encode the END frame of a stream of ``length`` bytes.  ``sha256`` has 32 bytes, or is empty for a range."""
     return encode_frame(FrameType.END, 0, request, _END.pack(length) + sha256)
 
 
 def decode_end(body: bytes) -> tuple[int, bytes]:
-    """(length, sha256) of an END."""
+    """Decode the body of an END frame into the stream's length and its SHA-256."""
     if len(body) not in (8, 40):
         raise BadRequest(f"an END frame has {len(body)} bytes instead of 8 or 40")
     return _END.unpack_from(body)[0], body[8:]
@@ -152,8 +152,9 @@ def decode_end(body: bytes) -> tuple[int, bytes]:
 
 @define
 class _Filling:
-    """A sealed frame or the data of a BLOCK, while they come: ``unfilled`` is what of ``data`` is still empty.  The
-    rest is a BLOCK's; one that is not ``wanted`` is received into WASTE."""
+    """A buffer that is being received into, for an encrypted frame or the data of a BLOCK.  ``unfilled`` is the part of
+    ``data`` that is still empty.  The other fields are a BLOCK's; one that is not ``wanted`` is received into WASTE.
+    """
 
     data: memoryview
     unfilled: memoryview
@@ -164,7 +165,8 @@ class _Filling:
 
 
 class FrameDecoder:
-    """Bytes in by :meth:`receive`, or by :meth:`receive_buffers` and :meth:`filled`; frames out by :meth:`next_frame`.
+    """Cuts a stream of bytes into frames.  Feed it by :meth:`receive`, or by :meth:`receive_buffers` and
+    :meth:`filled`, and take the frames from :meth:`next_frame`.
 
     :ivar limit: the longest body of a frame that is no BLOCK; raised when Hello is finished.
     :ivar blocks: whether BLOCK frames may come at all.
@@ -195,7 +197,9 @@ class FrameDecoder:
         return self.unread + held + (HEADER_LENGTH if self._header is not None else 0)
 
     def receive_buffers(self) -> list[memoryview]:
-        """Where the next bytes may be received, in order: what is missing of a block, and a little behind it."""
+        """The buffers to receive the next bytes into, in order: the rest of the present block, and a small one for what
+        follows.
+        """
         if not self._behind:
             self._behind = memoryview(bytearray(_BEHIND))
         return [self._behind] if self._filling is None else [self._filling.unfilled, self._behind]
@@ -211,7 +215,7 @@ class FrameDecoder:
             self.receive(bytes(self._behind[:count]))
 
     def receive(self, data: bytes) -> None:
-        """Take what arrived; a block's data are copied to where they belong, all else is kept as it is."""
+        """Take bytes that have arrived.  A block's data are copied into its buffer, and all else is kept as it is."""
         if self._filling is not None:
             unfilled = self._filling.unfilled
             within = min(len(data), self.missing)
@@ -319,7 +323,7 @@ class FrameDecoder:
         return self._opened_frame(data)
 
     def _opened_frame(self, data: memoryview) -> Frame:
-        """The frame that a seal held."""
+        """Parse the frame in the decrypted bytes of an encrypted one."""
         length, checksum, version, type, code, request = header = _HEADER.unpack_from(data)
         if version != VERSION or type not in _TYPES or type == BLOCK_TYPE or length > self.limit:
             self._check_header(header)
@@ -352,7 +356,8 @@ class FrameDecoder:
             raise BadRequest(f"a frame of {length} bytes is above the limit of {self.limit}")
 
     def _begin_block(self, frame_length: int, checksum: int, covered: int, request: int) -> Frame | None:
-        """The head, once it is there; the data may follow later."""
+        """Parse a BLOCK's head once it has arrived, and start receiving its data.  Returns the frame if all is
+        there."""
         head_length = _head_length(frame_length)
         if self.unread < head_length:
             return None
@@ -384,7 +389,7 @@ class FrameDecoder:
         return Frame(FrameType.BLOCK, 0, filling.request, b"", block)
 
     def _take(self, length: int) -> bytes:
-        """The next ``length`` bytes, which are there, joined."""
+        """Consume the next ``length`` buffered bytes, and return them as one byte string."""
         if not length:
             return b""
         first = self._chunks[0]
@@ -401,7 +406,7 @@ class FrameDecoder:
         return first[at:]
 
     def _views(self, length: int) -> list[memoryview]:
-        """The next ``length`` bytes, which are there, uncopied."""
+        """Consume the next ``length`` buffered bytes, and return views of them."""
         views = []
         while length:
             views.append(self._view(length))
@@ -409,7 +414,7 @@ class FrameDecoder:
         return views
 
     def _view(self, length: int) -> memoryview:
-        """At most ``length`` bytes of the next piece, uncopied."""
+        """Consume up to ``length`` bytes of the first buffer, and return a view of them."""
         first = self._chunks[0]
         view = memoryview(first)[self._at : self._at + length]
         self.unread -= len(view)
@@ -421,13 +426,13 @@ class FrameDecoder:
 
 
 def _head_length(frame_length: int) -> int:
-    """Bytes of a BLOCK's head and checksums, by the length of its body (which is within its bounds)."""
+    """The length of a BLOCK's head with its checksums, given the length of its body, which was checked before."""
     count = -(-(frame_length - BLOCK_HEAD_LENGTH) // (PIECE + 4))
     return BLOCK_HEAD_LENGTH + 4 * count
 
 
 def _decode_head(head: bytes | memoryview, frame_length: int) -> tuple[int, int, tuple[int, ...]]:
-    """Offset, length and checksums of a BLOCK."""
+    """Decode the head of a BLOCK into its offset, length and checksums."""
     offset, length = _BLOCK_HEAD.unpack_from(head)
     count = -(-length // PIECE)
     if not 0 < length <= BLOCK or frame_length != BLOCK_HEAD_LENGTH + 4 * count + length or offset % PIECE:

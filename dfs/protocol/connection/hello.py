@@ -1,4 +1,5 @@
-"""Hello: who is at the other end, and may it be here.  Pure: frames in, frames out.
+"""Hello, the handshake of a connection: it authenticates both ends, and checks that they belong together.  Pure: frames
+in, frames out.
 
 ::
 
@@ -79,7 +80,7 @@ _CLIENTS_PROVE = {Role.META: (ClaimKind.USER, ClaimKind.TEMPORARY), Role.CHUNK: 
 
 @record
 class Hello:
-    """What one side says of itself."""
+    """The body of a HELLO or WELCOME frame, in which one side introduces itself."""
 
     magic: Annotated[bytes, Raw(4)]
     min_version: U8
@@ -97,8 +98,7 @@ class Hello:
 
 @record
 class Terms:
-    """
-    The feature level and the security that a peer offers in Hello.  ``loopback``: both ends of the connection as the
+    """The feature level and the security that a peer offers in Hello.  ``loopback``: both ends of the connection as the
     sender sees them, if it would leave it unsealed.
     """
 
@@ -119,8 +119,9 @@ _TERMS = Codec(Terms)
 
 @record
 class Established:
-    """What Hello found out.  ``founding`` is the peer's, UNKNOWN where it does not know.  ``ciphers`` are for
-    sending and for receiving, None where frames are not sealed."""
+    """The result of a finished handshake.  ``founding`` is the peer's, UNKNOWN where it does not know.  ``ciphers`` are
+    for sending and for receiving, None where frames are not sealed.
+    """
 
     version: int
     theirs: Hello
@@ -154,7 +155,8 @@ def check_version(mine: tuple[int, int], lowest: int, highest: int) -> int:
 
 
 def check_cluster(mine: Hello, theirs: Hello) -> None:
-    """Raises WrongCluster when both know their cluster and it is not the same."""
+    """Compare the cluster ids of both sides.  Raises WrongCluster when both know their cluster and it is not the
+    same."""
     if UNKNOWN not in (mine.cluster, theirs.cluster) and mine.cluster != theirs.cluster:
         raise WrongCluster(
             f"{theirs.name or 'the peer'} belongs to cluster {theirs.cluster.hex()}, not to {mine.cluster.hex()}",
@@ -172,15 +174,17 @@ def check_founding(mine: bytes, theirs: bytes, name: str) -> None:
 
 
 def check_name(name: str, expect: str) -> None:
-    """Raises WrongCluster when another node is there than the one expected."""
+    """Check that the node at the other end has the expected name, if one is expected.  Raises WrongCluster."""
     if expect and name != expect:
         raise WrongCluster(f"this is {name}, not {expect}", hint="check the address of each node")
 
 
 def check_listener(purpose: Purpose, theirs: Hello) -> None:
-    """Raises WrongCluster when no node of that role is dialed for this purpose.  It comes before the dialer's proof: a
-    stranger who has a chunk server dial him cannot pass the proof on to a metadata node, as the listener's role is
-    part of what is proven."""
+    """Check that the listener has the role that this kind of connection is for.  Raises WrongCluster.
+
+    This comes before the dialer's proof.  The listener's role is part of what is proven, so a stranger who gets a chunk
+    server to dial him cannot pass the proof on to a metadata node.
+    """
     if purpose is not Purpose.CONTROL:
         wanted = Role.CHUNK if purpose is Purpose.BULK else Role.META
         if theirs.role is not wanted:
@@ -195,7 +199,7 @@ def no_logins(claim: Claim, token: bytes) -> bytes:
 
 
 class Handshake:
-    """One side of Hello.
+    """The state machine of the Hello handshake, for the dialer or for the listener.
 
     Feed frames to :meth:`receive` until ``established`` is not None; send what ``start`` and ``receive`` return.
     Both raise DFSError when the connection must end: tell the peer (FAILURE, request 0) and close.
@@ -264,13 +268,13 @@ class Handshake:
 
     @property
     def cluster_key(self) -> int | None:
-        """The number of the cluster key by which the dialer comes in, if by any."""
+        """The number of the cluster key that authenticates the dialer, or None if it uses none."""
         if self.claim is None:
             return 0 if self._proofs.dialer else None
         return None if self.claim.kind in _CLIENTS_PROVE[Role.META] else self.claim.cluster_key
 
     def start(self) -> bytes:
-        """The dialer's first frame."""
+        """The HELLO frame with which the dialer opens the handshake."""
         credential = self._credential if self._keys is None else self._keys.credential(Claim(ClaimKind.NODE))
         if credential is None:
             return encode_frame(FrameType.HELLO, 0, 0, self._body(self._mine))
@@ -381,7 +385,9 @@ class Handshake:
         check_founding(self._my_founding, self._their_founding, self._theirs.name)
 
     def _check_level(self) -> None:
-        """Refuse a server below the floor.  Commands with the cluster key dial in the role META, but not for Raft."""
+        """Refuse a server whose feature level is below OLDEST_LEVEL.  Commands with the cluster key dial in the role
+        META, but not for Raft.
+        """
         theirs = self._theirs
         level = self._terms.level
         is_server = self._dialer or theirs.role is Role.CHUNK or theirs.purpose in _OF_RAFT

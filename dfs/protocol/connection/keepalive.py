@@ -1,4 +1,4 @@
-"""Detects a peer that has vanished, or that sends or reads too slowly.
+"""Keep-alive: detects a peer that has vanished, or that sends or reads too slowly.
 
 Each side sends PING when it has sent nothing for a while; no answer is needed.  A side closes the connection if it
 receives nothing for too long, if a frame stays incomplete, or if the peer does not read what it was sent.  Silence does
@@ -24,7 +24,8 @@ class KeepAlive:
     """
     Pings the peer, and ends a connection that is silent or idle.
 
-    :param busy: whether a request or stream is in progress; :param give_up: ends the connection at once.
+    :param busy: whether a request or stream is in progress.
+    :param give_up: ends the connection at once.
 
     :ivar frame_since: when a frame last became whole; the connection says so.
     """

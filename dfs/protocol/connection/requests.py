@@ -1,4 +1,4 @@
-"""Requests in progress on one connection: those that we asked, those that we were asked.
+"""Tracks the requests in progress on one connection: those that we sent, and those that we serve.
 
 Ids: the dialer counts 1, 3, 5, ..., the listener 2, 4, 6, ...; they only rise, so what
 belongs to a request that is over is known for what it is and dropped.
@@ -33,14 +33,14 @@ _LAST_ID = 0xFFFFFFFF
 
 
 def encode_request(request_id: int, request: object, timeout: float) -> bytes:
-    """The REQUEST frame; raises BadRequest where the message breaks a limit."""
+    """Encode a REQUEST frame.  Raises BadRequest if the message breaks a limit."""
     deadline_ms = max(1, min(int(timeout * 1000), _MAX_DEADLINE_MS))
     body = _DEADLINE.pack(deadline_ms) + wire.encode(request)
     return encode_frame(FrameType.REQUEST, wire.code_of(type(request)), request_id, body)
 
 
 def decode_request(code: int, body: bytes) -> tuple[float, Any]:
-    """(seconds until the asker gives up, message)."""
+    """Decode the body of a REQUEST frame into its timeout in seconds and its message."""
     if len(body) < _DEADLINE.size:
         raise BadRequest("the request is too short to hold its deadline")
     message = wire.decode(code, body[_DEADLINE.size :])
@@ -55,7 +55,9 @@ def encode_failure(request_id: int, error: DFSError, level: int = 0) -> bytes:
 
 
 def to_error(failure: Failure) -> DFSError:
-    """What a peer is told of a service's failure: a bug is logged here and stays here."""
+    """Convert a handler's failure into the error that the peer is sent.  A bug is logged here, and the peer gets no
+    details.
+    """
     error = failure.value
     if isinstance(error, DFSError):
         return error
@@ -73,7 +75,7 @@ class _Waiting:
 
 
 def _nothing(error: DFSError) -> None:
-    """No one else is to be told."""
+    """Ignore the error.  This is the default callback for a request that fails."""
 
 
 def _not_sent(failure: Failure) -> None:
@@ -95,17 +97,17 @@ class Asked:
         return len(self._waiting)
 
     def close_when_empty(self) -> None:
-        """Close the connection as soon as none waits."""
+        """Close the connection as soon as no request waits for its answer."""
         self._closes = True
         if not self._waiting:
             self._port.close()
 
     def knows(self, request_id: int) -> bool:
-        """Whether this id was ever given out."""
+        """Whether we have ever given a request this id."""
         return request_id < self._next_id
 
     def new_id(self) -> int:
-        """The next id; raises Disconnected, and closes the connection, when all are used up."""
+        """Take the next request id.  When all are used up, it closes the connection and raises Disconnected."""
         request_id = self._next_id
         if request_id > _LAST_ID:
             self._port.close()
@@ -121,8 +123,9 @@ class Asked:
         opened: Callable[[object], object] | None = None,
         limited: bool = True,
     ) -> Deferred[Any]:
-        """Send a request.  ``opened`` makes the result of the answer, before any later frame is looked at;
-        ``limited`` False: whoever asks watches the time."""
+        """Send a request, and return a Deferred for its answer.  ``opened`` turns the answer into the result, before
+        any later frame is read.  With ``limited`` False no deadline is set here, and the caller watches the time.
+        """
         if len(self._waiting) >= MAX_OUTGOING:
             raise Busy(f"{MAX_OUTGOING} requests are already waiting for this server")
         frame = encode_request(request_id, request, timeout)
@@ -152,7 +155,9 @@ class Asked:
         return waiting
 
     def answered(self, request_id: int, code: int, body: bytes) -> None:
-        """A RESPONSE came.  Raises DFSError when its bytes are malformed (after failing the request)."""
+        """Deliver a RESPONSE to the request that waits for it.  Raises DFSError when its bytes are malformed (after
+        failing the request).
+        """
         waiting = self._take(request_id)
         if waiting is None:
             return
@@ -166,7 +171,7 @@ class Asked:
         waiting.deferred.callback(answer if waiting.opened is None else waiting.opened(answer))
 
     def failed(self, request_id: int, error: DFSError) -> None:
-        """A FAILURE came, or something of ours failed."""
+        """Fail a waiting request, because of the peer's FAILURE or an error on our side."""
         waiting = self._take(request_id)
         if waiting is not None:
             waiting.deferred.errback(error)
@@ -187,7 +192,7 @@ class _Serving:
 
 
 class Served:
-    """Requests of the peer in progress.  At the limit the connection is not read.
+    """The peer's requests that we are working on.  At the limit the connection is not read.
 
     :ivar more_came: bytes wait behind the last request, so further answers may follow in this turn.
     """
@@ -210,8 +215,10 @@ class Served:
         failed: Callable[[DFSError], None] = _nothing,
         answered: Callable[[], None] | None = None,
     ) -> None:
-        """Answer with what ``deferred`` gives, or say within ``timeout`` that there is no answer, cancelling it;
-        None: it is never cancelled.  ``failed`` is called before a failure is sent, ``answered`` after an answer."""
+        """Answer a request with the result of ``deferred``.  If that takes longer than ``timeout``, cancel it and
+        answer with DeadlinePassed; with None it is never cancelled.  ``failed`` is called before a failure is sent, and
+        ``answered`` after an answer.
+        """
         serving = _Serving(deferred, timeout is not None, failed)
         self._serving[request_id] = serving
 
@@ -236,7 +243,7 @@ class Served:
             self._port.pause("requests")
 
     def respond(self, request_id: int, answer: object) -> None:
-        """Send an answer; one that breaks a limit becomes a failure."""
+        """Send an answer.  One that breaks a limit is replaced by an InternalError."""
         if self.level < LEVEL:
             answer = wire.for_level(answer, self.level)
         try:
@@ -260,7 +267,8 @@ class Served:
         self.cancel(request_id)
 
     def cancel(self, request_id: int) -> None:
-        """The peer does not want the answer any more; it counts as in progress until it really ended."""
+        """Cancel a request whose answer the peer no longer wants.  It counts as in progress until it has really
+        ended."""
         serving = self._serving.get(request_id)
         if serving is not None and not serving.mute:
             serving.mute = True

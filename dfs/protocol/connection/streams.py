@@ -1,4 +1,4 @@
-"""Streams of blocks on a BULK connection, at most one at a time.
+"""Streams of blocks on a BULK connection, at most one at a time, with backpressure.
 
 ========================  ==========================================================
 frame with the id         means
@@ -38,7 +38,7 @@ from dfs.protocol.messages.failures import decode_error, encode_error
 
 
 def encode_abort(request_id: int, error: DFSError) -> bytes:
-    """The ABORT frame."""
+    """Encode the ABORT frame that ends a stream with this error."""
     return encode_frame(FrameType.ABORT, error.code_for(0), request_id, encode_error(error))
 
 
@@ -77,7 +77,7 @@ class IncomingStream:
         self._timeout = timeout
 
     def feed(self, sink: IBlockSink) -> None:
-        """The sink of the blocks; before it is known none may come."""
+        """Set the sink that gets the stream's blocks.  No block may come before this call."""
         self._sink = sink
 
     @property
@@ -108,7 +108,7 @@ class IncomingStream:
             self.finish()
 
     def block(self, block: Block) -> None:
-        """A BLOCK came.  Raises BadRequest when it does not follow the one before."""
+        """Pass a received block to the sink.  Raises BadRequest when it does not follow the one before."""
         if self._done:
             return
         if self._next_offset is not None and block.offset != self._next_offset:
@@ -119,7 +119,7 @@ class IncomingStream:
             self._sink.block_received(block)
 
     def end(self, body: bytes) -> None:
-        """An END came."""
+        """Finish the stream on its END frame, and pass the length and hash to the sink."""
         length, sha256 = decode_end(body)
         if not self._done:
             self.ended = True
@@ -128,7 +128,7 @@ class IncomingStream:
                 self._sink.end_received(length, sha256)
 
     def fail(self, error: DFSError) -> None:
-        """The stream failed: the sink is told, nobody else."""
+        """End the stream with an error.  Only the sink is notified, not the sender."""
         if not self._done:
             self.finish()
             if self._sink is not None:
@@ -166,7 +166,7 @@ class OutgoingStream:
         return int(min(port.unsent, max(0, self._last - port.taken)))
 
     def open(self) -> None:
-        """The head was answered: blocks may follow."""
+        """Allow blocks to be written, once the request that opened the stream has been answered."""
         self.opened = True
 
     def write(self, block: Block) -> None:
@@ -194,7 +194,7 @@ class OutgoingStream:
             self.fail(error)
 
     def fail(self, error: DFSError) -> None:
-        """The other side wants no more, or the connection ended: stop the producer."""
+        """End the stream and stop its producer, because the peer wants no more or the connection ended."""
         if not self._done:
             producer = self._producer
             self.finish()
@@ -225,7 +225,7 @@ class OutgoingStream:
 
 @implementer(IPut)
 class Put(OutgoingStream):
-    """A chunk on its way.  It is over when it is answered, not when all was sent.
+    """The outgoing stream that uploads a chunk.  It is over when it is answered, not when all was sent.
 
     The peer makes progress while it takes bytes of the stream.  Once it has all of them, it may be silent for
     ANSWER_TIMEOUT, however short the caller's own timeout is: it waits for others.
@@ -243,7 +243,9 @@ class Put(OutgoingStream):
         self._gave_up: Callable[[DFSError], None] = lambda error: None
 
     def start(self, request: Deferred[object], gave_up: Callable[[DFSError], None], timeout: float) -> None:
-        """``request`` fires with the answer; ``gave_up`` forgets it."""
+        """Start watching the put for progress.  ``request`` fires with the peer's answer, and ``gave_up`` is called to
+        drop that request if the put fails.
+        """
         self._gave_up = gave_up
         self._timeout = timeout
         self._watch = Watch(self._port.reactor, timeout, self._mark, lambda: self._expired(timeout))
@@ -290,7 +292,7 @@ class Put(OutgoingStream):
 
 
 class StreamSlot:
-    """The one stream that a connection may carry at a time, and the frames that concern it.
+    """Holds the one stream that a connection may carry at a time, and routes that stream's frames to it.
 
     Opening a second one is a mistake of whoever opens it: ours fails at once, the peer's ends the connection.  The slot
     is free again as soon as the stream is over, whatever is still on its way.
@@ -320,7 +322,7 @@ class StreamSlot:
         return self._incoming is not None or self._outgoing is not None or self._opening != 0
 
     def check_free(self) -> None:
-        """Raises BadRequest when no stream may be opened here now, Disconnected when the connection is closed."""
+        """Check that a stream may be opened now.  Raises BadRequest, or Disconnected if the connection is closed."""
         if self._port.closing:
             raise Disconnected("the connection is closed")
         if not self._bulk:
@@ -344,7 +346,9 @@ class StreamSlot:
     # ---- opened by us
 
     def open_put(self, request: object, timeout: float) -> IPut:
-        """Ask for a PutChunk; the put fails at once where it cannot be opened."""
+        """Send a request to store chunks, and return the stream for their bytes.  It fails at once if it cannot be
+        opened.
+        """
         put = Put(self._port, 0, self._over)
         try:
             self.check_free()
@@ -360,7 +364,9 @@ class StreamSlot:
         return put
 
     def open_get(self, request: object, sink: IBlockSink, timeout: float) -> Deferred[tuple[object, IIncomingStream]]:
-        """Ask for a GetChunk."""
+        """Send a request to read chunks.  The Deferred fires with the answer's head and the stream, whose blocks go to
+        ``sink``.
+        """
 
         def opened(head: object) -> tuple[object, IncomingStream]:
             stream = IncomingStream(self._port, request_id, timeout, encode_abort, self._over, self._missing)
@@ -388,7 +394,9 @@ class StreamSlot:
     def put_came(
         self, connection: IConnection, service: IService, request_id: int, request: PutChunk | PutChunks, timeout: float
     ) -> None:
-        """A PutChunk came.  Raises BadRequest when it may not be opened."""
+        """Open the incoming stream for a peer's request to store chunks, and hand it to the service.  Raises BadRequest
+        when it may not be opened.
+        """
         self.check_free()
 
         def refusal(refused_id: int, error: DFSError) -> bytes:
@@ -410,7 +418,9 @@ class StreamSlot:
     def get_came(
         self, connection: IConnection, service: IService, request_id: int, request: GetChunk | GetChunks, timeout: float
     ) -> None:
-        """A GetChunk came.  Raises BadRequest when it may not be opened."""
+        """Open the outgoing stream for a peer's request to read chunks, and hand it to the service.  Raises BadRequest
+        when it may not be opened.
+        """
         self.check_free()
         stream = OutgoingStream(self._port, request_id, self._over)
         self._outgoing = stream
@@ -428,7 +438,7 @@ class StreamSlot:
     # ---- frames
 
     def cancelled(self, request_id: int) -> None:
-        """A CANCEL came: the reader of a get does not wait for its head any more."""
+        """Handle a CANCEL frame: if it is for the read that we serve, fail that stream."""
         if self._outgoing is not None and self._outgoing.stream_id == request_id:
             self._outgoing.fail(BadRequest("the reader gave up"))
 
@@ -449,7 +459,7 @@ class StreamSlot:
             stream.end(frame.body)
 
     def abort_came(self, frame: Frame) -> None:
-        """The sender of a put or a get, or the reader of a get, gave up."""
+        """Handle an ABORT frame: fail the stream that its sender or its reader has given up."""
         error = decode_error(frame.code, frame.body)
         if self._outgoing is not None and self._outgoing.stream_id == frame.request:
             self._outgoing.fail(error)
@@ -470,7 +480,7 @@ class StreamSlot:
 
 
 def as_deferred(answer: Any) -> Deferred[Any]:
-    """A service may give a coroutine where a Deferred is named."""
+    """Wrap a service's answer in a Deferred if it is a coroutine."""
     return answer if isinstance(answer, Deferred) else Deferred.fromCoroutine(answer)
 
 

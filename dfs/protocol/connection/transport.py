@@ -1,4 +1,4 @@
-"""One connection's transport as the rest of the shell sees it: write, pause, measure, close.
+"""Wraps the Twisted transport of one connection: batched writes, backpressure, counts of bytes, and closing.
 
 Reading is paused while there is any reason to: a stream's sink is behind, too many requests are in progress, or the
 peer does not read our answers.  Each reason has a name, so that ending one does not cancel another.  ``unsent`` counts
@@ -44,7 +44,8 @@ def unsent(transport: Any) -> int:
 
 
 def loopback_ends(transport: Any) -> str:
-    """Both ends of a connection between loopback addresses, the same text on either side; "" for any other."""
+    """A text that names both ends of a loopback connection, and is the same on either side.  "" for other
+    connections."""
     ends = []
     for end in (transport.getHost(), transport.getPeer()):
         try:
@@ -68,7 +69,7 @@ def rest_of(pieces: list[bytes | memoryview], skip: int) -> list[bytes | memoryv
 
 @implementer(IPushProducer)
 class Port:
-    """The transport of one connection.
+    """Wraps the transport of one connection: it batches and encrypts writes, and pauses reading for named reasons.
 
     :ivar last_sent: when something was last written, ``last_received`` when something last came.
     :ivar written: bytes since the connection began.
@@ -100,8 +101,9 @@ class Port:
         transport.registerProducer(self, True)
 
     def configure(self, buffer_length: int, gathers: bool = False) -> None:
-        """Set the receive size, which is the high-water mark too, and the socket's options.  ``gathers``: what is
-        written in one turn goes together at its end."""
+        """Set the receive size, which is the high-water mark too, and the socket's options.  With ``gathers``, all that
+        is written in one turn of the reactor is sent together at its end.
+        """
         self._gathers = gathers
         self._transport.bufferSize = buffer_length
         if ITCPTransport.providedBy(self._transport):
@@ -109,8 +111,9 @@ class Port:
             self._transport.setTcpKeepAlive(True)
 
     def take_over(self, decoder: FrameDecoder, received: Callable[[], None]) -> None:
-        """From now on receive into ``decoder`` and send without copies, where the transport is plain TCP;
-        ``received`` is called when there is something new in it."""
+        """Switch a plain TCP transport to receiving straight into ``decoder`` and sending without copies.  ``received``
+        is called when the decoder has something new.
+        """
 
         def filled() -> bool:
             self.last_received = self.reactor.seconds()
@@ -125,15 +128,16 @@ class Port:
     # ---- reading
 
     def pause(self, reason: str) -> None:
-        """Stop reading (idempotent for each reason)."""
+        """Stop reading from the socket until :meth:`resume` is called with the same reason.  Idempotent."""
         if not self._reasons:
             self._transport.pauseProducing()
             self.reading = False
         self._reasons.add(reason)
 
     def resume(self, reason: str) -> None:
-        """Read on unless someone else has a reason not to; buffered frames are delivered from the reactor, never
-        within this call."""
+        """Withdraw one reason for pausing, and read on if no other is left.  Buffered frames are delivered from the
+        reactor, never within this call.
+        """
         if reason not in self._reasons:
             return
         self._reasons.discard(reason)
@@ -194,7 +198,7 @@ class Port:
         self._flush()
 
     def _flush(self) -> None:
-        """Send what was gathered; the call at the end of the turn may find nothing more."""
+        """Send the frames that have gathered, if there are any."""
         if self._gathered and not self.closing:
             pieces = self._gathered
             self._gathered = []
@@ -202,8 +206,7 @@ class Port:
             self._send(pieces if len(pieces) <= MAX_SEND_PIECES else [b"".join(pieces)])
 
     def _send(self, pieces: list[bytes | memoryview]) -> None:
-        """What the kernel has room for goes at once and uncopied, without a turn of the reactor; only the rest is
-        joined and queued."""
+        """Send the pieces.  What the kernel takes goes at once and uncopied, and only the rest is joined and queued."""
         self.last_sent = self.reactor.seconds()
         transport = self._transport
         is_queued = self._has_queued = self._has_queued and unsent(transport) > 0
@@ -252,13 +255,13 @@ class Port:
             self._producer.resumeProducing()
 
     def stopProducing(self) -> None:
-        """The transport is gone; connectionLost follows and tells everyone."""
+        """Called by Twisted when the transport is gone.  connectionLost follows, and notifies everyone."""
         self._full = False
 
     # ---- the end
 
     def close(self) -> None:
-        """Write what is queued, then close; after a while close anyway."""
+        """Send what is queued, then close the connection.  After CLOSE_TIMEOUT it is aborted."""
         if self.closing:
             return
         self._flush()
@@ -268,13 +271,13 @@ class Port:
         self._close_timer = self.reactor.callLater(CLOSE_TIMEOUT, self._transport.abortConnection)
 
     def abort(self) -> None:
-        """Close now."""
+        """Close the connection at once, and drop what is unsent."""
         self.closing = True
         self._forget_gathered()
         self._transport.abortConnection()
 
     def lost(self) -> None:
-        """The transport is gone: let go of everything."""
+        """Drop the buffers, the timer and the producer, because the connection has ended."""
         self.closing = self._lost = True
         self._forget_gathered()
         self._producer = None
@@ -292,7 +295,7 @@ class Port:
 
 
 class Watch:
-    """Ends what makes no progress for ``timeout`` seconds.
+    """A watchdog that calls ``expired`` when a stream makes no progress for ``timeout`` seconds.
 
     ``mark()`` returns something that changes with progress, or None while none is owed.
     """

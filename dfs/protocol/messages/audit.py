@@ -1,4 +1,4 @@
-"""The audit log, and the question why a request is refused."""
+"""Messages that read and feed the audit log, and that ask why a request is refused."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Reason = Annotated[str, Text(MAX_REASON_TEXT)]
 
 
 def cut(text: str, limit: int) -> str:
-    """The beginning of a text that fits a field."""
+    """Truncate a text to at most ``limit`` bytes of UTF-8, so that it fits a field."""
     return text.encode(errors="replace")[:limit].decode(errors="ignore")
 
 
@@ -44,7 +44,7 @@ class CheckAccess:
 
 @record
 class Decision:
-    """``reason`` names the statement that decides."""
+    """The answer to CheckAccess.  ``reason`` names the policy statement that decides."""
 
     is_allowed: bool
     reason: Reason
@@ -66,7 +66,8 @@ class GatewayRefusal:
 
 @record
 class ReportRefusals:
-    """For the audit log.  ``left_out`` counts those for which the report had no room."""
+    """A gateway reports the requests that it refused, for the audit log.  ``left_out`` counts those that did not
+    fit."""
 
     refusals: Annotated[tuple[GatewayRefusal, ...], AtMost(MAX_REPORTED)]
     left_out: U32
@@ -96,7 +97,7 @@ class AuditPage:
 
 
 class Effect(enum.IntEnum):
-    """What a command did to a name."""
+    """The effect that an audited command had on a name."""
 
     AS_REQUESTED = 0  # the fields of the request say it.  The name may be empty.
     STORED = 1
@@ -126,7 +127,7 @@ class AuditedName:
 
 @record
 class AuditedChange:
-    """What one log entry did for one request.
+    """The audit record of one request in one log entry, as the tables keep it.
 
     :ivar fields: a JSON object with the fields that all its lines share, such as the user.
     :ivar gap: lines may be missing between the change before and this one.
@@ -140,7 +141,9 @@ class AuditedChange:
 
 @record
 class PlacedChange:
-    """``position`` counts the bytes of all changes before this one, so it is the same at each member."""
+    """An audited change with its position.  ``position`` counts the bytes of all changes before this one, so it is the
+    same at each member.
+    """
 
     position: U64
     change: AuditedChange
@@ -155,7 +158,7 @@ class ListAuditedChanges:
 
 @record
 class AuditedChangePage:
-    """The tables have the changes from ``start`` up to ``end``.
+    """A page of the audited changes in a member's tables.  The tables have the changes from ``start`` up to ``end``.
 
     :ivar following: the position of the next page.
     :ivar gap: lines may be missing after the last of them.

@@ -31,7 +31,9 @@ class OpenTables:
 
 @record
 class TablesMoment:
-    """The log index, cluster time and wall time of some tables, and the cluster key that their backup needs."""
+    """The point in time of a metadata backup (log index, cluster time and wall time), and the cluster key that it
+    needs.
+    """
 
     index: U64
     time_ms: U64
@@ -52,8 +54,9 @@ class TablesOpened:
 
 @record
 class ReadTables:
-    """The next piece of the snapshot stream, or the last one again.  PreconditionFailed once the leader has given this
-    reader up."""
+    """Read the next piece of the tables' snapshot stream, or the last one again.  It fails with PreconditionFailed once
+    the leader has given this reader up.
+    """
 
     reader: Bytes16
     offset: U64
@@ -68,9 +71,11 @@ class TablesPiece:
 
 @record
 class KeepBackup:
-    """This backup was read back and has the state hash, so it counts now.  The oldest ones end.
+    """Record a backup of the metadata as valid, after it was read back and had the right state hash.  The oldest ones
+    end.
 
-    ``length`` is that of the snapshot stream.  The leader fills in ``lost``: backups that cannot be read end too."""
+    ``length`` is that of the snapshot stream.  The leader fills in ``lost``: backups that cannot be read end too.
+    """
 
     file_id: FileId
     moment: TablesMoment
@@ -80,12 +85,14 @@ class KeepBackup:
 
 @record
 class GetBackups:
-    """The leader answers with Backups."""
+    """Ask the leader for the state of the metadata's backups.  It answers with Backups."""
 
 
 @record
 class Backups:
-    """:ivar count: of the backups that are kept.
+    """The state of the metadata's backups: how many there are, how old the newest is, and whether one is due.
+
+    :ivar count: of the backups that are kept.
     :ivar age_ms: of the newest one that was read back, by the wall clock.  None if there is none.
     :ivar size: its bytes.
     :ivar is_current: names, users and settings are known to be as it has them.

@@ -1,4 +1,4 @@
-"""Many small files in one request.
+"""Messages that upload, read or delete many small files in one request.
 
 A file is small if it has at most ``MAX_SMALL`` bytes, so one chunk or none.  Each part of a batch has an outcome of its
 own: a part that is refused takes none of the others along.  The whole batch is one operation: asked again it is
@@ -49,7 +49,7 @@ class Refusal:
 
 @record
 class NewUpload:
-    """A small file of CreateUploads, or a small or medium one of ReserveUploads."""
+    """One file of a batch of uploads: a small one in CreateUploads, a small or medium one in ReserveUploads."""
 
     name: Name
     size: U32
@@ -71,9 +71,10 @@ class CreateUploads:
 
 @record
 class ReserveUploads:
-    """As CreateUploads, without a log entry: the commit of the chunk makes the file.  A part that is not granted has
-    no refusal either, and goes as a stream.  So does one whose put failed, once its id is aborted.
-    ``scheme``: the writer offers to send shards of it."""
+    """Reserve ids and targets for a batch of uploads.  Unlike CreateUploads it writes no log entry: the commit of the
+    chunk makes the file.  A part that is not granted has no refusal either, and goes as a stream.  So does one whose
+    put failed, once its id is aborted.  ``scheme``: the writer offers to send shards of it.
+    """
 
     chunk_size: U32
     replication: U8
@@ -101,7 +102,9 @@ class ReservedAborted:
 
 @record
 class GrantedUpload:
-    """One upload: its epoch is 1.  ``generation`` is its chunk's, 0 for an empty file; ``mac`` the chunk's grant's."""
+    """The id and the grant for one upload of a batch.  Its epoch is 1.  ``generation`` is its chunk's, 0 for an empty
+    file; ``mac`` the chunk's grant's.
+    """
 
     file_id: FileId
     generation: Generation
@@ -137,7 +140,7 @@ class UploadsGranted:
 
 @record
 class FinishedUpload:
-    """One part of CommitFiles, as in CommitFile."""
+    """One file of a CommitFiles.  The fields are those of CommitFile."""
 
     file_id: FileId
     epoch: U64
@@ -148,7 +151,7 @@ class FinishedUpload:
 
 @record
 class CommitFiles:
-    """Make names appear, each whole or not at all; at most ``MAX_TOGETHER``."""
+    """Commit at most ``MAX_TOGETHER`` uploads.  Each file appears under its name whole or not at all."""
 
     operation: Operation
     files: Annotated[tuple[FinishedUpload, ...], AtMost(MAX_TOGETHER)]
@@ -193,7 +196,7 @@ class FilesDeleted:
 
 @record
 class OpenFiles:
-    """Files by name or id, at most ``MAX_TOGETHER``, each with its chunk if it has just one."""
+    """Look up at most ``MAX_TOGETHER`` files by name or id.  Each comes with its chunk if it has just one."""
 
     files: Annotated[tuple[GetFile, ...], AtMost(MAX_TOGETHER)]
 
@@ -249,7 +252,7 @@ class PutChunks:
 
 @record
 class WholeChunk:
-    """The chunk that a shard belongs to."""
+    """The length and SHA-256 of the chunk that a shard belongs to."""
 
     length: U32
     sha256: Sha256
@@ -257,9 +260,10 @@ class WholeChunk:
 
 @record
 class PutShards(PutChunks):
-    """One shard of each of these files, from the writer that coded them.  Each of ``chunks`` has the length and the
-    checksums of the shard at ``position``, and ``wholes`` tells of its chunk.  As with a PutShard, the receiver neither
-    forwards nor commits them, but answers with receipts."""
+    """Opens a stream with one shard of each of these files, from the writer that coded them.  Each of ``chunks`` has
+    the length and the checksums of the shard at ``position``, and ``wholes`` tells of its chunk.  As with a PutShard,
+    the receiver neither forwards nor commits them, but answers with receipts.
+    """
 
     scheme: Scheme
     wholes: Annotated[tuple[WholeChunk, ...], AtMost(MAX_TOGETHER)]
@@ -286,7 +290,7 @@ class ChunksWritten:
 
 @record
 class WantedChunk:
-    """One chunk of a GetChunks, whole."""
+    """One chunk that a GetChunks asks for.  It is read whole."""
 
     file_id: FileId
     index: U32
@@ -318,8 +322,9 @@ class ChunksHead:
 
 @record
 class FinishUploads:
-    """The primary's word as in CommitChunks, for small files: the commit of the only chunk of an upload is the commit
-    of the file.  At most ``MAX_TOGETHER``; asked again it does nothing twice."""
+    """The primary chunk server commits the only chunks of small files, as in CommitChunks, which commits the files too.
+    At most ``MAX_TOGETHER``; asked again it does nothing twice.
+    """
 
     commits: Annotated[tuple[ChunkCommit, ...], AtMost(MAX_TOGETHER)]
 
@@ -334,14 +339,18 @@ class CodedUpload:
 
 @record
 class FinishCodedUploads:
-    """As FinishUploads, from the writer.  After STALE or GONE it aborts the id."""
+    """A writer commits medium files whose shards it has stored, as FinishUploads does for copies.  After STALE or GONE
+    it aborts the id.
+    """
 
     operation: Operation
     uploads: Annotated[tuple[CodedUpload, ...], AtMost(MAX_TOGETHER)]
 
 
 class FinishOutcome(enum.IntEnum):
-    """As CommitOutcome; FINISHED: the chunk is committed and the file has its name."""
+    """The outcome of one commit in a batch.  FINISHED means that the file has its name too; the others are as in
+    CommitOutcome.
+    """
 
     COMMITTED = 1
     STALE = 2

@@ -1,4 +1,6 @@
-"""What chunk servers tell metadata, what they are told, and how chunks are written and read."""
+"""Messages between chunk servers and the metadata (registration, heartbeats, jobs, inventories), and those that write
+and read chunks.
+"""
 
 from __future__ import annotations
 
@@ -33,8 +35,10 @@ from dfs.protocol.values import (
 
 @record
 class Register:
-    """A chunk server's first word on every control connection.  ``incarnation`` (16 bytes) was made with its
-    folder; ``boot`` (16 bytes) with its process: the same folder run twice is seen."""
+    """A chunk server registers with the metadata, as its first request on every control connection.  ``incarnation``
+    (16 bytes) was made with its folder and ``boot`` (16 bytes) with its process, so a folder that runs twice is
+    noticed.
+    """
 
     name: NodeName
     address: Address
@@ -89,8 +93,10 @@ class PieceOrder:
 
 @record
 class Recode:
-    """The sources are copies, or shards of one scheme, and so are the outputs.  ``parity`` goes into their labels.
-    With ``wants_fast_hashes`` the sources of a proof are all shards, and its result has their fast hashes."""
+    """The sources and outputs of a job that rebuilds, converts or verifies the pieces of a chunk.  The sources are
+    copies, or shards of one scheme, and so are the outputs.  ``parity`` goes into their labels.  With
+    ``wants_fast_hashes`` the sources of a proof are all shards, and its result has their fast hashes.
+    """
 
     sources: Annotated[tuple[PieceOrder, ...], AtMost(MAX_PIECES)]
     outputs: Annotated[tuple[PieceOrder, ...], AtMost(MAX_PIECES)] = ()
@@ -100,13 +106,13 @@ class Recode:
 
 @record
 class Job:
-    """An order that rides on a heartbeat answer.  COPY: send your replica to ``targets``.  DELETE: remove the
-    garbage named by the grant, generations of its history up to and including its own.  VERIFY: re-read your replica
-    and report; with a ``sha256`` other than zeros, other bytes are corrupt.  TRIM: set the replica that ``removal``
-    names aside, and delete it when its time in quarantine is over.  RESTORE: serve the replica that was trimmed again,
-    from the quarantine or from where it still is, under a new number, if its bytes are those of ``sha256``.
-    RECODE: get the chunk from the sources, compare it with ``sha256``, and write the outputs; without outputs, prove
-    that all sources are sound (dfs.chunkserver.jobs.recode).
+    """An order for a chunk server, which the leader sends in the answer to a heartbeat.  COPY: send your replica to
+    ``targets``.  DELETE: remove the garbage named by the grant, generations of its history up to and including its own.
+    VERIFY: re-read your replica and report; with a ``sha256`` other than zeros, other bytes are corrupt.  TRIM: set the
+    replica that ``removal`` names aside, and delete it when its time in quarantine is over.  RESTORE: serve the replica
+    that was trimmed again, from the quarantine or from where it still is, under a new number, if its bytes are those of
+    ``sha256``.  RECODE: get the chunk from the sources, compare it with ``sha256``, and write the outputs; without
+    outputs, prove that all sources are sound (dfs.chunkserver.jobs.recode).
 
     :ivar is_in_doubt: the garbage of a DELETE is of an upload that an earlier leader left unfinished.  A history that
         was lost since may have committed it, so it goes to the quarantine.
@@ -137,7 +143,7 @@ DurableReplicas = Annotated[tuple[DurableReplica, ...], AtMost(4 * MAX_REPLICATI
 
 @record
 class ChunkCommit:
-    """The primary's word that these replicas are durable with this length and SHA-256."""
+    """The primary chunk server's report that these replicas of a chunk are durable, with this length and SHA-256."""
 
     file_id: FileId
     index: U32
@@ -158,7 +164,7 @@ class FailedPiece:
 
 @record
 class Recoded:
-    """What a RECODE job did, also if it failed in the end."""
+    """The pieces that a RECODE job wrote or failed on.  It is reported even if the job failed in the end."""
 
     written: Annotated[tuple[ChunkCommit, ...], AtMost(MAX_PIECES)] = ()
     failed: Annotated[tuple[FailedPiece, ...], AtMost(2 * MAX_PIECES)] = ()
@@ -167,10 +173,12 @@ class Recoded:
 
 @record
 class JobResult:
-    """How a job ended: ``code`` 0 is success, else a code of dfs.protocol.errors.  For COPY ``node`` and
-    ``number`` are the target's, whose copy was read back from its disk; for DELETE and TRIM ``number`` is the remover's
-    own (having nothing to remove is success); for RESTORE it is the replica's new one; for VERIFY it is the number as
-    of which the node looked, 0 where it did not."""
+    """A chunk server's report of how a job ended.  ``code`` 0 is success, else a code of dfs.protocol.errors.
+
+    For COPY, ``node`` and ``number`` are the target's, whose copy was read back from its disk.  For DELETE and TRIM,
+    ``number`` is the remover's own, and having nothing to remove is success.  For RESTORE it is the replica's new one.
+    For VERIFY it is the number as of which the node checked, or 0 if it did not.
+    """
 
     job: U64
     kind: JobKind
@@ -186,13 +194,14 @@ class JobResult:
 
 @record
 class Heartbeat:
-    """Goes to every metadata node.  ``number`` is the last durable add or remove; ``streams`` the transfers in
-    progress, ``clients`` those of clients among them, ``client_rate`` their bytes/s since the last beat; ``running``
-    the jobs accepted and not yet reported.
+    """A chunk server's periodic report of its space, load and jobs, which it sends to every metadata node.  ``number``
+    is the last durable add or remove; ``streams`` the transfers in progress, ``clients`` those of clients among them,
+    ``client_rate`` their bytes/s since the last beat; ``running`` the jobs accepted and not yet reported.
 
     ``available`` are the free bytes of its file system, with those that compaction could free.  ``free`` are those of
     them that uploads may take.
-    ``is_freeing``: it is short of space, and is giving some back from its quarantine or its segments."""
+    ``is_freeing``: it is short of space, and is giving some back from its quarantine or its segments.
+    """
 
     node: NodeNumber
     incarnation: Bytes16
@@ -215,10 +224,12 @@ class Heartbeat:
 
 @record
 class HeartbeatAnswer:
-    """``leads`` tells whether the answerer led in ``term`` when it answered: only then are results taken and jobs
-    given.  ``register`` asks for a registration anew, ``inventory`` for a full inventory.  ``next_ms`` is when the next
-    beat is due, 0: as the leader said last.  A follower's holds only for the next beat to itself.  ``tables`` is the
-    length of the metadata, for dfs.disk.watermarks."""
+    """A metadata server's answer to a heartbeat, with new jobs if it leads.  ``leads`` tells whether the answerer led
+    in ``term`` when it answered: only then are results taken and jobs given.  ``register`` asks for a registration
+    anew, ``inventory`` for a full inventory.  ``next_ms`` is when the next beat is due, 0: as the leader said last.  A
+    follower's holds only for the next beat to itself.  ``tables`` is the length of the metadata, for
+    dfs.disk.watermarks.
+    """
 
     leads: bool
     term: U64
@@ -247,8 +258,10 @@ class HeldReplica:
 
 @record
 class Inventory:
-    """A page: everything held with (file_id, index) above ``after`` up to and including ``upto``, as of ``number``.
-    ``after`` and ``upto`` are 12 bytes (file id u64, index u32); upto is 12 x ff in the last page."""
+    """A page of a chunk server's inventory: all its replicas with (file_id, index) above ``after`` up to and including
+    ``upto``, as of ``number``.  ``after`` and ``upto`` are 12 bytes (file id u64, index u32); upto is 12 x ff in the
+    last page.
+    """
 
     node: NodeNumber
     incarnation: Bytes16
@@ -288,7 +301,7 @@ class WrittenShard:
 
 @record
 class CodedCommit:
-    """A chunk of this length and SHA-256 is durable as these shards, by position."""
+    """The report that an erasure-coded chunk of this length and SHA-256 is durable as these shards, by position."""
 
     file_id: FileId
     index: U32
@@ -323,17 +336,20 @@ class CommitOutcomes:
 
 @record
 class AddReplicas:
-    """Replicas that became durable after the commit, or by a copy: recorded if generation and SHA-256 match."""
+    """Report replicas that became durable after their chunk's commit, or by a copy.  They are recorded if generation
+    and SHA-256 match.
+    """
 
     replicas: Annotated[tuple[ChunkCommit, ...], AtMost(MAX_COMMITS)]
 
 
 @record
 class PutChunk:
-    """Opens a stream of blocks.  ``targets`` is the whole tree and ``quorum`` how many of it must be durable, both as
-    metadata signed them in the grant; ``position`` is the receiver's place in it.  ``commit``: the receiver is the
-    primary and commits the chunk with metadata before it answers (a copy says False).
-    ``length`` None: known only at the end; never above ``limit``."""
+    """Store a chunk on a chunk server.  Its bytes follow as a stream of blocks.  ``targets`` is the whole tree and
+    ``quorum`` how many of it must be durable, both as metadata signed them in the grant; ``position`` is the receiver's
+    place in it.  ``commit``: the receiver is the primary and commits the chunk with metadata before it answers (a copy
+    says False).  ``length`` None: known only at the end; never above ``limit``.
+    """
 
     file_id: FileId
     index: U32
@@ -349,9 +365,10 @@ class PutChunk:
 
 @record
 class PutLabelled(PutChunk):
-    """A PutChunk of a file whose name and shape the replicas are to know.  A client sends it where the grant stands for
-    a label (dfs.protocol.security.labels); ``written_ms`` counts in copies only.  With ``has_fast_hash`` it is a shard,
-    and its stream ends with its fast hash (dfs.protocol.digests)."""
+    """A PutChunk that also gives the file's name and shape, which the replicas store for a rebuild.  A client sends it
+    where the grant stands for a label (dfs.protocol.security.labels); ``written_ms`` counts in copies only.  With
+    ``has_fast_hash`` it is a shard, and its stream ends with its fast hash (dfs.protocol.digests).
+    """
 
     description: Description
     has_fast_hash: Annotated[bool, Since(FAST_SHARDS_LEVEL)] = False
@@ -359,14 +376,16 @@ class PutLabelled(PutChunk):
 
 @record
 class PutShard(PutLabelled):
-    """One shard from the writer that coded it.  ``targets`` are the servers of all shards of the chunk, and
-    ``position`` is that of this shard.  The receiver neither forwards nor commits it, but answers with a receipt."""
+    """Store one shard, which the writer has coded itself.  ``targets`` are the servers of all shards of the chunk, and
+    ``position`` is that of this shard.  The receiver neither forwards nor commits it, but answers with a receipt.
+    """
 
 
 @record
 class ChunkWritten:
-    """Durable here and at the others named.  ``dropped`` names targets that did not make it.  ``receipt`` is the
-    server's signature under this answer to a PutShard (dfs.protocol.security.keys.Receipt)."""
+    """The answer to a put: the chunk is durable at these ``replicas``.  ``dropped`` names targets that did not make it.
+    ``receipt`` is the server's signature under this answer to a PutShard (dfs.protocol.security.keys.Receipt).
+    """
 
     length: U32
     sha256: Sha256
@@ -403,7 +422,9 @@ class LocateChunk:
 
 @record
 class ChunkHead:
-    """Comes before the blocks of a GetChunk: the whole chunk's length and SHA-256 as this replica's footer has them."""
+    """The answer to GetChunk, before its blocks: the whole chunk's length and SHA-256 as this replica's footer has
+    them.
+    """
 
     length: U32
     sha256: Sha256

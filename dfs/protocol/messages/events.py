@@ -42,8 +42,10 @@ class EventRule:
 
 @record
 class DatedRule:
-    """A rule holds for the changes after the stamp ``since``.  ``until`` is 0, or the stamp at which its folder was
-    removed: it then stays until its target has got the changes up to there."""
+    """A notification rule with the span of the feed that it applies to.  A rule holds for the changes after the stamp
+    ``since``.  ``until`` is 0, or the stamp at which its folder was removed: it then stays until its target has got the
+    changes up to there.
+    """
 
     rule: EventRule
     since: U64
@@ -55,7 +57,7 @@ class DatedRule:
 
 @record
 class Skipped:
-    """The events that were passed over for a target.
+    """The record of the events that were skipped, and not delivered, for one target.
 
     :ivar last: no event up to this one is posted again.
     :ivar at_ms: the cluster time at which that was passed over.
@@ -72,7 +74,7 @@ class Skipped:
 
 @record
 class FeedPosition:
-    """A target has got the events up to ``stamp``.
+    """A notification target's position in a bucket's feed: it has got the events up to ``stamp``.
 
     :ivar missed_ms: the cluster time at which the feed last dropped changes that the target had not got, or 0.
     """
@@ -85,7 +87,7 @@ class FeedPosition:
 
 @record
 class Subscriptions:
-    """The rules of a top folder, and a position for each target that they name."""
+    """The notification rules of a top folder, and a position in its feed for each target that they name."""
 
     rules: Annotated[tuple[DatedRule, ...], AtMost(MAX_EVENT_RULES)] = ()
     positions: Annotated[tuple[FeedPosition, ...], AtMost(MAX_EVENT_TARGETS)] = ()
@@ -116,14 +118,15 @@ class GetBacklog:
 
 @record
 class Backlog:
-    """The top folders whose feeds have changes behind a target's position."""
+    """The top folders whose feeds have changes that a notification target has not got yet."""
 
     folders: Annotated[tuple[Annotated[str, Text(MAX_SUBSCRIBED_NAME)], ...], AtMost(MAX_SUBSCRIBED)]
 
 
 @record
 class KeepPosition:
-    """A target has got a folder's events up to ``stamp``.  A position never goes back, so this may be repeated.
+    """Record that a notification target has got a folder's events up to ``stamp``.  A position never goes back, so this
+    may be repeated.
 
     :ivar offset: that of the ChangePage.  If a recovery has changed it since, the stamp is of a lost history.
     """
@@ -136,7 +139,9 @@ class KeepPosition:
 
 @record
 class SkipEvent:
-    """Pass over the event that a target waits at.  Nothing happens if it is past that, so this may be repeated."""
+    """Skip the event at which a notification target is stuck.  Nothing happens if it is past that, so this may be
+    repeated.
+    """
 
     target: TargetName
     event: EventId

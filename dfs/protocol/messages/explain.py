@@ -1,4 +1,4 @@
-"""Why a chunk lies where it lies, and why it is not healed yet."""
+"""Messages that explain why a chunk lies where it lies, and why it is not repaired yet."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from dfs.protocol.values import FileId, Name, NodeName, NodeState
 
 @record
 class Explain:
-    """What the leader thinks of one chunk of a committed file."""
+    """Ask the leader to explain the placement and the repair of one chunk of a committed file."""
 
     file_id: FileId
     index: U32
 
 
 class Healing(enum.IntEnum):
-    """What the mover is at with a chunk."""
+    """The stage that the repair of a chunk is in."""
 
     NOTHING = 1  # it lacks nothing, or nobody has looked since it does
     LOOKING = 2  # it is about to be looked at
@@ -34,7 +34,7 @@ class Healing(enum.IntEnum):
 
 @record
 class Verdict:
-    """One node: whether it holds the chunk, and why it does, or does not get it."""
+    """One node in a chunk's Explanation: whether it holds the chunk, and why it does, or why it does not get it."""
 
     node: NodeName
     state: NodeState
@@ -45,8 +45,10 @@ class Verdict:
 
 @record
 class Explanation:
-    """``next_ms`` is how long until the mover acts again by the clock, 0 where an event decides.  ``verdicts`` are of
-    those that hold the chunk and of the others that are best; ``others`` counts those that are left out."""
+    """The answer to Explain: where a chunk lies and why, and how far its repair is.  ``next_ms`` is how long until the
+    mover acts again by the clock, 0 where an event decides.  ``verdicts`` are of those that hold the chunk and of the
+    others that are best; ``others`` counts those that are left out.
+    """
 
     name: Name
     file_id: FileId

@@ -1,6 +1,6 @@
 """Errors as bytes: the body of FAILURE and ABORT frames, whose ``code`` field is the error's.
 
-A sentence that is too long is cut, never refused: an error must always reach its reader.
+A message that is too long is cut, never refused: an error must always reach its reader.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def _cut(text: str, limit: int) -> str:
 
 
 def encode_error(error: DFSError) -> bytes:
-    """The body that tells the error."""
+    """Encode an error as the body of a FAILURE or ABORT frame.  Texts that are too long are cut."""
     return _CODEC.encode(
         Failure(
             _cut(error.message, MAX_MESSAGE_TEXT),
@@ -46,8 +46,9 @@ def encode_error(error: DFSError) -> bytes:
 
 
 def decode_error(code: int, body: bytes) -> DFSError:
-    """The error that a peer told.  A code of a newer peer becomes InternalError, with its sentence.  Raises BadRequest
-    for malformed bytes."""
+    """Decode the error that a peer sent.  An unknown code becomes InternalError, with the same message.  Raises
+    BadRequest for malformed bytes.
+    """
     try:
         failure = _CODEC.decode(body)
     except Malformed as error:

@@ -1,4 +1,4 @@
-"""What clients ask of metadata about files and uploads, and what it answers.
+"""The requests that clients send to the metadata about files and uploads, and their answers.
 
 The leader answers all of it.  What ends in ``At`` is answered by any metadata member: ``at_least`` is the highest
 applied index that the client has seen, and ``applied`` that of the member that answers, at which the answer holds: it
@@ -53,10 +53,11 @@ Coded = Annotated[Scheme | None, Since(LEVEL_5)]
 
 @record
 class Operation:
-    """Exactly-once: the client's session (8 bytes cluster time in ms + 8 random bytes) and its sequence number.
-    Answers of sequences below ``floor`` may be forgotten.
+    """The idempotency key that makes a request run exactly once: the client's session (8 bytes cluster time in ms + 8
+    random bytes) and its sequence number.  Answers of sequences below ``floor`` may be forgotten.
 
-    With a ``fence`` the operation is refused with Fenced unless the file of that id still has a name."""
+    With a ``fence`` the operation is refused with Fenced unless the file of that id still has a name.
+    """
 
     session: Bytes16
     sequence: U64
@@ -85,7 +86,9 @@ class CreateUpload:
 
 @record
 class ResumeUpload:
-    """Take an upload over: raises its epoch, so the former writer is fenced off."""
+    """Take over an unfinished upload.  This raises its epoch, a fencing token, so the former writer can change nothing
+    more.
+    """
 
     operation: Operation
     file_id: FileId
@@ -124,8 +127,10 @@ class Placement:
 
 @record
 class UploadGranted:
-    """The upload is the caller's while it renews the lease in time.  ``may_short_circuit``: the writer is on the
-    leader's machine, and the targets are in the leader's process.  So it may try dfs.protocol.messages.shared."""
+    """The answer that begins or resumes an upload, which is the caller's while it renews the lease in time.
+    ``may_short_circuit``: the writer is on the leader's machine, and the targets are in the leader's process.  So it
+    may try dfs.protocol.messages.shared.
+    """
 
     file_id: FileId
     epoch: U64
@@ -140,8 +145,9 @@ class UploadGranted:
 
 @record
 class AllocateChunks:
-    """Placements for ``count`` indexes from ``first_index``; asking again answers the same.  ``scheme`` is as in
-    CreateUpload."""
+    """Ask where to write ``count`` chunks from ``first_index`` on.  Asking again gives the same answer.  ``scheme`` is
+    as in CreateUpload.
+    """
 
     operation: Operation
     file_id: FileId
@@ -153,8 +159,10 @@ class AllocateChunks:
 
 @record
 class Preference:
-    """What a writer has learned.  Servers that ``failed`` it are passed over where others lie as far apart.  Neither
-    they nor those that are ``distant`` from it become the primary, where another can."""
+    """A writer's experience with chunk servers, which placement takes into account.  Servers that ``failed`` it are
+    passed over where others lie as far apart.  Neither they nor those that are ``distant`` from it become the primary,
+    where another can.
+    """
 
     failed: Annotated[tuple[NodeName, ...], AtMost(MAX_NODES)]
     distant: Annotated[tuple[NodeName, ...], AtMost(MAX_NODES)]
@@ -181,7 +189,7 @@ class Placements:
 
 @record
 class RenewLease:
-    """Keep the upload; answered by the leader from memory."""
+    """Renew the lease of an upload, so that it does not expire.  The leader answers from memory."""
 
     file_id: FileId
     epoch: U64
@@ -194,8 +202,9 @@ class Lease:
 
 @record
 class CommitFile:
-    """Make the name appear, whole.  ``digest`` is :func:`dfs.protocol.values.file_digest`.  ``properties`` replace
-    those that the upload was begun with."""
+    """Commit an upload, so that the whole file appears under its name.  ``digest`` is
+    :func:`dfs.protocol.values.file_digest`.  ``properties`` replace those that the upload was begun with.
+    """
 
     operation: Operation
     file_id: FileId
@@ -259,8 +268,7 @@ class FileInfo:
 
 @record
 class GetFile:
-    """
-    Look up a file by exactly one of ``name`` and ``file_id``.  ``properties`` asks for its properties too.  With
+    """Look up a file by exactly one of ``name`` and ``file_id``.  ``properties`` asks for its properties too.  With
     ``when`` an id also finds a file that has lost its name.
 
     With ``when`` an id also finds a file that has lost its name.
@@ -345,7 +353,9 @@ class ChunkInfo:
 
 @record
 class ShownBy:
-    """A composed file, and an offset at which it shows some content: who may read the file may read that content."""
+    """Names a composed file, and an offset at which it includes some content.  Whoever may read the file may read that
+    content.
+    """
 
     file_id: FileId
     offset: U64
@@ -353,7 +363,9 @@ class ShownBy:
 
 @record
 class ListChunks:
-    """Committed chunks of a file or of an upload in progress, at most ``limit`` (1 to 1,000) from ``first_index``."""
+    """List the committed chunks of a file or of an upload in progress: at most ``limit`` (1 to 1,000) from
+    ``first_index`` on.
+    """
 
     file_id: FileId
     first_index: U32
@@ -371,10 +383,12 @@ class ChunkPage:
 
 @record
 class ListFiles:
-    """Files whose name starts with ``prefix``, in byte order, after ``token`` (b"" at first), at most ``limit``.
+    """List the files whose names start with ``prefix``, in byte order: at most ``limit``, after ``token`` (b"" at
+    first).
 
     With a ``delimiter`` one level of them: names that have it behind the prefix are answered as a folder, once,
-    whatever lies below.  Any page may be short, and one of the past may be empty and yet have a token."""
+    whatever lies below.  Any page may be short, and one of the past may be empty and yet have a token.
+    """
 
     prefix: Name
     token: Token
@@ -414,7 +428,9 @@ class SetProperties:
 
 @record
 class Source:
-    """A range of a file: ``version`` 0 for whatever has the name, ``length`` None for all from ``offset`` on."""
+    """A range of a file from which another is composed.  ``version`` 0 stands for whatever has the name, and ``length``
+    None for all from ``offset`` on.
+    """
 
     name: Name
     version: U64 = 0
@@ -425,7 +441,9 @@ class Source:
 
 @record
 class ComposeFile:
-    """Make ``target`` of what the sources show, in this order; no stored byte is moved.  ``replaces`` as in uploads."""
+    """Make the file ``target`` by concatenating the sources' ranges, without moving a stored byte.  ``replaces`` as in
+    uploads.
+    """
 
     operation: Operation
     target: Name
@@ -437,7 +455,7 @@ class ComposeFile:
 
 @record
 class ListExtents:
-    """Where the bytes of a composed file lie, from ``offset`` on."""
+    """List the extents of a composed file from ``offset`` on, which say where its bytes lie."""
 
     file_id: FileId
     offset: U64
@@ -446,7 +464,8 @@ class ListExtents:
 
 @record
 class Extent:
-    """``length`` bytes of ``content``, from ``offset`` on, are those of the file from ``start`` on."""
+    """A piece of a composed file: its ``length`` bytes from ``start`` on are those of ``content`` from ``offset``
+    on."""
 
     start: U64
     length: U64
@@ -463,7 +482,7 @@ class ExtentPage:
 
 @record
 class OpenRange:
-    """A file with its properties, and all that a reader needs to fetch ``length`` bytes from ``offset`` on."""
+    """Look up a file with its properties, and all that a reader needs to fetch ``length`` bytes from ``offset`` on."""
 
     name: Name
     offset: U64
@@ -488,7 +507,9 @@ class RangeOpened:
 
 
 class TrashOrder(enum.IntEnum):
-    """BY_NAME has the files of one name oldest first.  It lacks those that were deleted under 0.2.0 or earlier."""
+    """The order of a listing of the trash.  BY_NAME has the files of one name oldest first.  It lacks those that were
+    deleted under 0.2.0 or earlier.
+    """
 
     OLDEST = 0  # those that end next come first
     NEWEST = 1
@@ -497,7 +518,8 @@ class TrashOrder(enum.IntEnum):
 
 @record
 class ListTrash:
-    """Files that were deleted or replaced and can be restored, after ``token`` (b"" at first).  A page may be empty.
+    """List the files that were deleted or replaced and can be restored, after ``token`` (b"" at first).  A page may be
+    empty.
 
     :ivar prefix: of their names.  Only BY_NAME reads no others.
     """
@@ -541,12 +563,13 @@ class RestoreFile:
 
 @record
 class Survey:
-    """Committed files with where their chunks are recorded, in the order of file ids and indexes, above ``after``
-    (b"" at first, else a page's ``next``); at most ``limit`` (1 to 1,000) rows.
+    """List all committed files with the recorded locations of their chunks, in the order of file ids and indexes: at
+    most ``limit`` (1 to 1,000) rows above ``after`` (b"" at first, else a page's ``next``).
 
     With a ``prefix`` it goes by names instead.  It gives the present and former files and the multipart uploads that
     have the prefix, and for a composed file the content that it shows, whatever that is named.  Content that several
-    of them show may come several times."""
+    of them show may come several times.
+    """
 
     after: Token
     limit: U16
@@ -582,7 +605,7 @@ class SurveyedChunk:
 
 @record
 class SurveyedFile:
-    """Some of a file's chunks, contiguous as they are recorded: a long file goes on in the next page.
+    """A file in a page of a survey, with a contiguous run of its chunks.  A long file goes on in the next page.
 
     :ivar is_past: it was deleted or replaced, and no other file shares its bytes.  The trash, a version, a window or a
         snapshot keeps it.
@@ -597,7 +620,7 @@ class SurveyedFile:
 
 @record
 class SurveyedNode:
-    """What a node's number in this page stands for, as the leader sees it."""
+    """The chunk server that a node number in a page of a survey stands for, as the leader sees it."""
 
     number: U32
     name: NodeName
@@ -630,8 +653,9 @@ class DeleteFile:
 
 @record
 class RenameFile:
-    """The file ``name`` is called ``target`` from now on, in one step; answered with its FileInfo.  ``replace``: a file
-    that has that name ends with it.  What is in a file, its id and who reads it are as they were."""
+    """Rename the file ``name`` to ``target`` atomically.  The answer is its FileInfo.  With ``replace``, a file that
+    has that name ends.  The file's content, its id and its readers are not affected.
+    """
 
     operation: Operation
     name: Name
@@ -641,7 +665,8 @@ class RenameFile:
 
 @record
 class ReportCorrupt:
-    """A client saw bad bytes: a hint; the server re-reads before it believes it."""
+    """A client reports that a replica gave it bad bytes.  It is only a hint: the server reads the replica again
+    first."""
 
     file_id: FileId
     index: U32

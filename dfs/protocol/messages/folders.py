@@ -1,4 +1,4 @@
-"""What clients ask about folders: removing and renaming them, their usage, quota and rules of expiry.
+"""Messages about folders: removing and renaming them, and their usage, quota and rules of expiry (lifecycle).
 
 A folder's name ends in ``/``.  A top folder has no other ``/``; the top folder "" stands for all names without one.
 """
@@ -27,7 +27,8 @@ MAX_REMOVALS = 8  # of one top folder, whose settings are kept
 
 
 def top_folder(name: str) -> str:
-    """The top folder that a name counts for."""
+    """The first component of a name with its slash, such as ``a/`` for ``a/b/c``.  It is "" for a name without a
+    slash."""
     return name[: name.find("/") + 1]
 
 
@@ -39,8 +40,9 @@ class Versioning(enum.IntEnum):
 
 @record
 class Locking:
-    """The folder allows locks.  A new version that asks for no retention gets one of ``mode`` for ``default_ms``.  No
-    lock in compliance mode reaches further ahead than ``longest_ms``."""
+    """The object lock configuration of a top folder that allows locks.  A new version that asks for no retention gets
+    one of ``mode`` for ``default_ms``.  No lock in compliance mode reaches further ahead than ``longest_ms``.
+    """
 
     mode: LockMode = LockMode.NONE
     default_ms: U64 = 0
@@ -49,8 +51,9 @@ class Locking:
 
 @record
 class Schedule:
-    """Take a snapshot ``every_ms``, and keep the newest ``count`` of them.  With ``after_rounds`` a snapshot that is
-    due waits until a mirror has finished a round into the folder."""
+    """A schedule of snapshots: take one ``every_ms``, and keep the newest ``count`` of them.  With ``after_rounds`` a
+    snapshot that is due waits until a mirror has finished a round into the folder.
+    """
 
     every_ms: U64
     count: U16
@@ -59,7 +62,9 @@ class Schedule:
 
 @record
 class HistorySettings:
-    """What only an admin decides.  Every moment within ``window_ms`` can be read; ``feed``: changes are recorded."""
+    """The settings for a top folder's history, which only an admin changes.  Every moment within ``window_ms`` can be
+    read, and with ``feed`` its changes are recorded.
+    """
 
     window_ms: U64 = 0
     schedules: Annotated[tuple[Schedule, ...], AtMost(4)] = ()
@@ -68,10 +73,12 @@ class HistorySettings:
 
 @record
 class PastUsage:
-    """What the past of a top folder holds, in files and bytes.  Bytes that several files share count for each.
+    """The files and bytes that a top folder's versions, trash and snapshots hold.  Bytes that several files share count
+    for each.
 
     ``versions`` are older S3 versions and delete markers, and count for the quota.  ``trashed`` files are in the trash;
-    former names of renamed files count there with 0 bytes.  ``held`` files are kept by the window or a snapshot."""
+    former names of renamed files count there with 0 bytes.  ``held`` files are kept by the window or a snapshot.
+    """
 
     versions: U64 = 0
     version_bytes: U64 = 0
@@ -83,10 +90,11 @@ class PastUsage:
 
 @record
 class FolderSettings:
-    """What is set for a top folder, besides its quota and its rules of expiry.
+    """The settings of a top folder, apart from its quota and its rules of expiry.
 
     ``properties`` hold the CORS rules, tags and region of a bucket.  ``policy`` is its redundancy.  One that
-    ``is_exempt`` needs no backup."""
+    ``is_exempt`` needs no backup.
+    """
 
     properties: Properties | None = None
     public: Public = Public()
@@ -99,7 +107,7 @@ class FolderSettings:
 
 @record
 class FolderRemoval:
-    """The folder was removed or renamed at this stamp, and the settings that it had are still kept."""
+    """A record that a top folder was removed or renamed at this stamp, and that its former settings are still kept."""
 
     stamp: U64
     was_public: bool
@@ -127,7 +135,7 @@ class FolderInfo:
 
 @record
 class SetFolderProperties:
-    """Replace the properties of a top folder.  Refused where it has others than ``former``."""
+    """Replace the properties of a top folder.  It is refused unless the present ones are ``former``."""
 
     operation: Operation
     folder: Name
@@ -176,8 +184,9 @@ class RenameFolder:
 
 @record
 class FolderRename:
-    """How far a rename is: ``moved`` names with so many ``bytes``, and ``left`` names that could not be moved.
-    ``number`` is 0 once it is over."""
+    """The progress of a folder's rename: ``moved`` names with so many ``bytes``, and ``left`` names that could not be
+    moved.  ``number`` is 0 once it is over.
+    """
 
     number: U64
     moved: U64
@@ -193,7 +202,9 @@ class GetFolderRename:
 
 @record
 class ListUsage:
-    """The top folders that begin with ``prefix`` and have files or a quota, after ``token`` (b"" at first)."""
+    """List the usage of the top folders that begin with ``prefix`` and have files or a quota, after ``token`` (b"" at
+    first).
+    """
 
     prefix: Name
     token: Token
@@ -201,9 +212,10 @@ class ListUsage:
 
 @record
 class Usage:
-    """The names below a top folder and the sum of their sizes; replicas and the trash do not count.
+    """The number and total size of the files in a top folder, and its quota.  Replicas and the trash do not count.
 
-    ``past`` is None unless it has older versions, or files that a window or a snapshot holds."""
+    ``past`` is None unless it has older versions, or files that a window or a snapshot holds.
+    """
 
     folder: Name
     files: U64
@@ -231,7 +243,9 @@ class SetQuota:
 
 @record
 class ExpiryFilter:
-    """The files that have all these S3 tags, and whose size lies strictly between these numbers of bytes."""
+    """Limits a rule of expiry to the files that have all these S3 tags, and whose size lies strictly between these
+    numbers of bytes.
+    """
 
     tags: Annotated[tuple[OwnProperty, ...], AtMost(MAX_FILTER_TAGS)] = ()
     larger_than: U64 | None = None
@@ -270,14 +284,16 @@ class ExpiryFilter:
 
 @record
 class ExpiryRule:
-    """Files whose names begin with ``prefix`` are deleted ``after_ms`` after they were stored, and multipart uploads
-    are aborted ``uploads_after_ms`` after they began; 0 is never.  ``name`` is the rule's ID in S3.
+    """A lifecycle rule of a top folder.  Files whose names begin with ``prefix`` are deleted ``after_ms`` after they
+    were stored, and multipart uploads are aborted ``uploads_after_ms`` after they began; 0 is never.  ``name`` is the
+    rule's ID in S3.
 
     An older version is erased ``older_after_ms`` after it was replaced, unless it is among the newest ``keep_older``
     of them.  With ``lone_markers`` a delete marker goes when it is the only version left.
 
     With a ``filter`` only the files and versions that match it expire.  A delete marker has neither tags nor a size, so
-    such a rule erases one only when it is the last version."""
+    such a rule erases one only when it is the last version.
+    """
 
     prefix: Name
     after_ms: U64
@@ -297,7 +313,7 @@ class ExpiryRule:
                 raise BadRequest("a rule with tags or sizes cannot abort uploads; make that a rule of its own")
 
     def matches(self, size: int, properties: Properties | None) -> bool:
-        """Whether such a file passes the filter."""
+        """Whether a file with this size and these properties passes the rule's filter."""
         return self.filter is None or self.filter.matches(size, properties)
 
     @property
@@ -312,7 +328,7 @@ class ExpiryRule:
 
 @record
 class Expiry:
-    """All rules of one top folder."""
+    """All lifecycle rules of one top folder."""
 
     rules: Annotated[tuple[ExpiryRule, ...], AtMost(MAX_RULES)]
 
@@ -324,7 +340,9 @@ class GetExpiry:
 
 @record
 class SetExpiry:
-    """Replace the rules of a top folder.  Refused where it has others than ``former``; None is any."""
+    """Replace the lifecycle rules of a top folder.  It is refused unless the present ones are ``former``, or that is
+    None.
+    """
 
     operation: Operation
     folder: Name

@@ -1,4 +1,4 @@
-"""The lineage of the metadata, and states that have changes which it lacks (doc/adr/lineage.md)."""
+"""Messages about forks: states of the metadata that have changes which the cluster lacks (doc/adr/lineage.md)."""
 
 from __future__ import annotations
 
@@ -22,11 +22,12 @@ Addresses = Annotated[tuple[Address, ...], AtMost(MAX_META_MEMBERS)]
 
 @record
 class Fork:
-    """A state with changes that the cluster lacks.  While one is open, the cluster erases nothing.
+    """Evidence of a state of the metadata with changes that the cluster lacks.  While one is open, the cluster erases
+    nothing.
 
-    :ivar where: its witness: HOST:PATH, or the name of a server; "" for the memory of a machine.
-    :ivar has_member: the witness speaks for a branch with members, from which the cluster could go on.  Other witnesses
-        have only a position.
+    :ivar where: the place of the evidence: HOST:PATH, or the name of a server; "" for the memory of a machine.
+    :ivar has_member: the evidence is of a branch with members, from which the cluster could go on.  Other evidence
+        has only a position.
     :ivar is_given_up: the owner has chosen against it, so it is not open.
     """
 
@@ -37,13 +38,13 @@ class Fork:
 
     @property
     def host(self) -> str:
-        """That of its witness, if that is a folder; else ""."""
+        """The host of the folder in which the evidence was found, or "" if it was not found in a folder."""
         host, is_folder, _ = self.where.partition(":/")
         return host.strip("[]") if is_folder else ""
 
     @property
     def weight(self) -> tuple[bool, int, bool]:
-        """Of several witnesses of one side, the owner is shown the one with the most."""
+        """A sort key for several pieces of evidence of one branch.  The owner is shown the highest."""
         return self.has_member, self.lineage.changes, "/" in self.where
 
     def without_tallies(self) -> Fork:
@@ -51,14 +52,15 @@ class Fork:
         return evolve(self, lineage=evolve(self.lineage, tallies=()))
 
     def settles(self, witness: Fork) -> bool:
-        """Whether the choice against this fork holds for that witness too.  The positions of one side differ a little
-        from disk to disk, so it holds for all of them that end in a run of this one."""
+        """Whether the owner's choice against this fork also holds for that other evidence.  The positions of one branch
+        differ a little from disk to disk, so it holds for all of them that end in a run of this one.
+        """
         if witness.has_member:
             return self.is_given_up and self.has_member and contains(self.lineage, witness.lineage)
         return self.is_given_up and self.covers(witness.lineage)
 
     def covers(self, position: Lineage) -> bool:
-        """Whether that is a position of this side."""
+        """Whether a position belongs to the same branch as this fork."""
         is_in_a_run = position.changed_run in self.lineage.runs or contains(self.lineage, position)
         return is_in_a_run or (not self.is_given_up and contains(position, self.lineage))
 
@@ -68,7 +70,7 @@ Epochs = Annotated[tuple[U64, ...], AtMost(MAX_FORKS)]
 
 
 def with_evidence(forks: tuple[Fork, ...], served: Lineage, witness: Fork) -> tuple[Fork, ...]:
-    """The forks once this witness is known.  Each side has one open fork at most."""
+    """The list of forks, updated with a new piece of evidence.  Each branch has one open fork at most."""
     if contains(served, witness.lineage) or any(fork.settles(witness) for fork in forks):
         return forks
     for at, fork in enumerate(forks):
@@ -78,7 +80,9 @@ def with_evidence(forks: tuple[Fork, ...], served: Lineage, witness: Fork) -> tu
 
 
 def with_fork(forks: tuple[Fork, ...], new: Fork) -> tuple[Fork, ...]:
-    """The oldest one that was given up makes room.  If all are open, the new one is left out."""
+    """The list of forks with a new one added.  If it is full, the oldest one that was given up is dropped; if all are
+    open, the new one is left out.
+    """
     oldest = None
     if len(forks) == MAX_FORKS:
         oldest = next((fork for fork in forks if fork.is_given_up), None)
@@ -87,9 +91,9 @@ def with_fork(forks: tuple[Fork, ...], new: Fork) -> tuple[Fork, ...]:
 
 @record
 class GetLineage:
-    """Any member answers, unless ``of_leader``.
+    """Ask for the lineage of the metadata.  Any member answers, unless ``of_leader``.
 
-    :ivar rivals: the members that the asker's machine follows, if the answerer may belong to another side.
+    :ivar rivals: the members that the asker's machine follows, if the answerer may belong to another branch.
     """
 
     of_leader: bool = True
@@ -98,10 +102,11 @@ class GetLineage:
 
 @record
 class LineageReport:
-    """What a member has applied.  Only an admin is told the tallies, and the fields from ``forks`` on.
+    """The answer to GetLineage: the lineage of the state that a member has applied.  Only an admin is told the tallies,
+    and the fields from ``forks`` on.
 
     :ivar led_ms: for how long it has led; None unless it serves as the leader.
-    :ivar overruled: the epochs of the sides that the owner has chosen against.
+    :ivar overruled: the epochs of the branches that the owner has chosen against.
     :ivar parted: the members with which it has parted.
     :ivar rivals: addresses at which members of another branch may answer.
     :ivar level: its feature level; 0 before level 8.
@@ -129,16 +134,18 @@ class LineageReport:
 
 @record
 class ReportWitness:
-    """Open a fork, unless the cluster has all changes of this state or knows of it."""
+    """Report fork evidence.  It opens a fork, unless the cluster has all changes of that state or knows of it
+    already."""
 
     witness: Fork
 
 
 @record
 class EndForks:
-    """The owner has chosen the served state, and the files of these sides were added to it.  This counts as a change.
+    """Close forks, after the owner has chosen the served state and the files of these branches were added to it.  This
+    counts as a change.
 
-    :ivar overruled: the epoch of the side that was served before.  If it still runs elsewhere, it has to follow.
+    :ivar overruled: the epoch of the branch that was served before.  If it still runs elsewhere, it has to follow.
     """
 
     forks: Forks

@@ -1,4 +1,4 @@
-"""What chunk servers tell of damage, their disks and the network, and how inventories are compared."""
+"""Messages in which chunk servers report damage and the health of disks and network, and compare their inventories."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ ProgramVersion = Annotated[str, Text(64)]
 
 
 class DamageKind(enum.IntEnum):
-    """What is wrong with a replica that a chunk server had: its bytes are not those of its checksums, the disk does
-    not read them, or the file is not there."""
+    """The damage to a replica: its bytes do not match its checksums, the disk cannot read them, or its file is
+    missing."""
 
     CORRUPT = 1
     UNREADABLE = 2
@@ -29,8 +29,9 @@ class DamageKind(enum.IntEnum):
 
 @record
 class ReportDamage:
-    """A chunk server's word that it has the replica of this ``number`` (its durable add) no more: it was read twice,
-    and is set aside.  ``offset``: the first bad piece of 64 KiB, where it is known."""
+    """A chunk server reports that its replica with this ``number`` (of its durable add) is lost: it was read twice, and
+    is set aside.  ``offset``: the first bad piece of 64 KiB, where it is known.
+    """
 
     node: NodeNumber
     incarnation: Bytes16
@@ -56,7 +57,9 @@ class Echoed:
 
 @record
 class BadPath:
-    """The way to another chunk server carries only ``rate`` bytes/s.  0: it loses large packets."""
+    """A bad network path to the chunk server ``node``.  It carries only ``rate`` bytes/s, or with 0 it loses large
+    packets.
+    """
 
     node: NodeName
     rate: U64
@@ -92,10 +95,11 @@ class RequireEncryption:
 
 @record
 class ReportHealth:
-    """How a chunk server's disk does, told to every metadata node when it changes.  ``trouble``: why the node had
-    better get nothing new, "" for nothing.  ``unreadable`` replicas since its start; the scrub has verified
+    """A chunk server reports the health of its disk to every metadata node, whenever it changes.  ``trouble``: why the
+    node had better get nothing new, "" for nothing.  ``unreadable`` replicas since its start; the scrub has verified
     ``scrubbed`` bytes of about ``to_scrub`` in this pass, found ``rotten`` replicas since the start; ``quarantined``
-    bytes are set aside.  While its disk has failed a server sends this message in place of heartbeats."""
+    bytes are set aside.  While its disk has failed a server sends this message in place of heartbeats.
+    """
 
     node: NodeNumber
     incarnation: Bytes16
@@ -128,7 +132,7 @@ class SetAside:
 
 @record
 class JudgeQuarantined:
-    """What is to become of replicas in quarantine; at most 256."""
+    """A chunk server asks what to do with at most 256 replicas in its quarantine."""
 
     node: NodeNumber
     incarnation: Bytes16
@@ -155,8 +159,9 @@ class QuarantineJudged:
 
 @record
 class RangeDigest:
-    """Everything held from the range before up to and including (file id, index) ``upto``: how many replicas, and
-    the sum of their hashes (see dfs.protocol.digests)."""
+    """The digest of one range of an inventory, from the end of the range before up to and including (file id, index)
+    ``upto``: the number of replicas, and the sum of their hashes (see dfs.protocol.digests).
+    """
 
     upto: Position
     count: U32
@@ -165,8 +170,10 @@ class RangeDigest:
 
 @record
 class CompareInventory:
-    """What a node holds above ``after``, in ranges that follow one another; only those that differ from the record are
-    told one by one.  ``after`` is 12 zeros at the beginning of an inventory; the last ``upto`` of all is 12 x ff."""
+    """A chunk server sends digests of consecutive ranges of its inventory above ``after``, so that only the ranges that
+    differ from the metadata need be listed.  ``after`` is 12 zeros at the beginning of an inventory; the last ``upto``
+    of all is 12 x ff.
+    """
 
     node: NodeNumber
     incarnation: Bytes16
@@ -176,6 +183,7 @@ class CompareInventory:
 
 @record
 class InventoryDiffers:
-    """Positions in ``ranges`` of those that differ, lowest first."""
+    """The answer to CompareInventory: the indexes of the ranges whose digests differ from the metadata's, lowest
+    first."""
 
     ranges: Annotated[tuple[U16, ...], AtMost(MAX_RANGES)]

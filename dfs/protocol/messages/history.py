@@ -1,4 +1,4 @@
-"""What clients ask about the past: moments, windows, snapshots, S3 versions, locks and the feed of changes.
+"""Messages about the past of files: moments, windows, snapshots, S3 versions, locks and the feed of changes.
 
 Each change of a name has a *stamp*: a number that only rises, about the cluster time in microseconds.  A moment, a
 snapshot, a version id and a place in the feed are all stamps.  The version id 0 is S3's "null".  A ``folder`` is a top
@@ -27,8 +27,9 @@ SnapshotLabel = Annotated[str, Text(255)]
 
 @record
 class GetMoment:
-    """The moment of the snapshot with this ``label``, else that of ``wall_ms``, else the present.  The folder "" stands
-    for all folders."""
+    """Look up a moment in a folder's past: that of the snapshot with this ``label``, else that of ``wall_ms``, else the
+    present.  The folder "" stands for all folders.
+    """
 
     folder: Name
     wall_ms: U64 | None
@@ -49,7 +50,7 @@ class Moment:
 
 @record
 class SetHistory:
-    """Replace the history settings of a folder.  Refused where it has others than ``former``."""
+    """Replace the history settings of a folder.  It is refused unless the present ones are ``former``."""
 
     operation: Operation
     folder: Name
@@ -59,7 +60,8 @@ class SetHistory:
 
 @record
 class DropHistory:
-    """The folder's window lets go of all files that lost their name up to this stamp.  Snapshots keep theirs."""
+    """Drop from a folder's window of history all files that lost their name up to this stamp.  Snapshots keep
+    theirs."""
 
     operation: Operation
     folder: Name
@@ -68,7 +70,7 @@ class DropHistory:
 
 @record
 class PurgeFile:
-    """End a file's time in the trash.  Unlike DeleteFile it never deletes one that was restored meanwhile."""
+    """Remove a file from the trash for good.  Unlike DeleteFile it never deletes one that was restored meanwhile."""
 
     operation: Operation
     file_id: U64
@@ -76,7 +78,8 @@ class PurgeFile:
 
 @record
 class ListFormer:
-    """The files that had a name and are still kept, oldest first: those that lost it after the stamp ``after``."""
+    """List the earlier files of a name that are still kept, oldest first: those that lost it after the stamp
+    ``after``."""
 
     name: Name
     after: U64
@@ -93,7 +96,7 @@ class FormerFile:
 
 @record
 class FormerPage:
-    """An empty page is the last."""
+    """A page of the earlier files of a name.  An empty page is the last."""
 
     files: Annotated[tuple[FormerFile, ...], AtMost(MAX_PAGE)]
 
@@ -189,8 +192,9 @@ class Version:
 
 @record
 class ListVersions:
-    """Versions by name, the newest first.  The page begins behind the version ``after_id`` of the name ``after``, or
-    with None behind all its versions.  ``delimiter`` is as in ListFiles."""
+    """List S3 versions by name, the newest of each first.  The page begins behind the version ``after_id`` of the name
+    ``after``, or with None behind all its versions.  ``delimiter`` is as in ListFiles.
+    """
 
     prefix: Name
     delimiter: Delimiter
@@ -260,7 +264,7 @@ class SetLocking:
 
 @record
 class Retention:
-    """The part of a lock that ends by itself."""
+    """The retention of an object lock: its mode, and the wall time at which it ends."""
 
     mode: LockMode
     until_ms: U64
@@ -289,7 +293,7 @@ class ChangeKind(enum.IntEnum):
 
 
 class Cause(enum.IntEnum):
-    """What led to a change."""
+    """The kind of operation that led to a change in the feed."""
 
     PLAIN = 0  # an upload, an append, a restore or a delete; and any change before level 7
     COPY = 1  # also a rename, and a file that is composed of others
@@ -303,7 +307,7 @@ class Cause(enum.IntEnum):
 
 @record
 class Change:
-    """A row of a feed.  ``properties`` are not stored: see ListChanges."""
+    """One entry in a folder's feed of changes.  ``properties`` are not stored: see ListChanges."""
 
     stamp: U64
     name: Name
@@ -318,9 +322,10 @@ class Change:
 
 @record
 class ListChanges:
-    """The changes in a folder after a stamp, or with None from now on.  HistoryGone: the feed lacks some of them.
+    """List the changes in a folder after a stamp, or with None from now on.  HistoryGone: the feed lacks some of them.
 
-    With ``properties``, a file that still has its name comes with those that it has now, except for its tags."""
+    With ``properties``, a file that still has its name comes with those that it has now, except for its tags.
+    """
 
     folder: Name
     after: U64 | None
@@ -329,10 +334,11 @@ class ListChanges:
 
 @record
 class ChangePage:
-    """``position`` is the ``after`` of the next request.
+    """A page of a folder's feed of changes.  ``position`` is the ``after`` of the next request.
 
     A recovery that loses changes issues their stamps again.  So a reader saves a stamp with ``offset`` added, and has
-    missed changes if what it saved is below ``first``.  Both are 0 until such a recovery."""
+    missed changes if what it saved is below ``first``.  Both are 0 until such a recovery.
+    """
 
     changes: Annotated[tuple[Change, ...], AtMost(MAX_PAGE)]
     position: U64

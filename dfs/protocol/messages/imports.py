@@ -1,4 +1,4 @@
-"""What `dfs import` remembers outside the folders (doc/adr/import.md)."""
+"""Messages for the notes that `dfs import` keeps in the metadata, outside the folders (doc/adr/import.md)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NoteSubject = Annotated[str, Text(512)]
 
 @record
 class ImportNote:
-    """Only admins read and write these."""
+    """A key and a value that `dfs import` keeps in the metadata.  Only admins read and write these."""
 
     subject: NoteSubject
     value: Annotated[str, Text(512)]

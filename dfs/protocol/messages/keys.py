@@ -19,7 +19,7 @@ RingBytes = Annotated[bytes, Blob(MAX_RING_LENGTH)]
 
 
 class ClaimKind(enum.IntEnum):
-    """Which secret a dialer proves."""
+    """The kind of secret by which a dialer authenticates in Hello."""
 
     NODE = 1  # a cluster key
     USER = 2  # a user's key, to a metadata server
@@ -29,10 +29,12 @@ class ClaimKind(enum.IntEnum):
 
 @record
 class Claim:
-    """Names a secret, so that the listener can find or derive it.  It travels in the clear.
+    """Names the secret that a dialer proves in Hello, so that the listener can find or derive it.  It travels in the
+    clear.
 
     ``key`` is the number of the user's key, ``cluster_key`` that of the cluster key from which the secret of a node or
-    a ticket follows.  ``session`` and ``expires_ms`` (cluster time) are a ticket's."""
+    a ticket follows.  ``session`` and ``expires_ms`` (cluster time) are a ticket's.
+    """
 
     kind: ClaimKind
     user: Annotated[str, Text(255)] = ""
@@ -66,8 +68,9 @@ class GetProtection:
 
 @record
 class Protection:
-    """What metadata tells chunk servers.  ``revoked``: users' keys that ended lately; ``ring``: the version of its
-    key ring."""
+    """The state of access control, as the metadata passes it to chunk servers.  ``revoked``: users' keys that ended
+    lately; ``ring``: the version of its key ring.
+    """
 
     protected: bool
     revoked: Annotated[tuple[U64, ...], AtMost(MAX_REVOKED)]
@@ -84,7 +87,8 @@ class GetRing:
 
 @frozen
 class NewerRing:
-    """``version`` is the answerer's; ``ring`` is empty unless that is newer."""
+    """The answer to GetRing: the version of the server's key ring, and the ring itself if it is newer than the
+    asker's."""
 
     version: U64
     ring: RingBytes = field(repr=False)

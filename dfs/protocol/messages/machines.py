@@ -1,4 +1,6 @@
-"""How a machine joins a cluster, and how a client comes to trust its gateways."""
+"""Messages by which a machine joins a cluster (invitations, bootstrap among peers), and clients get its certificate
+authority.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,9 @@ def is_invitation(user: User) -> bool:
 
 @record
 class Join:
-    """Use up the invitation that this connection is logged in with. ``name`` is what the machine calls itself."""
+    """Join the cluster, using up the invitation that this connection is logged in with.  ``name`` is what the machine
+    calls itself.
+    """
 
     operation: Operation
     name: NodeName
@@ -36,7 +40,7 @@ class Join:
 
 @record
 class Joined:
-    """The cluster's keys, and a name that no other machine has."""
+    """The answer to Join: the cluster's keys, and a name that no other machine has."""
 
     ring: RingBytes
     name: NodeName
@@ -44,7 +48,9 @@ class Joined:
 
 @record
 class AskPeer:
-    """One machine of `dfs serve --peers` asks another.  The connection proves their secret, not the cluster's key."""
+    """One machine of `dfs serve --peers` asks another for its state, and perhaps for an invitation.  The connection
+    proves their secret, not the cluster's key.
+    """
 
     wants_invitation: bool
 
@@ -57,7 +63,7 @@ class PeerMember:
 
 @record
 class PeerState:
-    """What a machine says of itself.
+    """The answer to AskPeer: a machine's name, cluster and members.
 
     :ivar start: drawn at each start.  By it a machine knows its own answer.
     :ivar cluster: the id in hex, "" while it has none.

@@ -1,4 +1,4 @@
-"""What metadata servers ask of one another, and what is asked about them."""
+"""Messages between metadata servers, and those about their membership and the cluster's status."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from dfs.protocol.values import Address, NodeName, NodeState
 
 @record
 class GetCheckpoints:
-    """The leader compares the states of the members (S38)."""
+    """The leader asks a member for the hashes of its tables, to compare the members' states (S38)."""
 
 
 @record
@@ -36,14 +36,14 @@ class Understood:
 
 @record
 class ReportStop:
-    """A member tells the others why it stops on an error.  It is their alarm until it connects again."""
+    """A member reports to the others the error on which it stops.  They show it as an alarm until it connects again."""
 
     sentence: MessageText
 
 
 @record
 class GetRoom:
-    """The leader asks whether a member's disk has room (R32)."""
+    """The leader asks whether a member's disk has enough free space (R32)."""
 
 
 @record
@@ -71,15 +71,16 @@ class Checkpoint:
 
 @record
 class Checkpoints:
-    """The newest of this member, ascending."""
+    """A member's newest hashes of its tables, by ascending log index."""
 
     checkpoints: Annotated[tuple[Checkpoint, ...], AtMost(MAX_CHECKPOINTS)]
 
 
 @record
 class GetMembers:
-    """Who belongs to the metadata cluster.  With ``of_leader`` only the leader answers; else any member says what it
-    knows, also during an election."""
+    """Ask for the members of the metadata cluster.  With ``of_leader`` only the leader answers; else any member says
+    what it knows, also during an election.
+    """
 
     of_leader: bool
 
@@ -114,7 +115,7 @@ class Members:
 
 
 class MemberChange(enum.IntEnum):
-    """What an operator wants of the membership."""
+    """The change to the metadata cluster's membership that an operator asks for."""
 
     ADD = 1
     PROMOTE = 2
@@ -123,8 +124,9 @@ class MemberChange(enum.IntEnum):
 
 @record
 class ChangeMember:
-    """Change the membership by one member; one that is so already is answered all the same.  ``address`` is for ADD,
-    which lets a member in as a learner."""
+    """Add, promote or remove one metadata member.  A change that is made already succeeds too.  ``address`` is for ADD,
+    which lets a member in as a learner.
+    """
 
     change: MemberChange
     name: NodeName
@@ -140,7 +142,7 @@ class TransferLeadership:
 
 @record
 class GetStatus:
-    """Answered at once by any metadata node, also during an election."""
+    """Ask for the cluster's status.  Any metadata node answers at once, also during an election."""
 
 
 @record
@@ -157,10 +159,12 @@ class MetaMember:
 
 @record
 class ChunkServerInfo:
-    """``quarantined`` files of ``quarantined_bytes`` are set aside.  The scrub has verified ``scrubbed`` bytes of about
-    ``to_scrub`` in this pass.  ``disk`` is what the server last reported, None if it has not.
+    """A chunk server in the cluster's status.  ``quarantined`` files of ``quarantined_bytes`` are set aside.  The scrub
+    has verified ``scrubbed`` bytes of about ``to_scrub`` in this pass.  ``disk`` is what the server last reported, None
+    if it has not.
 
-    ``free`` is what uploads may still take."""
+    ``free`` is what uploads may still take.
+    """
 
     name: NodeName
     address: Address
@@ -181,9 +185,10 @@ class ChunkServerInfo:
 
 @record
 class Status:
-    """One metadata node's view.  ``leader`` is a node name or None; ``applied`` and ``version`` are its own.
-    ``alarms`` has the sentences of ``typed_alarms``, for clients of earlier releases.
-    ``outages`` are what machines have lately reported to a node that knows no leader."""
+    """The cluster's status, as one metadata node sees it.  ``leader`` is a node name or None; ``applied`` and
+    ``version`` are its own.  ``alarms`` has the sentences of ``typed_alarms``, for clients of earlier releases.
+    ``outages`` are what machines have lately reported to a node that knows no leader.
+    """
 
     cluster_id: Bytes16
     node: NodeName

@@ -1,4 +1,4 @@
-"""What servers and gateways count of their requests, and what the console shows of healing."""
+"""Messages with the metrics of servers and gateways, and with what the console shows of repairs."""
 
 from __future__ import annotations
 
@@ -102,7 +102,9 @@ class ReportGateway:
 
 @record
 class GatewayInfo:
-    """A gateway that reported to the leader.  ``is_silent``: it has ceased to, without saying that it stops."""
+    """A gateway that has reported to the leader.  It ``is_silent`` if its reports ceased without a notice that it
+    stops.
+    """
 
     name: NodeName
     url: Annotated[str, Text(1024)]
@@ -126,12 +128,12 @@ class MetaMetrics:
 
 @record
 class GetChunkMetrics:
-    """A chunk server answers with its Metrics."""
+    """Ask a chunk server for its Metrics."""
 
 
 @record
 class GetOverview:
-    """What the console shows beside Status and Redundancy; the leader knows."""
+    """Ask the leader for the figures that the console shows in addition to Status and Redundancy."""
 
 
 @record

@@ -35,9 +35,10 @@ MirrorName = Annotated[str, Text(64)]
 
 @record
 class MirrorReport:
-    """What the process that runs a mirror last said.  ``problem`` is why its last round failed.  ``refused`` names
+    """The last report of the process that runs a mirror.  ``problem`` is why its last round failed.  ``refused`` names
     could not be copied or deleted, and ``held_deletes`` wait for ConfirmDeletes.  ``keeps_past``: whether the target
-    has snapshots, a window or versions, if that is known."""
+    has snapshots, a window or versions, if that is known.
+    """
 
     target: Annotated[str, Text(MAX_MIRROR_TEXT)] = ""
     problem: Annotated[str, Text(MAX_MIRROR_TEXT)] = ""
@@ -48,7 +49,9 @@ class MirrorReport:
 
 @record
 class Mirror:
-    """:ivar user: who may run it, besides admins.
+    """The source cluster's record of a mirror: who runs it, and how far it has copied.
+
+    :ivar user: who may run it, besides admins.
     :ivar alarm_ms: a longer lag is an alarm.
     :ivar added: the stamp at which it was added.
     :ivar position: the snapshot of the last finished round, or 0.  ``position_ms`` is its wall time, or that of
@@ -79,12 +82,12 @@ class Mirror:
 
     @property
     def is_whole(self) -> bool:
-        """Whether it covers all buckets and the users."""
+        """Whether this is a mirror of all buckets and the users."""
         return self.folder == ALL_BUCKETS
 
     @property
     def is_confirmed_anew(self) -> bool:
-        """Whether an admin has ended its waiting, and no round has finished since."""
+        """Whether an admin has let the mirror go on after it waited for a restore, and no round has finished since."""
         return self.doubted == self.added and not self.position
 
 
@@ -94,7 +97,7 @@ def mirrored_prefix(folder: str) -> str:
 
 
 def waiting(name: str) -> PreconditionFailed:
-    """What is said of a mirror whose ``doubted`` is RESTORED."""
+    """The error for a mirror that waits for an admin because the metadata was restored: its ``doubted`` is RESTORED."""
     return PreconditionFailed(
         f"the mirror {name} waits, because the metadata was recovered or put back and its target may have newer files",
         hint="fetch what you miss from the target with `dfs mirror restore`, "
@@ -125,10 +128,12 @@ class RemoveMirror:
 
 @record
 class ConfirmDeletes:
-    """The deletes that a mirror holds back are meant.  With ``always`` it never holds any back again.
+    """Confirm the deletes that a mirror holds back, so that it makes them at its target.  With ``always`` it never
+    holds any back again.
 
     A mirror that waits after a restore begins anew instead.  Refused if ``count`` is neither 0 nor the number that is
-    held.  Of a whole mirror, only the deletes in ``bucket`` are confirmed, if that is given."""
+    held.  Of a whole mirror, only the deletes in ``bucket`` are confirmed, if that is given.
+    """
 
     operation: Operation
     name: MirrorName
@@ -148,8 +153,9 @@ class MirrorStep(enum.IntEnum):
 
 @record
 class MoveMirror:
-    """One step of the process that runs a mirror.  Only the runner may RENEW and FINISH.  Without a ``report`` the
-    last one stays."""
+    """The process that runs a mirror records one step of it, such as the beginning or the end of a round.  Only the
+    runner may RENEW and FINISH.  Without a ``report`` the last one stays.
+    """
 
     operation: Operation
     name: MirrorName
@@ -161,8 +167,10 @@ class MoveMirror:
 
 @record
 class FinishRound:
-    """To the target's cluster: a mirror has finished a round into ``prefix``.  The top folder takes the snapshots that
-    are due by its schedules with ``after_rounds``.  However often this is sent, they are not thinned out any sooner."""
+    """A mirror tells the target's cluster that it has finished a round into ``prefix``.  The top folder takes the
+    snapshots that are due by its schedules with ``after_rounds``.  However often this is sent, they are not thinned out
+    any sooner.
+    """
 
     operation: Operation
     prefix: Name
@@ -204,7 +212,9 @@ class ListMirrorBuckets:
 
 @record
 class MirrorBucket:
-    """A bucket's record, whose ``added`` is 0 before its first step.  ``has_changed``: since its last snapshot."""
+    """One bucket of a mirror of all buckets.  ``mirror.added`` is 0 before its first step, and ``has_changed`` is true
+    if the bucket has changed since its last snapshot.
+    """
 
     mirror: Mirror
     has_changed: bool
@@ -212,7 +222,9 @@ class MirrorBucket:
 
 @record
 class MirrorBucketPage:
-    """:ivar next: the start of the next page, or None.
+    """A page of the buckets for which a mirror of all buckets has work.
+
+    :ivar next: the start of the next page, or None.
     :ivar is_listed: the mirror has found all buckets that were there when it began.  Each BEGIN finds some more.
     :ivar users_changed: since the last FINISH.
     :ivar saved: the round of that FINISH, which the target has recorded too.
@@ -236,7 +248,7 @@ class GetSealedUsers:
 
 @record
 class SealedUsers:
-    """See dfs.protocol.security.backup_keys.
+    """A piece of the encrypted backup of the users; see dfs.protocol.security.backup_keys.
 
     :ivar digest: changes with the users, and with the key.
     :ivar edition: pieces fit together only if they have the same one.
@@ -273,7 +285,7 @@ class ListUnprotected:
 
 @record
 class Unprotected:
-    """The first of them by name.  With ``is_cut`` there may be more."""
+    """The first buckets, by name, that have no backup.  With ``is_cut`` there may be more."""
 
     buckets: Annotated[tuple[Usage, ...], AtMost(MAX_UNPROTECTED)]
     is_cut: bool

@@ -43,7 +43,9 @@ class MultipartUpload:
 
 @record
 class Part:
-    """A part that is sent again keeps its ``number`` and gets another ``version``."""
+    """One stored part of a multipart upload.  A part that is sent again keeps its ``number`` and gets another
+    ``version``.
+    """
 
     number: U16
     version: U64
@@ -54,7 +56,7 @@ class Part:
 
 @record
 class CopyPart:
-    """A range of a stored file becomes a part; no stored byte is moved."""
+    """Make a range of a stored file a part of a multipart upload, without moving a stored byte."""
 
     operation: Operation
     name: Name
@@ -65,7 +67,7 @@ class CopyPart:
 
 @record
 class ListParts:
-    """The upload and at most ``limit`` of its parts, with numbers above ``after``."""
+    """Look up a multipart upload, and list at most ``limit`` of its parts with numbers above ``after``."""
 
     name: Name
     upload_id: U64
@@ -75,7 +77,7 @@ class ListParts:
 
 @record
 class PartPage:
-    """A completed upload has no parts."""
+    """A page of the parts of a multipart upload.  A completed upload has no parts."""
 
     upload: MultipartUpload
     parts: Annotated[tuple[Part, ...], AtMost(MAX_PAGE)]
@@ -84,7 +86,9 @@ class PartPage:
 
 @record
 class ListMultiparts:
-    """Open uploads whose names begin with ``prefix``, ordered by name and id, behind (``after``, ``after_id``)."""
+    """List the open multipart uploads whose names begin with ``prefix``, ordered by name and id, after (``after``,
+    ``after_id``).
+    """
 
     prefix: Name
     after: Name
@@ -105,10 +109,12 @@ class ChosenPart:
 
 @record
 class CompleteMultipart:
-    """One step towards a file of ``count`` parts; ``parts`` are those from place ``first`` on.
+    """Complete a multipart upload of ``count`` parts, in one or more steps.  ``parts`` are this step's, from place
+    ``first`` on.
 
     ``choice`` is a hash over all of them: callers with the same choice share the work and get the same file.  Another
-    choice starts anew if its step ``begins``, and is refused otherwise.  ``replaces`` is as in uploads."""
+    choice starts anew if its step ``begins``, and is refused otherwise.  ``replaces`` is as in uploads.
+    """
 
     operation: Operation
     name: Name
@@ -124,7 +130,9 @@ class CompleteMultipart:
 
 @record
 class Completion:
-    """The file, or else the place of the part with which the next step begins."""
+    """The answer to a step of CompleteMultipart: the finished file, or else the place of the part with which the next
+    step begins.
+    """
 
     next: U16
     file: FileInfo | None
@@ -132,7 +140,7 @@ class Completion:
 
 @record
 class AbortMultipart:
-    """Give an open upload up, with its parts."""
+    """Abort an open multipart upload, and drop its parts."""
 
     operation: Operation
     name: Name
@@ -141,7 +149,7 @@ class AbortMultipart:
 
 @record
 class LocatePart:
-    """Where the part at ``place``, counted from 1, lies in a completed file."""
+    """Ask for the byte range of the part at ``place``, counted from 1, in a file that a multipart upload made."""
 
     file_id: FileId
     place: U16

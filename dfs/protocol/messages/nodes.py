@@ -1,4 +1,4 @@
-"""What operators ask about chunk servers, moves and events."""
+"""Messages by which operators manage chunk servers: decommission, maintenance, rebalancing, events and repair."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from dfs.protocol.values import Address, NodeName, NodeNumber, NodeState
 
 @record
 class ListNodes:
-    """Chunk servers by number, above ``after``, at most ``limit`` (1 to 1,000)."""
+    """List at most ``limit`` (1 to 1,000) chunk servers, by their numbers above ``after``."""
 
     after: U32
     limit: U16
@@ -60,7 +60,7 @@ class NodePage:
 
 
 class NodeChange(enum.IntEnum):
-    """What an operator wants of a chunk server."""
+    """The change to a chunk server's state that an operator asks for."""
 
     DRAIN = 1
     UNDRAIN = 2
@@ -85,7 +85,9 @@ class ChangeNode:
 
 @record
 class NodeAnswer:
-    """The node as it is (or would be) and what that means, a sentence each."""
+    """The answer to ChangeNode: the chunk server as it is now (or would be, in a dry run), and messages on what that
+    means.
+    """
 
     node: NodeInfo
     sentences: Annotated[tuple[MessageText, ...], AtMost(MAX_NODES)]
@@ -113,7 +115,9 @@ class Rebalance:
 
 @record
 class NodeFill:
-    """A node's filling in per mille, and the bytes that are to leave it (``surplus``) or to reach it (``lack``)."""
+    """How full a chunk server is in per mille, and the bytes that rebalancing is to move off it (``surplus``) or onto
+    it (``lack``).
+    """
 
     name: NodeName
     permille: U16
@@ -136,7 +140,7 @@ class Rebalanced:
 
 
 class EventKind(enum.IntEnum):
-    """What the replicated log of events tells of."""
+    """The kinds of entries in the cluster's event log."""
 
     JOINED = 1
     DEAD = 2
@@ -178,7 +182,9 @@ class Event:
 
 @record
 class ListEvents:
-    """Events above ``after``, oldest first, at most ``limit`` (1 to 1,000); with ``after`` 0 the newest ones."""
+    """List at most ``limit`` (1 to 1,000) events above ``after``, oldest first.  With ``after`` 0 it gives the newest
+    ones.
+    """
 
     after: U64
     limit: U16
@@ -207,12 +213,13 @@ class RepairObstacle(enum.IntEnum):
 
 @record
 class Redundancy:
-    """``chunks`` lack ``bytes`` of copies: ``single`` of them have one live copy, ``lost`` none, ``aside`` no place for
-    another.  ``counting``: scans still run, there may be more.  ``moving`` copies are on their way.  ``rate`` is B/s
-    now, ``usual`` what it was when last at work (0: not in this leadership), ``allowed`` what limits leave all nodes
-    together (0: no limit).  ``limit`` says what holds healing up, "" where nothing is short; ``left_ms`` how long it
-    takes, None where nobody can tell; ``paused`` what waits for an operator or for time.  ``obstacle`` is that of the
-    first chunk that is ``aside``."""
+    """The backlog and the progress of repair.  ``chunks`` lack ``bytes`` of copies: ``single`` of them have one live
+    copy, ``lost`` none, ``aside`` no place for another.  ``counting``: scans still run, there may be more.  ``moving``
+    copies are on their way.  ``rate`` is B/s now, ``usual`` what it was when last at work (0: not in this leadership),
+    ``allowed`` what limits leave all nodes together (0: no limit).  ``limit`` says what holds healing up, "" where
+    nothing is short; ``left_ms`` how long it takes, None where nobody can tell; ``paused`` what waits for an operator
+    or for time.  ``obstacle`` is that of the first chunk that is ``aside``.
+    """
 
     chunks: U64
     bytes: U64

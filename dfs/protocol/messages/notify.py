@@ -1,4 +1,6 @@
-"""Where notifications go.  The tables keep the targets, and one gateway sends to them."""
+"""Messages about the targets of notifications, such as webhooks.  The tables keep the targets, and one gateway sends to
+them.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,7 @@ TargetName = Annotated[str, Text(64)]
 
 @record
 class NotifyTarget:
-    """The URL of a webhook, or a shell command.
+    """A target of notifications: the URL of a webhook, or a shell command.
 
     :ivar is_heartbeat: the URL gets no notices.  It is called regularly while there is no problem.
     :ivar name: a URL with a name gets no notices either, but the events of the buckets whose rules name it.
@@ -47,7 +49,7 @@ class NotifyTarget:
 
 @record
 class EventId:
-    """One event of a bucket.
+    """Identifies one event of a bucket's notifications.
 
     :ivar stamp: that of its change, with the offset of the feed.
     :ivar place: its index among the changes of that stamp.
@@ -79,7 +81,7 @@ class Delivery:
 
 @record
 class AllClear:
-    """What is to be sent when a problem that was told has ended."""
+    """The notice to send when a problem that was reported has ended."""
 
     kind: NodeName
     subject: MessageText
@@ -126,7 +128,9 @@ class PollWithoutLeader:
 
 @record
 class Notifications:
-    """:ivar sender: the gateway that sends; None if no gateway runs.
+    """The state of notifications: the targets, their failures, and the gateway that sends to them.
+
+    :ivar sender: the gateway that sends; None if no gateway runs.
     :ivar test: the number of the last test that was asked for.  It is finished when ``tested`` is the same.
     :ivar owed: what the sender owed at its last poll, for the gateway that may take over.
     """

@@ -1,4 +1,6 @@
-"""Why `dfs serve` serves nothing.  Only facts travel; :mod:`dfs.client.health.outages` has the words and the advice."""
+"""Messages that report why `dfs serve` serves nothing.  They carry only facts; :mod:`dfs.client.health.outages` words
+them and gives advice.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,9 @@ _Places = Annotated[tuple[_Text, ...], AtMost(MAX_PLACES)]
 
 
 class OutageCause(enum.StrEnum):
-    """An earlier cause explains the later ones.  Each comment says what the ``places`` of its ServeOutage are."""
+    """Why a cluster has no leader.  An earlier cause explains the later ones.  Each comment says what the ``places`` of
+    its ServeOutage are.
+    """
 
     FULL_DISKS = "full-disks"  # the full disks
     TOO_OLD = "too-old"  # the machines with an old release
@@ -39,7 +43,7 @@ class OutageCause(enum.StrEnum):
 
 @record
 class ServeLine:
-    """How `dfs serve` runs on a machine, as far as another `dfs serve` there must repeat it.
+    """The command line of `dfs serve` on a machine, as far as another `dfs serve` there must repeat it.
 
     :ivar metadata: the folder of --metadata, or "".
     :ivar disk_key_file: "" if the disks are not encrypted.
@@ -55,7 +59,7 @@ class ServeLine:
 
 @record
 class ServeOutage:
-    """What one machine knows of why its cluster has no leader.
+    """One machine's report of why its cluster has no leader.
 
     :ivar cause: an OutageCause, sent as text so that a client can pass over that of a newer release.
     :ivar missing: the disks and machines that are away, as the owner knows them.
@@ -77,6 +81,8 @@ class ServeOutage:
 
 @record
 class ReportOutage:
-    """`dfs serve` tells each member that answers, every few seconds.  The member passes it on in its Status."""
+    """`dfs serve` reports an outage to each member that answers, every few seconds.  The member passes it on in its
+    Status.
+    """
 
     outage: ServeOutage

@@ -31,7 +31,9 @@ Origin = Annotated[str, Text(255)]
 
 
 class Action(enum.IntFlag):
-    """Finer than the rights of a rule.  The first four have the values of the rights whose main part they are."""
+    """The actions that a policy can allow or deny, as bits.  They are finer than the rights of a rule.  The first four
+    have the values of the rights whose main part they are.
+    """
 
     GET = 1
     PUT = 2
@@ -123,7 +125,9 @@ def actions_of(rights: int) -> int:
 
 @record
 class Permit:
-    """Actions, a sum of :class:`Action`, on all names that begin with ``prefix``."""
+    """A set of actions (a sum of :class:`Action`) that a policy allows or denies on all names that begin with
+    ``prefix``.
+    """
 
     prefix: Name
     actions: U64
@@ -143,7 +147,9 @@ Patterns = Annotated[tuple[Annotated[str, Text(4200)], ...], AtMost(128)]
 
 @record
 class Condition:
-    """An operator and a key of IAM.  It holds if any of the values matches, or with a negated operator if none does."""
+    """A condition of a policy statement, with an operator and a key of IAM.  It holds if any of the values matches, or
+    with a negated operator if none does.
+    """
 
     operator: Annotated[str, Text(32)]
     key: Annotated[str, Text(160)]
@@ -152,7 +158,8 @@ class Condition:
 
 @record
 class Statement:
-    """Allows or ``denies`` actions on the names that match a pattern, while all conditions hold.
+    """A policy statement.  It allows or ``denies`` actions on the names that match a pattern, while all conditions
+    hold.
 
     :ivar is_negated: it is about the names that match no pattern.
     :ivar label: where people find it.
@@ -182,7 +189,7 @@ Statements = Annotated[tuple[Statement, ...], AtMost(MAX_STATEMENTS), Since(LEVE
 
 @record
 class Layer:
-    """The statements of a user, of a key or of a session."""
+    """One layer of policy: the statements of a user, of a key or of a session."""
 
     name: Annotated[str, Text(200)]
     statements: Annotated[tuple[Statement, ...], AtMost(0xFFFF)]
@@ -190,11 +197,12 @@ class Layer:
 
 @record
 class NamedPolicy:
-    """What is ``denied`` is refused, whichever rule or policy allows it.  ``text`` is the IAM document that says the
-    same, if there is one.
+    """An IAM policy, stored under a name.  What is ``denied`` is refused, whichever rule or policy allows it.  ``text``
+    is the IAM document that says the same, if there is one.
 
     A policy that permits cannot express has ``statements``, and only those count.  Its permits are for older clients,
-    and allow less."""
+    and allow less.
+    """
 
     name: PolicyName
     allowed: Annotated[tuple[Permit, ...], AtMost(MAX_PERMITS)] = ()
@@ -215,7 +223,7 @@ class NamedPolicy:
         return evolve(self, allowed=allowed, denied=denied, text="", statements=statements)
 
     def means(self, other: NamedPolicy) -> bool:
-        """Whether both allow and deny the same."""
+        """Whether this policy allows and denies the same as the other."""
         return evolve(self, name="", text="", origin="") == evolve(other, name="", text="", origin="")
 
 

@@ -18,17 +18,18 @@ MAX_SCHEMES = 200
 
 @record
 class GetPolicy:
-    """Which policy applies to a top folder.  The folder "" holds the cluster's default."""
+    """Ask which redundancy policy applies to a top folder.  The folder "" holds the cluster's default."""
 
     folder: Name
 
 
 @record
 class FolderPolicy:
-    """``folder`` is where the policy is set: "" if it is the default.  Without a policy stored files stay as they are,
-    and new ones get three copies.  ``is_behind`` tells a writer of level 5 that many chunks wait for their conversion,
-    so that it codes even short ones itself.  ``large_chunk`` is the chunk size for long files, or 0 for the usual ones.
-    With ``fast_shards`` a writer gives each shard a fast hash in place of a SHA-256.
+    """The redundancy policy that applies to a top folder.  ``folder`` is where the policy is set: "" if it is the
+    default.  Without a policy stored files stay as they are, and new ones get three copies.  ``is_behind`` tells a
+    writer of level 5 that many chunks wait for their conversion, so that it codes even short ones itself.
+    ``large_chunk`` is the chunk size for long files, or 0 for the usual ones.  With ``fast_shards`` a writer gives each
+    shard a fast hash in place of a SHA-256.
     """
 
     folder: Name
@@ -40,12 +41,12 @@ class FolderPolicy:
 
 @record
 class UseFastShards:
-    """From now on new shards get a fast hash in place of a SHA-256.  It cannot be taken back."""
+    """Switch the cluster to giving new shards a fast hash in place of a SHA-256.  It cannot be taken back."""
 
 
 @record
 class SetPolicy:
-    """Set the policy of a top folder, or remove it.  The leader then converts the stored files."""
+    """Set the redundancy policy of a top folder, or remove it.  The leader then converts the stored files."""
 
     operation: Operation
     folder: Name
@@ -54,8 +55,9 @@ class SetPolicy:
 
 @record
 class GetCoding:
-    """What policies there are, which would fit, and how far the conversion is.  With a ``scheme`` the answer also says
-    what it would take to give it to ``folder``."""
+    """Ask for the redundancy policies, the schemes that would fit, and the progress of the conversion.  With a
+    ``scheme`` the answer also says what it would take to give it to ``folder``.
+    """
 
     folder: Name = ""
     scheme: Scheme | None = None
@@ -63,7 +65,7 @@ class GetCoding:
 
 @record
 class HealingLeft:
-    """Another number of copies is not a conversion.  It is left to repair and trimming, whose backlog this is.
+    """The backlog of repair and trimming.  A change of the number of copies shows here, because it is no conversion.
 
     :ivar chunks: that lack a copy or a shard, or have too many copies.
     :ivar is_counting: there may be more.
@@ -77,7 +79,9 @@ class HealingLeft:
 
 @record
 class Coding:
-    """:ivar machines: the number of disks in service on each machine.
+    """The answer to GetCoding: the redundancy policies, and how much data still waits to be converted.
+
+    :ivar machines: the number of disks in service on each machine.
     :ivar waiting_bytes: of the chunks that are known to wait for their conversion.
     :ivar is_counting: there may be more.
     :ivar obstacle: why some cannot be converted now, or "".
@@ -102,7 +106,7 @@ class Coding:
 
 @record
 class GetSchemes:
-    """How the first bytes of some files are stored now."""
+    """Ask in which redundancy scheme the first bytes of each of these files are stored now."""
 
     file_ids: Annotated[tuple[FileId, ...], AtMost(MAX_SCHEMES)]
 

@@ -1,4 +1,4 @@
-"""What everyone may do in a bucket through a gateway, with or without a key."""
+"""Public access: what everyone may do in a bucket through a gateway, with or without a key."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ PublicRules = Annotated[tuple[Rule, ...], AtMost(_MAX_RULES + 1)]
 
 
 def merged(rules: Iterable[Rule]) -> tuple[Rule, ...]:
-    """One rule for each prefix that has a right, in the order of the prefixes."""
+    """Merge rules into one for each prefix, sorted by prefix.  Those without a right are dropped."""
     rights: dict[str, int] = {}
     for rule in rules:
         rights[rule.prefix] = rights.get(rule.prefix, 0) | rule.rights
@@ -34,8 +34,9 @@ def merged(rules: Iterable[Rule]) -> tuple[Rule, ...]:
 
 @record
 class PublicPolicy:
-    """Rules whose prefixes are whole names, or ``statements`` where rules cannot express the policy.  ``text`` is the
-    S3 policy that they were made from, if any."""
+    """A bucket's policy for public access.  Rules whose prefixes are whole names, or ``statements`` where rules cannot
+    express the policy.  ``text`` is the S3 policy that they were made from, if any.
+    """
 
     rules: PublicRules = ()
     text: Annotated[str, Text(MAX_POLICY)] = ""
@@ -54,8 +55,9 @@ class PublicBlock(enum.IntFlag):
 
 @record
 class Public:
-    """S3 sets two things apart: a policy, and the rights to the whole bucket that its ``acl`` gives.  ``block`` is a
-    PublicBlock."""
+    """A bucket's public access, in the parts that S3 sets separately: a policy, the rights to the whole bucket that its
+    ``acl`` gives, and a PublicBlock.
+    """
 
     policy: PublicPolicy = PublicPolicy()
     acl: U8 = 0
@@ -63,11 +65,13 @@ class Public:
 
     @property
     def statements(self) -> tuple[Statement, ...]:
-        """Those that are in force."""
+        """The statements of the bucket's policy, or none if the public access block suspends it."""
         return () if self.block and self.block & PublicBlock.POLICIES else self.policy.statements
 
     def rules(self, folder: str) -> tuple[Rule, ...]:
-        """All that may be public.  Patterns, conditions and denials of the statements can leave less."""
+        """Rules by prefix that cover all that may be public in this bucket.  Patterns, conditions and denials of the
+        statements can leave less.
+        """
         rules = [*self.plain_rules(folder)]
         for each in (statement for statement in self.statements if not statement.denies):
             prefixes = [folder] if each.is_negated else [Pattern(text).beginning for text in each.patterns]
@@ -97,7 +101,7 @@ class SetPublic:
 
 @record
 class ListPublic:
-    """The public rules of the top folders from ``start`` on that the user may list."""
+    """List the rules of public access of the top folders from ``start`` on that the user may list."""
 
     start: Name
 

@@ -1,4 +1,4 @@
-"""What rebuilds a namespace from chunk servers alone.
+"""Messages that rebuild lost metadata from the chunk servers alone.
 
 Whoever asks holds the cluster's key and speaks as a metadata server: an operator's command, or a metadata server.
 """
@@ -21,9 +21,10 @@ from dfs.protocol.values import Description, FileId, Generation, Name, NodeName,
 
 @record
 class ListReplicas:
-    """A page of what a chunk server holds: at most ``limit`` replicas with (file_id, index) above ``after``, 12 bytes
-    as in an Inventory; a page may pass the limit by the generations of one chunk.  Each replica costs the server
-    a read of its footer.  It lists none above ``upto``."""
+    """Ask a chunk server for a page of its replicas: at most ``limit`` with (file_id, index) above ``after``, 12 bytes
+    as in an Inventory.  A page may pass the limit by the generations of one chunk.  Each replica costs the server a
+    read of its footer.  It lists none above ``upto``.
+    """
 
     after: Position
     limit: U16
@@ -43,10 +44,11 @@ class DescribedReplica:
 
 @record
 class ReplicaPage:
-    """``upto`` is the last position that the page covers, 12 x ff at the end.  ``founding`` is that of the cluster that
-    the server stays with, b"" before its first; ``unreadable`` counts replicas left out, whose footer was not read.
-    ``position`` is the one that the server would register with.  ``remaining`` counts the replicas behind this page,
-    unless the request had an end."""
+    """A page of a chunk server's replicas, with what their footers say.  ``upto`` is the last position that the page
+    covers, 12 x ff at the end.  ``founding`` is that of the cluster that the server stays with, b"" before its first;
+    ``unreadable`` counts replicas left out, whose footer was not read.  ``position`` is the one that the server would
+    register with.  ``remaining`` counts the replicas behind this page, unless the request had an end.
+    """
 
     node: NodeName
     founding: Annotated[bytes, Blob(32)]
@@ -63,7 +65,9 @@ INDEX_ROW = struct.Struct(">QIQIQ")
 
 @record
 class ListIndex:
-    """As ListReplicas, but from the server's memory.  No footer is read, so a replica that is listed may be gone."""
+    """List a chunk server's replicas like ListReplicas, but from its index in memory.  No footer is read, so a replica
+    that is listed may be gone.
+    """
 
     after: Position
     upto: Position
@@ -72,7 +76,9 @@ class ListIndex:
 
 @record
 class IndexPage:
-    """``upto`` is the last position that the page covers.  ``rows`` has an INDEX_ROW for each replica, in order."""
+    """A page of a chunk server's index of replicas.  ``upto`` is the last position that the page covers.  ``rows`` has
+    an INDEX_ROW for each replica, in order.
+    """
 
     upto: Position
     rows: Annotated[bytes, Blob(INDEX_ROW.size * MAX_INDEX_PAGE)]
@@ -80,8 +86,10 @@ class IndexPage:
 
 @record
 class AdoptCluster:
-    """Leave the cluster of the founding ``former``, whose metadata is lost, for that of ``founding``.  A server refuses
-    while it hears a leader of the former one, and ends once it has done it: it is started again."""
+    """Tell a chunk server to leave the cluster of the founding ``former``, whose metadata is lost, for that of
+    ``founding``.  A server refuses while it hears a leader of the former one, and ends once it has done it: it is
+    started again.
+    """
 
     former: Annotated[bytes, Blob(32)]
     founding: Bytes16
@@ -120,9 +128,10 @@ class FoundShards:
 
 @record
 class RecoverFile:
-    """A part of a file that chunk servers hold whole: the chunks from ``first_index`` on, at most ``MAX_RECOVERED``.
-    With the last part the name appears; parts come in order and may come again.  ``digest`` is
-    :func:`dfs.protocol.values.file_digest`."""
+    """Add to the metadata a part of a file that chunk servers hold whole: the chunks from ``first_index`` on, at most
+    ``MAX_RECOVERED``.  With the last part the name appears; parts come in order and may come again.  ``digest`` is
+    :func:`dfs.protocol.values.file_digest`.
+    """
 
     file_id: FileId
     name: Name

@@ -18,14 +18,14 @@ RECIPE_ROWS = 256
 
 @record
 class GetRecipe:
-    """The next recipe that the file lacks; Done where it lacks none."""
+    """Ask for the next recipe that is still to be stored for a composed file.  The answer is Done if there is none."""
 
     name: Name
 
 
 @record
 class RecipeRow:
-    """A row of a list of extents.  ``nameless``: its content is no file of its own."""
+    """One extent in the recipe of a composed file.  It is ``nameless`` if its content is no file of its own."""
 
     content: FileId
     offset: U64
@@ -52,9 +52,11 @@ class Recipe:
 
 @record
 class RecoverRecipe:
-    """Record the rows of the recipe that ``content`` holds; and its file under ``name``, unless that is "".
+    """Rebuild a composed file from the recipe that ``content`` holds: record its rows, and the file under ``name``
+    unless that is "".
 
-    All content was recovered before.  The recipe's own and that of nameless rows lose their names in lost+found."""
+    All content was recovered before.  The recipe's own and that of nameless rows lose their names in lost+found.
+    """
 
     content: FileId
     recipe: Recipe
@@ -63,7 +65,7 @@ class RecoverRecipe:
 
 @record
 class ListRecipes:
-    """The recipes that the metadata keeps for the rows of a list, from ``first_row`` on."""
+    """List the recipes that the metadata keeps for a list of extents, from ``first_row`` on."""
 
     extents: U64
     first_row: U32
@@ -71,7 +73,9 @@ class ListRecipes:
 
 @record
 class RecipePage:
-    """The ids of their content.  ``next_row`` is where the next page begins, or None at the end."""
+    """A page of the file ids under which recipes are stored.  ``next_row`` is where the next page begins, or None at
+    the end.
+    """
 
     contents: Annotated[tuple[FileId, ...], AtMost(RECIPE_ROWS)]
     next_row: U32 | None

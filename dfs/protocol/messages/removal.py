@@ -1,4 +1,4 @@
-"""Leave to take one healthy replica away, and what a chunk server asks of it before it obeys.
+"""The signed order to remove one healthy replica, and the checks that a chunk server makes before it obeys.
 
 Four kinds of order make a replica go: *garbage* (a Grant that names what ended the file), and *surplus*, *recoded* and
 *stale generation*, which a :class:`Removal` names.  Recoded is like surplus, but what stays are the pieces of another
@@ -36,10 +36,11 @@ class Survivor:
 
 @record
 class Removal:
-    """Signed by metadata (``mac``, see dfs.protocol.security.keys) until ``expires_ms`` of cluster time.
-    ``generation`` and ``number`` are those of the replica that goes, ``committed`` is the generation that counts,
-    ``term`` that of the leader, ``evidence`` the log index of the entry that struck the replica off (SURPLUS; else
-    0)."""
+    """An order to remove one replica, signed by the metadata (``mac``, see dfs.protocol.security.keys) and valid until
+    ``expires_ms`` of cluster time.  ``generation`` and ``number`` are those of the replica that goes, ``committed`` is
+    the generation that counts, ``term`` that of the leader, ``evidence`` the log index of the entry that struck the
+    replica off (SURPLUS; else 0).
+    """
 
     kind: RemovalKind
     file_id: FileId
@@ -56,7 +57,8 @@ class Removal:
 
 
 def refusal(removal: Removal, me: NodeNumber, held: int, highest_term: int) -> str:
-    """Why the node must not obey, "" if it may.  Pure; the signature and its time are checked apart.
+    """The reason why a chunk server must not obey an order to remove a replica, or "" if it may.  Pure; the signature
+    and its time are checked elsewhere.
 
     :param held: the number of the replica of that generation which is held.
     :param highest_term: of the leaders that the node has heard.

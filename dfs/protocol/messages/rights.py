@@ -1,4 +1,4 @@
-"""The terms in which the table of messages says which actions a request takes.
+"""The terms in which the table of messages states the actions that each request needs for its authorization.
 
 dfs.metaserver.access.guard checks them before the handler runs.
 """
@@ -51,21 +51,21 @@ class Rank(enum.Enum):
 
 @record
 class Below:
-    """Some name that begins with ``prefix``."""
+    """As the subject of a permission: some name that begins with ``prefix``."""
 
     prefix: str
 
 
 @record
 class Throughout:
-    """Every name that begins with ``prefix``."""
+    """As the subject of a permission: every name that begins with ``prefix``."""
 
     prefix: str
 
 
 @record
 class Listing:
-    """A listing.  Its answer is cut down to the names that the user may list."""
+    """As the subject of a permission: a listing.  Its answer is cut down to the names that the user may list."""
 
     prefix: str
     delimiter: str = ""
@@ -73,7 +73,7 @@ class Listing:
 
 @record
 class Former:
-    """The file that had a name, or is a version of it."""
+    """As the subject of a permission: a file that had this name earlier, or is a version of it."""
 
     name: str
     when: When
@@ -81,7 +81,7 @@ class Former:
 
 @record
 class Tagged:
-    """A name, and the tags of its file."""
+    """As the subject of a permission: a name, with the S3 tags of its file for conditions."""
 
     name: str
     tags: tuple[tuple[str, str], ...]
@@ -89,7 +89,9 @@ class Tagged:
 
 @record
 class Chunks:
-    """The chunks of a file, or of content that another file shows.  Those of an upload need PUT instead."""
+    """As the subject of a permission: the chunks of a file, or of content that another file includes.  Those of an
+    upload need PUT instead.
+    """
 
     file_id: int
     shown_by: m.ShownBy | None
@@ -104,7 +106,9 @@ Need = tuple[int, Subject]
 
 
 def on_name(actions: int, name: str) -> int:
-    """To store or delete the marker of a top folder is to create or delete a bucket."""
+    """The actions as they apply to this name: to store or delete the marker of a top folder is to create or delete a
+    bucket.
+    """
     return _ON_MARKERS[actions] if actions in _ON_MARKERS and name == top_folder(name) else actions
 
 
@@ -115,7 +119,9 @@ def name_of(subject: Named | Former) -> str:
 
 
 class Rights(NamedTuple):
-    """:ivar needs: of a request; the user must have each.
+    """The permissions that one kind of request needs.
+
+    :ivar needs: of a request; the user must have each.
     :ivar changes: the request changes something, and so stands in the audit log.
     :ivar login: guests of an open cluster may not ask either: they could keep a way in, or lock themselves out.
     :ivar for_own_keys: users of a lower rank may ask it about their own keys.
@@ -129,11 +135,14 @@ class Rights(NamedTuple):
 
 
 def each_of(actions: int, subject: Subject) -> list[Need]:
+    """The permissions that a request needs if it needs every one of these actions on the subject."""
     return [(action.value, subject) for action in Action(actions)]
 
 
 def on_file(actions: int, subject: str | int, when: When | None = None) -> list[Need]:
-    """A version of S3 takes what the present file takes.  The rest of the past takes more."""
+    """The permissions needed for these actions on a file.  An S3 version takes the same as the present file, and the
+    rest of the past takes one more.
+    """
     if when is None:
         return [(actions, subject)]
     former = Former(subject, when) if isinstance(subject, str) else subject
@@ -156,13 +165,15 @@ def on_upload(request: Any) -> list[Need]:
 
 
 def to_upload(request: m.CreateUpload) -> list[Need]:
-    """No action allows a backup of the metadata, so only an admin stores one."""
+    """The permissions needed to begin an upload.  No action allows a backup of the metadata, so only an admin stores
+    one.
+    """
     is_backup = request.part is not None and not request.part.owner
     return [(ONLY_ADMIN, request.name)] if is_backup else to_write(request.name, request.spec)
 
 
 def to_write(name: str, spec: FileSpec | None) -> list[Need]:
-    """Only an admin sets the time of a file."""
+    """The permissions needed to store a file with this spec.  Only an admin sets the time of a file."""
     found: list[Need] = [(ONLY_ADMIN if spec is not None and spec.provenance else PUT, name)]
     if spec is not None and spec.lock:
         found += each_of(Action.PUT_RETENTION * bool(spec.lock.mode) | Action.SET_HOLD * spec.lock.legal_hold, name)
@@ -174,12 +185,14 @@ def to_upload_all(request: m.CreateUploads | m.ReserveUploads | m.StoreFiles) ->
 
 
 def to_move(source: Subject, target: Subject, replace: bool) -> list[Need]:
-    """Without GET a user could move a file to where they may read it."""
+    """The permissions needed to rename.  Without GET a user could move a file to where they may read it."""
     return [(GET, source), (DELETE, source), (PUT, target), *([(DELETE, target)] if replace else [])]
 
 
 def to_rename_folder(request: m.RenameFolder) -> Iterator[Need]:
-    """A top folder takes its settings along, so on one a rename needs all that the right of that name gives."""
+    """The permissions needed to rename a folder.  A top folder takes its settings along, so on one a rename needs all
+    that the right of that name gives.
+    """
     for actions, subject in to_move(Throughout(request.folder), Throughout(request.target), request.replace):
         assert isinstance(subject, Throughout)
         yield from each_of(actions_of(actions) if subject.prefix == top_folder(subject.prefix) else actions, subject)
@@ -202,7 +215,7 @@ def to_lock(request: m.SetLock) -> list[Need]:
 
 
 def to_describe(request: m.SetProperties) -> Iterator[Need]:
-    """Tags have actions of their own."""
+    """The permissions needed to change a file's properties.  Tags have actions of their own."""
     if request.name == top_folder(request.name):
         yield from each_of(actions_of(PUT) & ~Action.PUT_RETENTION.value, request.name)
         return
@@ -216,7 +229,9 @@ def to_describe(request: m.SetProperties) -> Iterator[Need]:
 
 
 def to_describe_folder(request: m.SetFolderProperties) -> Iterator[Need]:
-    """Who may create a bucket may set its website, as the right to write always could."""
+    """The permissions needed to change a bucket's properties.  Who may create a bucket may set its website, as the
+    right to write always could.
+    """
     yield sum({*ACTIONS_OF_SETTINGS.values(), Action.DELETE_CORS}), request.folder
     for key in sorted(changed_keys(request)):
         action = ACTIONS_OF_SETTINGS.get(key, Action.CREATE_BUCKET)
@@ -228,7 +243,7 @@ def to_describe_folder(request: m.SetFolderProperties) -> Iterator[Need]:
 
 
 def version_of(name: str, version_id: int | None) -> str | Former:
-    """A version of a name, or with None its present file."""
+    """The subject that stands for a version of a name, or with None for its present file."""
     return name if version_id is None else Former(name, When(version_id=version_id))
 
 
@@ -243,7 +258,9 @@ def changed_keys(request: m.SetProperties | m.SetFolderProperties) -> set[str]:
 
 
 def to_publish(request: m.SetPublic) -> list[Need]:
-    """Making names public needs each action that it gives, so nobody gains one that way."""
+    """The permissions needed to change a bucket's public access.  Making names public needs each action that it gives,
+    so nobody gains one that way.
+    """
     rules = m.Public(request.policy or m.PublicPolicy(), request.acl or 0).rules(request.folder)
     if request.block is not None:  # it may bring any stored rule into force
         rules = (m.Rule(request.folder, m.Right.ALL),)
@@ -253,7 +270,7 @@ def to_publish(request: m.SetPublic) -> list[Need]:
 
 
 def on_folder(actions: Action) -> Callable[[Any], Iterable[Need]]:
-    """The request needs one of these actions on its ``folder``."""
+    """Make the function that says that a request needs one of these actions on its ``folder``."""
     return lambda request: [(actions.value, request.folder)]
 
 

@@ -1,4 +1,4 @@
-"""What a client needs to tell how safe the files are: alarms, the census of chunks, and the labels of disks."""
+"""Messages from which a client judges how safe the files are: alarms, the census of chunks, and the labels of disks."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ MAX_LABEL = 512  # bytes of each text of a label
 
 
 class ProblemKind(enum.StrEnum):
-    """What is wrong.  Webhooks and metrics show these words, so they never change.  Each comment names the subject."""
+    """The kinds of problem that a cluster can have.  Webhooks and metrics show these words, so they never change.  Each
+    comment names the subject.
+    """
 
     # Found by clients (dfs.client.health), which also merge alarms of these kinds into their own findings.
     NO_LEADER = "no-leader"  # none, or an OutageCause; of an alarm, the member that knows no leader
@@ -44,7 +46,7 @@ class ProblemKind(enum.StrEnum):
     METADATA_DAMAGED = "metadata-damaged"  # the member
     METADATA_DIFFERS = "metadata-differs"  # none
     METADATA_OUTDATED = "metadata-outdated"  # none; releases before 0.5.0 raise it in the place of FORKED
-    FORKED = "forked"  # the witness of the other side: HOST:PATH, a server, or none; of a problem, none
+    FORKED = "forked"  # the evidence of the other branch: HOST:PATH, a server, or none; of a problem, none
     SPLIT_BRAIN = "split-brain"  # the host that serves by itself
     METADATA_SET_ASIDE = "metadata-set-aside"  # HOST:PATH
     READ_ONLY = "read-only"  # none; the whole cluster is that of `dfs serve --read-only`
@@ -86,9 +88,10 @@ class Alarm:
 
 @record
 class DiskLabel:
-    """How an owner finds the disk of the chunk server ``name``.  ``path`` is the folder that `dfs serve` was given.
-    Folders of one machine with the same ``drive`` fail together.  A text is empty where the system does not tell it.
-    ``machine`` is the name of the machine that serves the disk now."""
+    """The facts by which an owner finds the physical disk of the chunk server ``name``.  ``path`` is the folder that
+    `dfs serve` was given.  Folders of one machine with the same ``drive`` fail together.  A text is empty where the
+    system does not tell it.  ``machine`` is the name of the machine that serves the disk now.
+    """
 
     name: NodeName
     path: Annotated[str, Text(MAX_LABEL)]
@@ -100,7 +103,9 @@ class DiskLabel:
 
 
 def drive_of(label: DiskLabel | None, disk: DiskInfo | None) -> str:
-    """What the servers of one machine that fail together have in common.  It is "" if nothing is known."""
+    """An id of a server's physical drive, which the servers of one machine share if they fail together.  It is "" if
+    nothing is known.
+    """
     if label and label.drive:
         return label.drive
     return str(disk.device) if disk else ""
@@ -133,7 +138,7 @@ SupersededFolders = Annotated[tuple[SupersededFolder, ...], AtMost(MAX_SUPERSEDE
 
 
 def nothing_mounted(path: str) -> str:
-    """The sentence of an UnusedFolder that is absent or an empty mount point.  Other sentences may name a cure."""
+    """The message for an UnusedFolder that is absent or an empty mount point.  Other messages may name a cure."""
     return f"nothing is mounted at {path}"
 
 
@@ -187,8 +192,9 @@ class LostFiles:
 
 @record
 class Census:
-    """The chunks of all files, also of those that only the trash, a version or a snapshot holds, the weakest first.
-    ``age_ms`` is 0 if no file or replica has changed since they were counted."""
+    """A count of all chunks by how safe they are, the weakest first.  It includes those that only the trash, a version
+    or a snapshot holds.  ``age_ms`` is 0 if no file or replica has changed since they were counted.
+    """
 
     groups: Annotated[tuple[ChunkGroup, ...], AtMost(MAX_GROUPS)]
     age_ms: U64
@@ -197,8 +203,9 @@ class Census:
 
 @record
 class GetSafety:
-    """The leader answers with Safety.  It counts the chunks anew when a disk has changed its state.  After a change of
-    files it does so only if that is quick, or with ``recount``, which may delay the answer by 1.5 s.
+    """Ask the leader how safe the chunks are; it answers with Safety.  It counts the chunks anew when a disk has
+    changed its state.  After a change of files it does so only if that is quick, or with ``recount``, which may delay
+    the answer by 1.5 s.
 
     ``replication`` is the number of copies that the client's uploads ask for, or 0 if they follow the default.
     """
@@ -209,7 +216,9 @@ class GetSafety:
 
 @record
 class Safety:
-    """:ivar scheme: the cluster's default, None if none is set.
+    """The answer to GetSafety: the default redundancy, the write quorum, and the census of the chunks.
+
+    :ivar scheme: the cluster's default, None if none is set.
     :ivar write_quorum: how many disks must take a chunk of a new file of this client.
     :ivar census: None until the chunks are counted with the disks as they are now.
     :ivar lowers_quorum: the write quorum falls to the number of disks that are not dead.

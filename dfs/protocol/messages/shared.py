@@ -1,4 +1,5 @@
-"""Requests by which a writer beside the chunk servers stores from shared memory (doc/adr/short-circuit.md).
+"""Short-circuit writes: requests by which a writer on the chunk servers' machine stores from shared memory
+(doc/adr/short-circuit.md).
 
 Only addresses and checksums travel.  Unless the answer says that all is stored, a disk may still be written from the
 memory, so the writer must never change it again.
@@ -21,7 +22,7 @@ MemoryAddress = Annotated[str, Text(128)]
 
 @record
 class SharedPiece:
-    """Where a copy or a shard lies in the memory, and its checksums."""
+    """The offset of a copy or a shard in the shared memory, and its checksums."""
 
     offset: U32
     sha256: Sha256
@@ -30,7 +31,9 @@ class SharedPiece:
 
 @record
 class SharedChunk:
-    """``pieces`` has one for all copies, or one for each shard.  That of an empty file has none."""
+    """A chunk that lies in shared memory.  ``pieces`` has one for all copies, or one for each shard.  That of an empty
+    file has none.
+    """
 
     length: U32
     sha256: Sha256
@@ -54,8 +57,10 @@ class StoreFiles:
 
 @record
 class FilesStored:
-    """The id of each file, or 0 where nothing of it is left; a stream then finds the reason, or stores it.  ``copies``
-    is on how many disks each is.  ``has_failed``: a server did not store its part, or is not beside the leader."""
+    """The answer to StoreFiles: the id of each file, or 0 where nothing of it is left; a stream then finds the reason,
+    or stores it.  ``copies`` is on how many disks each is.  ``has_failed``: a server did not store its part, or is not
+    in the leader's process.
+    """
 
     ids: Annotated[tuple[U64, ...], AtMost(MAX_TOGETHER)]
     copies: U8

@@ -37,7 +37,8 @@ def is_provider_name(name: str) -> bool:
 
 @record
 class ClaimRule:
-    """Whoever has this value in this claim gets the policy.  A ``*`` at the end of the value stands for any rest.
+    """A rule of single sign-on: whoever has this value in this claim gets the policy.  A ``*`` at the end of the value
+    stands for any rest.
 
     :ivar revision: set by the cluster, and higher for a claim and value that were added later.
     """
@@ -55,7 +56,8 @@ class ClaimRule:
 
 @record
 class Endpoints:
-    """What a provider published when it was added, with "" for what it lacks.  Gateways call no other address.
+    """The URLs that an OpenID Connect provider published when it was added, with "" for those that it lacks.  Gateways
+    call no other address.
 
     :ivar takes_basic: it takes the client's secret in the Authorization header, rather than in the form.
     :ivar names_issuer: its authorization responses have the parameter ``iss`` (RFC 9207).
@@ -109,7 +111,7 @@ class SetProvider:
 
 @record
 class RemoveProvider:
-    """The keys of its people end."""
+    """Remove an OpenID Connect provider.  The keys of those who signed in through it end."""
 
     operation: Operation
     name: ProviderName
@@ -127,7 +129,7 @@ class Registrations:
 
 @record
 class Outage:
-    """Why a gateway cannot get the keys of a provider."""
+    """The reason why a gateway cannot fetch the signing keys of an OpenID Connect provider."""
 
     provider: ProviderName
     reason: Annotated[str, Text(MAX_REASON)]
@@ -135,7 +137,8 @@ class Outage:
 
 @record
 class Person:
-    """Whom a provider has vouched for.  Both names begin with ``PROVIDER:``, as no user's name can.
+    """A person who has signed in through an OpenID Connect provider.  Both names begin with ``PROVIDER:``, as no user's
+    name can.
 
     :ivar name: for people to read.
     :ivar unique_name: stands for OWN_NAME in policies.
@@ -152,7 +155,9 @@ class Person:
 
 @record
 class KeyWish:
-    """What is asked of a temporary key.  ``lifetime_ms`` 0 is the default; ``label`` appears in the audit log."""
+    """The lifetime, label and policy that are requested for a temporary key.  ``lifetime_ms`` 0 is the default;
+    ``label`` appears in the audit log.
+    """
 
     lifetime_ms: U64 = 0
     label: Annotated[str, Text(MAX_LABEL)] = ""
@@ -170,7 +175,9 @@ class GetTemporaryKey:
 
 @record
 class AdmitPerson:
-    """A gateway has checked a token of this ``issuer`` for this ``client_id``.  Without a wish it is a sign-in."""
+    """A gateway requests a temporary key for a person whose token it has checked, of this ``issuer`` for this
+    ``client_id``.  Without a wish it is a sign-in.
+    """
 
     provider: ProviderName
     issuer: Url

@@ -1,4 +1,4 @@
-"""What holds the space of the disks, and what would free it (doc/adr/disk-space.md)."""
+"""Messages that say what uses the space of the disks, and what would free it (doc/adr/disk-space.md)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SPARED_MS = 600_000  # a file stays in the trash for so long, however many are t
 
 
 class Remedy(enum.IntEnum):
-    """The one step that frees the most."""
+    """The step that would free the most space on full disks."""
 
     DELETE_FILES = 0  # nothing else is worth it
     EMPTY_TRASH = 1
@@ -35,14 +35,16 @@ class TrashCause(enum.IntEnum):
     """Why deleted files end before their time."""
 
     DISKS = 0  # uploads or healing need their space
-    TABLES = 1  # the metadata has no room for more records
+    TABLES = 1  # the metadata has no space for more records
     SETTING = 2  # DFS_TRASH_FILES
 
 
 @record
 class TrashCut:
-    """So many ``files`` of the trash have ended early, the last of them for this ``cause``.  That is reported until the
-    cluster time ``until_ms``: for a day, or until their time would have been over anyway."""
+    """A record that files were purged from the trash before their time.  So many ``files`` of the trash have ended
+    early, the last of them for this ``cause``.  That is reported until the cluster time ``until_ms``: for a day, or
+    until their time would have been over anyway.
+    """
 
     cause: TrashCause
     files: U64
@@ -51,7 +53,7 @@ class TrashCut:
 
 @record
 class TrashState:
-    """Whether the trash keeps its files for their time.
+    """How full the trash is, and whether it can keep its files for their time.
 
     :ivar files: that it holds, with the former names of renamed and restored files.
     :ivar limit: the most that it may hold now, if there is a limit.
@@ -72,7 +74,7 @@ class TrashState:
 
 @record
 class GetSpace:
-    """The leader answers with SpaceUse."""
+    """Ask the leader what uses the space of the disks.  It answers with SpaceUse."""
 
 
 @record
@@ -85,8 +87,8 @@ class FilledDisk:
 
 @record
 class SpaceUse:
-    """What holds the space.  Sizes are those of the files, without their copies and parity.  Bytes that several files
-    share count for each.
+    """A breakdown of the used space, and the step that would free the most.  Sizes are those of the files, without
+    their copies and parity.  Bytes that several files share count for each.
 
     :ivar snapshots: what only snapshots and windows keep.
     :ivar uploads: what unfinished uploads have stored so far.
@@ -116,7 +118,7 @@ class SpaceUse:
 
     @property
     def holders(self) -> str:
-        """Such as "files 1.2 GiB, trash 80.0 MiB", the largest first."""
+        """The breakdown as a text such as "files 1.2 GiB, trash 80.0 MiB", the largest first."""
         sizes = {
             "files": self.files,
             "trash": self.trash,
@@ -130,7 +132,7 @@ class SpaceUse:
 
     @property
     def command(self) -> str:
-        """The remedy as it is typed, or "" if it is no command of ours."""
+        """The dfs command that carries the remedy out, or "" if there is none."""
         folder = shlex.quote(self.place)
         flags = "--before now --versions" if self.remedy is Remedy.DROP_VERSIONS else "--before now"
         drop = f"dfs history drop {flags} -- {folder}" if folder[0] == "-" else f"dfs history drop {folder} {flags}"
@@ -143,12 +145,12 @@ class SpaceUse:
 
     @property
     def gain(self) -> str:
-        """What the remedy frees, in words."""
+        """The space that the remedy frees, as a text such as "up to 1.2 GiB"."""
         return f"up to {format_size(self.frees)}{' that are not locked' if self.may_be_locked else ''}"
 
     @property
     def advice(self) -> str:
-        """The remedy as the end of a sentence."""
+        """The advice on how to free space, worded as the end of a message."""
         if self.command:
             return f"`{self.command}` frees {self.gain}, or add a disk"
         if self.remedy is Remedy.REMOVE_OTHER_FILES:

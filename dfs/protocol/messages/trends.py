@@ -30,14 +30,16 @@ class TrafficSample:
 
 @record
 class RecordSpace:
-    """A gateway adds a sample.  The first one of each hour is kept, so the request may be repeated."""
+    """A gateway adds a sample of the used space to the trends.  The first one of each hour is kept, so the request may
+    be repeated.
+    """
 
     sample: SpaceSample
 
 
 @record
 class GetTrends:
-    """The leader answers with Trends."""
+    """Ask the leader for the recent samples of used space and traffic.  It answers with Trends."""
 
 
 @record

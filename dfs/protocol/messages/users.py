@@ -48,7 +48,7 @@ Held = Annotated[tuple[Permit, ...], AtMost(MAX_RULES + MAX_PERMITS * (MAX_CLAIM
 
 
 class Right(enum.IntFlag):
-    """What a rule allows; doc/security.md says what each one covers.  MANAGE is not part of ALL."""
+    """The rights that a user's rule can give; doc/security.md says what each one covers.  MANAGE is not part of ALL."""
 
     READ = 1
     WRITE = 2
@@ -60,7 +60,7 @@ class Right(enum.IntFlag):
 
 @record
 class Rule:
-    """Rights, a sum of :class:`Right`, to all names that begin with ``prefix``."""
+    """A rule of a user: it gives rights, a sum of :class:`Right`, to all names that begin with ``prefix``."""
 
     prefix: Name
     rights: U8
@@ -68,10 +68,11 @@ class Rule:
 
 @record
 class User:
-    """An ``admin`` may do everything.  A ``gateway`` may act as any user, and list all names.
+    """A user and their rights.  An ``admin`` may do everything.  A ``gateway`` may act as any user, and list all names.
 
     ``allowed`` and ``denied`` are never stored.  They come from the policies of whoever asks, and of the key, and
-    leave out what patterns and conditions allow.  So the methods may say no where the cluster says yes."""
+    leave out what patterns and conditions allow.  So the methods may say no where the cluster says yes.
+    """
 
     name: UserName
     rules: Annotated[tuple[Rule, ...], AtMost(MAX_RULES)] = ()
@@ -81,7 +82,7 @@ class User:
     denied: Held = ()
 
     def prefixes(self, rights: int) -> tuple[str, ...]:
-        """Where the user has at least one of these rights, but for what is ``denied``."""
+        """The prefixes below which the user has at least one of these rights, apart from what is ``denied``."""
         if self.admin or (self.gateway and rights & Right.LIST):
             return ("",)
         found = tuple([rule.prefix for rule in self.rules if rule.rights & int(rights)])
@@ -96,7 +97,7 @@ class User:
         return name.startswith(self.prefixes(rights))
 
     def actions(self, name: str, throughout: bool = False) -> int:
-        """What policies allow on a name, or ``throughout`` the names that begin with it."""
+        """The actions that the user's policies allow on a name, or ``throughout`` the names that begin with it."""
         held = 0
         for permit in self.allowed:
             if name.startswith(permit.prefix):
@@ -124,7 +125,9 @@ def is_user_name(name: str) -> bool:
 
 @record
 class UserTerms:
-    """The ``policies`` add to the user's rules.  No key of a ``disabled`` user works."""
+    """A user's attached policies, and whether the user is disabled.  The ``policies`` add to the user's rules.  No key
+    of a ``disabled`` user works.
+    """
 
     policies: Annotated[tuple[PolicyName, ...], AtMost(MAX_ATTACHED)] = ()
     disabled: bool = False
@@ -133,7 +136,9 @@ class UserTerms:
 
 @record
 class KeyTerms:
-    """A key with a ``policy`` may do only what both that and its user allow."""
+    """A key's policy, label and description, and whether it is disabled.  A key with a ``policy`` may do only what both
+    that and its user allow.
+    """
 
     policy: PolicyName = ""
     disabled: bool = False
@@ -144,7 +149,9 @@ class KeyTerms:
 
 @record
 class KeySettings:
-    """An ``own_policy`` becomes the policy of the terms, and ends with the key.  ``expires_ms`` is as in KeyInfo."""
+    """The settings with which a key is made or changed.  An ``own_policy`` becomes the policy of the terms, and ends
+    with the key.  ``expires_ms`` is as in KeyInfo.
+    """
 
     terms: KeyTerms = KeyTerms()
     expires_ms: U64 = 0
@@ -165,7 +172,7 @@ class KeyInfo:
 
 @record
 class ChosenKey:
-    """S3 keys of one's own choice.  They work beside those that follow from the key's login."""
+    """An S3 access key and secret that the user chose.  They work beside those that follow from the key's login."""
 
     access_key: AccessKey
     secret: Annotated[bytes, Blob(MAX_CHOSEN)]
@@ -185,7 +192,7 @@ Attached = Annotated[tuple[PolicyName, ...], AtMost(MAX_ATTACHED)]
 
 @record
 class Group:
-    """Its members have its policies.  No key of a member of a ``disabled`` group works."""
+    """A group of users.  Its members have its policies.  No key of a member of a ``disabled`` group works."""
 
     name: PolicyName
     members: Names = ()
@@ -196,7 +203,9 @@ class Group:
 
 @record
 class ChangeGroup:
-    """Add and drop members and policies.  ``disabled`` None changes nothing.  The group gets this ``origin``."""
+    """Add members and policies to a group, or drop them.  ``disabled`` None changes nothing.  The group gets this
+    ``origin``.
+    """
 
     operation: Operation
     name: PolicyName
@@ -276,7 +285,7 @@ class AddKey:
 
 @record
 class NewKey:
-    """The only answer that has a user's secret."""
+    """The answer to AddKey: the new key's number and secret.  No other answer has a user's secret."""
 
     number: U64
     secret: Bytes32
@@ -325,7 +334,7 @@ class RevokeKeys:
 
 @record
 class Protect:
-    """Refuse guests, or let them do everything."""
+    """Turn the cluster's protection on, so that it refuses guests, or off, so that they may do everything."""
 
     operation: Operation
     on: bool
@@ -333,14 +342,18 @@ class Protect:
 
 @record
 class ListGuests:
-    """Who came without a login since the member started; with ``everywhere`` it asks the other members too."""
+    """List the machines that came without a login since the member started.  With ``everywhere`` it asks the other
+    members too.
+    """
 
     everywhere: bool
 
 
 @record
 class Guest:
-    """A machine, how many requests it sent, and the last one: its kind and how long ago."""
+    """A machine that came without a login: how many requests it sent, the kind of the last one, and how long ago that
+    was.
+    """
 
     host: Address
     count: U64
@@ -355,7 +368,9 @@ class Guests:
 
 @record
 class GetSigningKey:
-    """The key with which a user signs S3 requests on one ``day`` (as in 20261231), from a week ago to tomorrow."""
+    """A gateway asks for the key with which a user signs S3 requests and presigned URLs on one ``day`` (as in
+    20261231), from a week ago to tomorrow.
+    """
 
     key: U64
     day: Word
@@ -366,7 +381,7 @@ class GetSigningKey:
 
 @record
 class GetChosenSigningKey:
-    """As GetSigningKey, for S3 keys that a user chose."""
+    """A gateway asks for a signing key as in GetSigningKey, but for S3 keys that a user chose."""
 
     access_key: AccessKey
     day: Word
@@ -387,8 +402,9 @@ class SigningKey:
 
 @record
 class CheckSignature:
-    """Is this the signature (Version 2, in base64) of the text?  It takes the secret, which a gateway never gets.
-    A ``sha512`` is checked in its place: the HMAC of a JWT."""
+    """A gateway asks whether this is the text's signature (Version 2, in base64).  That takes the secret, which a
+    gateway never gets.  A ``sha512`` is checked in its place: the HMAC of a JWT.
+    """
 
     access_key: AccessKey
     text: Annotated[bytes, Blob(MAX_SIGNED)]
@@ -400,7 +416,9 @@ class CheckSignature:
 
 @record
 class GetBodyKey:
-    """The key of a body of MinIO's admin API: Argon2id or PBKDF2 of the secret of one of the asking user's keys."""
+    """Ask for the key that encrypts a body of MinIO's admin API: Argon2id or PBKDF2 of the secret of one of the asking
+    user's keys.
+    """
 
     access_key: AccessKey
     salt: Bytes32
@@ -417,7 +435,8 @@ class SignatureChecked:
 
 @record
 class Facts:
-    """What conditions and the audit log know of a request.  ``access_key`` is as the client wrote it.
+    """The facts about an HTTP request that policy conditions and the audit log use.  ``access_key`` is as the client
+    wrote it.
 
     :ivar address: "" if it is not known.
     :ivar has_unknown_scheme: a proxy hides whether the client used HTTPS.  ``is_secure`` is then False.
@@ -433,10 +452,11 @@ class Facts:
 
 @record
 class AsUser:
-    """A gateway asks in the name of a key's user, or with None of a guest: the request of ``code``, whose bytes are
-    the joined ``pieces``.  The answer is that request's.
+    """Wraps a request that a gateway sends in the name of a key's user, or with None of a guest.  The request has this
+    ``code``, and its bytes are the joined ``pieces``.  The answer is that request's.
 
-    A code above 255 is sent as code 0, and the bytes begin with the real code as a u16."""
+    A code above 255 is sent as code 0, and the bytes begin with the real code as a u16.
+    """
 
     key: U64 | None
     code: U8

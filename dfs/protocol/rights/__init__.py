@@ -1,10 +1,10 @@
-"""The one judge of rights (doc/adr/iam.md).  Pure.
+"""Authorization: the one place where rules and IAM policies are evaluated (doc/adr/iam.md).  Pure.
 
 ::
 
-    evaluation    what a principal may do, and which statement says so
-    statements    rules and permits as statements, and back; the limits of a policy; a statement in words
-    conditions    their operators and keys
+    evaluation    decides what a principal may do, and which statement says so
+    statements    converts rules and permits to statements and back; checks and formats statements
+    conditions    the operators and keys of conditions
     actions       the names of S3's actions
-    side_effects  what a request does without needing the action, so that only a Deny refuses it
+    side_effects  the actions of a request that need no Allow, but that a Deny refuses
 """

@@ -94,7 +94,9 @@ def matching(pattern: str) -> int | None:
 
 
 def one_action(name: str) -> int:
-    """All that a request of this action needs.  The ``s3:`` may be left out.  Raises BadRequest."""
+    """Parse the name of an S3 action into all the action bits that such a request needs.  The ``s3:`` may be left out.
+    Raises BadRequest.
+    """
     word = name.lower()
     if word == "gethistory":
         word = HISTORY.lower()
@@ -106,7 +108,7 @@ def one_action(name: str) -> int:
 
 
 def action_names(actions: int) -> list[str]:
-    """Actions that are parts of others have no name."""
+    """The S3 names of these action bits, or ``s3:*`` for all.  Actions that are parts of others have no name."""
     if actions & _NAMED == _NAMED:
         return ["s3:*"]
     names = [f"s3:{name}" for action, name in NAMES.items() if action & actions]
@@ -114,7 +116,7 @@ def action_names(actions: int) -> list[str]:
 
 
 def action_name(choice: int) -> str:
-    """The usual one of the actions that a request can do with; "" for none."""
+    """The name to show for a set of alternative actions, which is that of the usual one.  It is "" for none."""
     if choice & Action.SET_HOLD:
         return f"s3:{NAMES[Action.PUT_HOLD]}"
     return HISTORY if choice & PAST else next(iter(action_names(choice)), "")

@@ -54,7 +54,9 @@ _address = lru_cache(1024)(ip_address)
 
 
 def values_of(facts: Facts | None, user: str, wall_ms: int) -> Values:
-    """What is known of a request.  An older gateway sends no facts.  As at MinIO, a missing header is empty."""
+    """The values of the condition keys for one request, such as its time and its client's address.  An older gateway
+    sends no facts.  As at MinIO, a missing header is empty.
+    """
     found: dict[str, str | None] = {TIME: str(wall_ms / 1000), EPOCH_TIME: str(wall_ms // 1000), USER: user}
     if facts is None:
         return found | dict.fromkeys((ADDRESS, SECURE, REFERER, USER_AGENT))
@@ -64,7 +66,7 @@ def values_of(facts: Facts | None, user: str, wall_ms: int) -> Values:
 
 
 class Test:
-    """A condition, ready to be asked.  Raises ValueError, which says what is wrong with it.
+    """A condition of a policy statement, parsed for evaluation.  Raises ValueError, which says what is wrong with it.
 
     :ivar is_of_request: its key is the same for all names of a request.
     """
@@ -85,7 +87,9 @@ class Test:
         self._matchers = [_matcher(name, value) for value in condition.values]
 
     def holds(self, values: Values) -> bool | None:
-        """None if the value is not known.  A negated operator holds when its key is absent."""
+        """Whether the condition holds for these values of its keys, or None if the value is not known.  A negated
+        operator holds when its key is absent.
+        """
         key = self.condition.key if self.condition.key in values else self._family
         if (value := values.get(key, "")) is None:
             return None

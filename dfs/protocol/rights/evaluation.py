@@ -1,4 +1,4 @@
-"""What a principal may do, and which statement says so.
+"""Policy evaluation: decides whether a principal may do an action, and which statement says so.
 
 Rights come in layers: those of the user, the policy of the key, and that of the session.  Each layer must allow an
 action, and none may deny it.  Failing that, the statements of a bucket may allow it.  Their denials limit only what the
@@ -10,7 +10,7 @@ A listing is decided once, on its bucket, with its prefix and delimiter.  If it 
 is cut down to the names that allowed listings would show.  A reader of the feed gives no prefix, so that is cut down
 even if it is denied.
 
-The guard of a metadata server decides by this.  The doors ask it too, to foresee that answer.
+The guard of a metadata server decides by this.  The front ends ask it too, to foresee that answer.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _ROOT: Values = {PREFIX: "", DELIMITER: ""}
 
 
 class _Scope(enum.Enum):
-    """What a name stands for."""
+    """Whether a name stands for itself, for all names below it, or for some name below it."""
 
     ITSELF = enum.auto()
     ALL_BELOW = enum.auto()
@@ -65,7 +65,7 @@ class Visible(NamedTuple):
 
 
 class _Rule:
-    """A statement, ready to be asked."""
+    """A policy statement whose patterns and conditions are parsed for evaluation."""
 
     def __init__(self, statement: Statement) -> None:
         self.statement = statement
@@ -77,6 +77,7 @@ class _Rule:
         self.prefixes = tuple(each.beginning for each in self.patterns) if is_plain else None
 
     def names(self, name: str, scope: _Scope = _Scope.ITSELF) -> bool:
+        """Whether the statement's resources include this name, or the names below it that ``scope`` asks for."""
         if scope is _Scope.ITSELF:
             if self.prefixes is not None:
                 return name.startswith(self.prefixes)
@@ -91,6 +92,7 @@ class _Rule:
         return any(each.touches(name) and (self.denies or name.startswith(each.beginning)) for each in self.patterns)
 
     def applies(self, name: str, scope: _Scope, values: Values) -> bool:
+        """Whether the statement's resources include the name, and all its conditions hold."""
         if not self.names(name, scope):
             return False
         in_doubt = self.denies != (scope is _Scope.SOME_BELOW)
@@ -101,7 +103,7 @@ class _Rule:
         return all(self.denies if holds is None else holds for holds in tests)
 
     def settled(self) -> _Rule:
-        """Without the conditions that are the same for all names of a request."""
+        """A copy of the statement without the conditions that are the same for all names of a request."""
         rule = copy(self)
         rule.tests = [test for test in self.tests if not test.is_of_request]
         return rule
@@ -115,7 +117,7 @@ class _Rule:
 
 
 class Rules:
-    """A layer, ready to be asked."""
+    """One layer of statements (of a user, key, session or bucket), parsed for evaluation."""
 
     def __init__(self, layer: Layer) -> None:
         self.layer = layer
@@ -125,12 +127,13 @@ class Rules:
         self.uses_tags = any(each.key.startswith(TAG) for rule in layer.statements for each in rule.conditions)
 
     def settled(self, values: Values) -> Rules:
+        """A copy with only the statements whose conditions on the request as a whole hold for these values."""
         rules = copy(self)
         rules.active = [rule.settled() for rule in self.all if rule.holds_for_request(values)]
         return rules
 
     def evaluate(self, name: str, scope: _Scope, values: Values) -> tuple[int, int]:
-        """The actions that it allows, and those that it denies."""
+        """The actions that this layer allows on a name, and those that it denies."""
         allowed = denied = 0
         for rule in self.active:
             if rule.applies(name, scope, values):
@@ -142,7 +145,7 @@ class Rules:
 
 
 class Principal:
-    """Whoever asks, with their rights.
+    """The sender of a request, with the layers of policy that decide what it may do.
 
     :ivar user: what ``whoami`` shows.  Its permits allow no more than the layers, and older gateways go by them.
     :ivar unique_name: the value of aws:username.
@@ -175,18 +178,20 @@ class Principal:
 
     @property
     def has_policies(self) -> bool:
-        """Whether more than rules by prefix decides."""
+        """Whether the principal's rights come from policies too, and not only from rules by prefix."""
         return len(self.layers) > 1 or not all(each.is_rule for each in self.layers[0].layer.statements)
 
     def has_rights_of(self, other: Principal) -> bool:
         return self.user == other.user and [it.layer for it in self.layers] == [it.layer for it in other.layers]
 
     def describe(self) -> tuple[Layer, ...]:
-        """The layers for :meth:`of`."""
+        """The active statements as messages, from which :meth:`of` makes this principal again."""
         return tuple(Layer(each.layer.name, tuple(rule.rest for rule in each.active)) for each in self.layers)
 
     def in_request(self, facts: Facts | None, wall_ms: int) -> Principal:
-        """This principal with the statements whose conditions on addresses, times and the like hold."""
+        """A copy of this principal for one request.  It has only the statements whose conditions on addresses, times
+        and the like hold.
+        """
         if not self._conditional:
             return self
         values = values_of(facts, self.unique_name, wall_ms)
@@ -205,7 +210,7 @@ class Principal:
         return self._origin or self
 
     def in_buckets(self, public: Mapping[str, Rules], facts: Facts | None, wall_ms: int) -> Principal:
-        """This principal with what the statements of these top folders give."""
+        """A copy of this principal that also has what the public statements of these top folders give."""
         principal = copy(self)
         values = values_of(facts, self.unique_name, wall_ms)
         principal._public = {name: each.settled(values) if each.conditional else each for name, each in public.items()}
@@ -219,11 +224,11 @@ class Principal:
 
     @property
     def visible(self) -> Visible:
-        """What the listing of :meth:`in_listing` shows, or else one of all names."""
+        """The names shown by the listing that :meth:`in_listing` set, or else by a listing of all names."""
         return self._visible or self.listing(_LIST, Listing(""))
 
     def allows(self, actions: int, subject: Named) -> bool:
-        """Whether one of these actions is allowed."""
+        """Whether at least one of these actions is allowed on the subject."""
         if self.admin:
             return True
 
@@ -300,7 +305,7 @@ class Principal:
     # ---- listings
 
     def listing(self, actions: int, asked: Listing) -> Visible:
-        """What a listing shows that needs one of these actions."""
+        """The names that this principal sees in a listing that needs one of these actions."""
         if self.admin:
             return Visible()
         if folder := top_folder(asked.prefix):

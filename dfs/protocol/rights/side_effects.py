@@ -1,4 +1,4 @@
-"""What a request does beside what it needs rights for.
+"""The side effects of requests: actions that need no Allow, but that a Deny refuses.
 
 Some requests have the effect of an action that their row in the table of messages does not require, because the rights
 by prefix have always allowed them without it.  A user needs no Allow for such an action, but a Deny of it holds.

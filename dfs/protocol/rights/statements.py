@@ -1,4 +1,4 @@
-"""Rules and permits as statements, and back; the limits of a policy; a statement in words.
+"""Converts rules and permits to policy statements and back, checks the limits of a policy, and formats a statement.
 
 Rules and permits are the short forms that all releases store and show.  They become statements when they are read, so
 nothing stored is migrated.
@@ -53,7 +53,9 @@ _RIGHTS_OF = {actions_of(rights): rights for rights in range(1, Right.ALL | Righ
 
 
 def completed(actions: int) -> int:
-    """These actions with those that they imply.  A permit holds only STORED_ACTIONS, and gets the later ones so."""
+    """These actions together with those that they imply.  A permit holds only STORED_ACTIONS, and gets the later ones
+    this way.
+    """
     return actions | sum(more for needed, more in _IMPLIED.items() if actions & needed == needed)
 
 
@@ -75,7 +77,9 @@ def public_actions(rights: int) -> int:
 
 
 def _by_prefix(denies: bool, actions: int, pattern: str, label: str, is_rule: bool = False) -> Iterator[Statement]:
-    """A listing is judged on its bucket, so the rest of the prefix becomes a condition."""
+    """The statements that allow or deny actions below a prefix.  A listing is evaluated on its bucket, so for listings
+    the rest of the prefix becomes a condition.
+    """
     folder = top_folder(pattern)
     listings = actions & LISTINGS if folder not in ("", pattern) else 0
     if actions != listings:
@@ -86,7 +90,7 @@ def _by_prefix(denies: bool, actions: int, pattern: str, label: str, is_rule: bo
 
 
 def of_rules(user: User) -> Iterator[Statement]:
-    """What the user's own rules and rank give."""
+    """The statements that a user's own rules and rank stand for."""
     if user.admin:
         yield Statement(False, ALL_ACTIONS, ("*",), label=f"the rank of {user.name}")
     for rule in (*user.rules, *[Rule("", Right.LIST.value)] * user.gateway):
@@ -94,7 +98,9 @@ def of_rules(user: User) -> Iterator[Statement]:
 
 
 def of_policy(policy: NamedPolicy, label: str = "") -> Iterator[Statement]:
-    """A policy that was made of rules has neither a text nor an origin, and means what those rules mean."""
+    """The statements of a named policy.  A policy that was made of rules has neither a text nor an origin, and means
+    what those rules mean.
+    """
     for each in policy.statements:
         full_label = ", ".join(filter(None, (label, each.label)))
         yield Statement(each.denies, each.actions, each.patterns, each.is_negated, each.conditions, full_label)
@@ -111,7 +117,7 @@ def of_policy(policy: NamedPolicy, label: str = "") -> Iterator[Statement]:
 
 
 def of_public(public: Public, folder: str) -> Iterator[Statement]:
-    """What a bucket's policy and ACL give to everyone, as far as they are in force."""
+    """The statements by which a bucket's policy and ACL give access to everyone, as far as they are in force."""
     label = f"the bucket policy of {folder[:-1][:100]}"
     publishable = public_actions(Right.ALL)
     for each in of_policy(NamedPolicy("", statements=public.statements), label):
@@ -123,7 +129,9 @@ def of_public(public: Public, folder: str) -> Iterator[Statement]:
 
 
 def as_permits(statements: Iterable[Statement]) -> tuple[tuple[Permit, ...], tuple[Permit, ...], bool]:
-    """Permits that allow no more and deny no less than the statements, and whether they mean the same."""
+    """Convert statements to allowed and denied permits, which allow no more and deny no less.  The third result is
+    whether they mean exactly the same.
+    """
     found: tuple[list[Permit], list[Permit]] = [], []
     is_exact = True
     for each in statements:
@@ -188,7 +196,7 @@ def listed_prefixes(statement: Statement) -> list[str]:
 
 
 def check_limits(statements: Sequence[Statement]) -> None:
-    """Raises BadRequest for statements that the judge cannot read, or not quickly."""
+    """Check that the statements of a policy are valid, and small enough to be evaluated quickly.  Raises BadRequest."""
     conditions = [condition for each in statements for condition in each.conditions]
     texts = [text for each in statements for text in each.patterns] + [v for each in conditions for v in each.values]
     length = sum(len(text.replace(OWN_NAME, 64 * "x").encode()) for text in texts)
@@ -204,7 +212,7 @@ def check_limits(statements: Sequence[Statement]) -> None:
 
 
 def show_statement(statement: Statement) -> str:
-    """As in ``Deny PutObject on box/* if NotIpAddress aws:SourceIp 10.0.0.0/8``."""
+    """Format a statement for people, as in ``Deny PutObject on box/* if NotIpAddress aws:SourceIp 10.0.0.0/8``."""
     names = [name.removeprefix("s3:") for name in action_names(statement.actions)]
     actions = ",".join(names) if len(names) <= 8 else f"{','.join(names[:6])} and {len(names) - 6} more actions"
     tests = [f"{each.operator} {each.key} {','.join(each.values)}" for each in statement.conditions]

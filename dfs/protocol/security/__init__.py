@@ -1,16 +1,16 @@
-"""Who may do what.
+"""Authentication and encryption: keys, logins, tokens and signatures.
 
 ::
 
-    noise        the key exchange in Hello, and the cipher of sealed frames
-    credentials  what a dialer proves in Hello; sessions
-    logins       a user's login, and its S3 secret
-    session_tokens  what a temporary key is, and its secret
-    ring         the cluster's keys as one value, and the steps of a rotation
-    ring_store   where a node keeps a ring that is newer than its key file
-    keys         the key file; the MACs of tickets, of grants and of orders to remove a replica
-    sealing      a key file that is sealed with a disk key
-    backup_keys  the key under which a backup holds the users
-    authority    the cluster's certificate authority
-    labels       the name of a file under the MAC of the grant to write it
+    noise           the key exchange in Hello, and the cipher of encrypted frames
+    credentials     the secret that a dialer proves in Hello; sessions
+    logins          a user's login, and its S3 secret
+    session_tokens  the token of a temporary key, and its secret
+    ring            the cluster's keys as one value, and the steps of a key rotation
+    ring_store      stores a node's ring when it is newer than its key file
+    keys            the key file; the MACs of tickets, of grants and of orders to remove a replica
+    sealing         a key file that is encrypted with a disk key
+    backup_keys     the key that encrypts the users in a backup
+    authority       the cluster's certificate authority
+    labels          binds a file's name to the grant to write it
 """

@@ -53,7 +53,9 @@ def _usage(is_authority: bool) -> x509.KeyUsage:
 
 
 def authorities(ring: Ring) -> bytes:
-    """What clients have to trust, as PEM. Two calls give different signatures, and either serves."""
+    """The root certificates that clients have to trust, one for each cluster key, as PEM.  Two calls give different
+    signatures, and either serves.
+    """
     found = []
     for key in ring.keys:
         private = _private_key(key)
@@ -75,7 +77,9 @@ def key_of(ring: Ring, gateway: str) -> bytes:
 
 
 def _with_mac(ring: Ring, gateway: str, pem: bytes) -> bytes:
-    """Checking the signature would not do: OpenSSL refuses some damage that ``cryptography`` lets pass."""
+    """Put a line with a MAC before a certificate, by which damage to the stored copy is found.  Checking the signature
+    would not do: OpenSSL refuses some damage that ``cryptography`` lets pass.
+    """
     mac = hmac.digest(ring.keys[0].secret, b"dfs certificate 1 " + gateway.encode() + pem, "sha256")
     return mac.hex().encode() + b"\n" + pem
 
@@ -92,7 +96,7 @@ def issued_at(ring: Ring, gateway: str, issued: bytes) -> datetime | None:
 
 
 def issue(ring: Ring, gateway: str, hosts: Iterable[str], now: datetime) -> bytes:
-    """A new certificate for these names and addresses, as PEM after a line with a MAC.
+    """Issue a gateway's certificate for these host names and addresses.  Returns it as PEM, after a line with a MAC.
 
     :param gateway: any text that tells this gateway from the others.
     """

@@ -45,7 +45,7 @@ from dfs.protocol.messages.users import MAX_GROUPS, MAX_KEYS, MAX_USERS, Group, 
 
 @record
 class SavedAccount:
-    """A user, and the keys that are not revoked."""
+    """A user and their unrevoked keys, as a backup holds them."""
 
     user: User
     terms: UserTerms
@@ -54,7 +54,9 @@ class SavedAccount:
 
 @record
 class SavedUsers:
-    """All that says who may do what, and all other secrets of the tables.  It leaves the cluster only sealed."""
+    """The users, groups, policies and all other secrets of the tables, as a backup holds them.  It leaves the cluster
+    only sealed.
+    """
 
     accounts: Annotated[tuple[SavedAccount, ...], AtMost(MAX_USERS + 1)]
     groups: Annotated[tuple[Group, ...], AtMost(MAX_GROUPS)]
@@ -75,7 +77,7 @@ _LINE = re.compile("backup1:([a-z2-7]{56})")
 
 @frozen
 class BackupKey:
-    """The key that the owner keeps in another place."""
+    """The private key that decrypts the users in a backup.  The owner keeps it outside the cluster."""
 
     secret: bytes = field(repr=False)
 

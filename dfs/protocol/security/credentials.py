@@ -1,4 +1,4 @@
-"""What a dialer proves in Hello, and the session to which a client's grants are bound."""
+"""The credential that a dialer proves in Hello, and the session to which a client's grants are bound."""
 
 from __future__ import annotations
 
@@ -36,5 +36,5 @@ def session_of(user: str, incarnation: bytes) -> bytes:
 
 
 def bound(mac: bytes, session: bytes) -> bytes:
-    """A grant's MAC that is good in one session only.  The unbound MAC does not follow from it."""
+    """Bind a grant's MAC to one session, so that it is valid only there.  The unbound MAC cannot be derived from it."""
     return hmac.digest(mac, session, "sha256")

@@ -1,4 +1,4 @@
-"""Keys and what is proven with them: the cluster key, the MACs of Hello, grants.
+"""The cluster key, and the MACs that are made with it: the proofs in Hello, grants, receipts and removal orders.
 
 Everything stands on a 32-byte key that all nodes of a cluster share and no client has; during a rotation they hold
 several (dfs.protocol.security.ring).  It never signs anything itself: HKDF-SHA256 (RFC 5869) derives a key
@@ -123,8 +123,9 @@ def _write_new(disk: IDisk, path: str, content: bytes) -> None:
 
 
 def read_key_file(disk: IDisk, path: str) -> bytes:
-    """The key, or the encoded ring of keys.  Raises Forbidden when the file does not hold one,
-    dfs.disk.errors when it cannot be read."""
+    """Read the cluster key, or the encoded ring of keys, from a key file.  Raises Forbidden when the file does not hold
+    one, dfs.disk.errors when it cannot be read.
+    """
     file = disk.open(path, writable=False)
     try:
         text = file.pread(8 * MAX_RING_LENGTH, 0)
@@ -170,15 +171,17 @@ def same_mac(shown: bytes, expected: bytes) -> bool:
 
 @frozen
 class Spread:
-    """Where a chunk goes and how many of these nodes must have it: what a grant to write covers.  A client carries it
-    from metadata to the primary; unsigned, it could send a chunk server, with its proofs, to any address."""
+    """The targets of a chunk and its write quorum, which a grant to write covers with its MAC.  A client carries them
+    from the metadata to the primary.  If they were unsigned, it could send a chunk server, with its proofs, to any
+    address.
+    """
 
     targets: Targets = ()
     quorum: U8 = 0
 
     @cached_property
     def digest(self) -> bytes:
-        """Computed once for all grants of a batch."""
+        """The SHA-256 of the targets and the quorum.  It is computed once for all grants of a batch."""
         return hashlib.sha256(_SPREAD.encode(self)).digest()
 
 
@@ -190,8 +193,10 @@ _SPREAD = Codec(Spread)
 
 @record
 class Receipt:
-    """What a chunk server signs when a writer's shard is durable.  ``length`` and ``sha256`` are those of the chunk, as
-    the shard's label gives them.  The writer carries the signature to metadata, which would not take its word."""
+    """The facts that a chunk server signs when a writer's shard is durable.  ``length`` and ``sha256`` are those of the
+    chunk, as the shard's label gives them.  The writer carries the signature to metadata, which would not take its
+    word.
+    """
 
     file_id: FileId
     index: U32
@@ -213,7 +218,7 @@ def _removal_text(removal: Removal) -> bytes:
 
 
 class KeyRing:
-    """The keys that a node holds now.  It signs with the current one, and accepts what any of them signed.
+    """The cluster keys that a node holds now.  It signs with the current one, and accepts what any of them signed.
 
     :param cluster_key: what the key file holds.
     :param cluster_id: by default the key's own; a grant of another cluster never fits.
@@ -231,7 +236,9 @@ class KeyRing:
         self._derived: dict[bytes, dict[int, bytes]] = {}
 
     def derive(self, context: bytes) -> dict[int, bytes]:
-        """The keys for one use, by the number of the cluster key."""
+        """Derive a key for the use that ``context`` names from each cluster key.  Returns them by the cluster key's
+        number.
+        """
         if context not in self._derived:
             self._derived[context] = {n: _hkdf(key, self.cluster, context, 1)[0] for n, key in self.secrets.items()}
         return self._derived[context]
@@ -267,7 +274,9 @@ class KeyRing:
         return ReadGrant(expires_ms, self._sign(_READS, _READ.pack(session, file_id, expires_ms)))
 
     def check_read(self, grant: ReadGrant, session: bytes, file_id: FileId, now_ms: int) -> None:
-        """Raises Forbidden unless metadata signed it for this session and file and it has not expired."""
+        """Check that the metadata signed this read grant for this session and file, and that it has not expired.
+        Raises Forbidden.
+        """
         if not self._is_signed(_READS, _READ.pack(session, file_id, grant.expires_ms), grant.mac):
             raise Forbidden("the grant to read was not signed by this cluster, or is for another file or session")
         if now_ms >= grant.expires_ms:
@@ -302,8 +311,9 @@ class KeyRing:
         spread: Spread = NOWHERE,
         session: bytes = b"",
     ) -> None:
-        """Raises Forbidden unless metadata of this cluster signed exactly this, for anybody or for ``session``, and it
-        has not expired."""
+        """Check that this cluster's metadata signed the grant for exactly this operation, for anybody or for
+        ``session``, and that it has not expired.  Raises Forbidden.
+        """
         if len(grant.mac) != MAC_LENGTH or not self._is_signed(_GRANTS, _grant_text(grant, spread), grant.mac, session):
             raise Forbidden("the grant was not signed by this cluster, or is for other targets or another session")
         named = (grant.kind, grant.file_id, grant.index, grant.generation)
@@ -316,7 +326,7 @@ class KeyRing:
         return self._sign(_RECEIPTS, _RECEIPT.encode(receipt))
 
     def check_receipt(self, receipt: Receipt, mac: bytes) -> None:
-        """Raises Forbidden unless a server of this cluster signed it."""
+        """Check that a server of this cluster signed the receipt.  Raises Forbidden."""
         if not self._is_signed(_RECEIPTS, _RECEIPT.encode(receipt), mac):
             raise Forbidden("the receipt was not signed by this cluster, or is for another shard")
 
@@ -325,7 +335,9 @@ class KeyRing:
         return evolve(removal, mac=self._sign(_REMOVALS, _removal_text(removal)))
 
     def check_removal(self, removal: Removal, file_id: FileId, index: int, generation: Generation, now_ms: int) -> None:
-        """Raises Forbidden unless metadata of this cluster signed it for this replica and it has not expired."""
+        """Check that this cluster's metadata signed the order to remove this replica, and that it has not expired.
+        Raises Forbidden.
+        """
         if not self._is_signed(_REMOVALS, _removal_text(removal), removal.mac):
             raise Forbidden("the order to remove was not signed by this cluster")
         if (removal.file_id, removal.index, removal.generation) != (file_id, index, generation):

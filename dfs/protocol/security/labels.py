@@ -1,4 +1,4 @@
-"""The label of a file under the MAC of a grant: no client writes the name of another file into a replica.
+"""Binds a file's label to the grant to write it, so that no client writes another file's name into a replica.
 
 A grant to put carries in ``evidence`` the first 8 bytes of the SHA-256 of the encoded label, as metadata knows the
 file.  The label itself travels with the put and is compared with them.  0 stands for none: metadata of before labels
@@ -18,11 +18,11 @@ _CODEC = Codec(Label)
 
 
 def label_evidence(label: Label) -> int:
-    """What a grant to put carries for this label: a u64 above 0."""
+    """The hash of a file's label that a grant to put carries as its ``evidence``: a u64 above 0."""
     return int.from_bytes(hashlib.sha256(_CODEC.encode(label)).digest()[:8], "big") or 1
 
 
 def check_label(grant: Grant, label: Label) -> None:
-    """Raises Forbidden unless the grant, whose MAC was checked, is for a file of just this label."""
+    """Check that a grant, whose MAC was checked before, is for a file with just this label.  Raises Forbidden."""
     if grant.evidence != label_evidence(label):
         raise Forbidden("the label and the grant are for different files")

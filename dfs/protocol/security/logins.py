@@ -104,7 +104,7 @@ def signing_key(secret_access_key: str, day: str, region: str, service: str) -> 
 
 @lru_cache(1024)  # for each line of the audit log
 def access_key_id(key: int) -> str:
-    """A key's number as people and S3 clients see it."""
+    """Format a key's number as the access key id that people and S3 clients see."""
     return f"DFS{key:017X}"
 
 
@@ -130,7 +130,9 @@ def key_number(access_key: str) -> int:
 
 
 def key_and_token(key: str) -> tuple[int, bytes]:
-    """How requests name a key, given its access key id or its session token.  Raises PermissionDenied."""
+    """The key number and the token by which requests name a key, given its access key id or its session token.  Raises
+    PermissionDenied.
+    """
     if not key.startswith(session_tokens.TEXT_PREFIX):
         return key_number(key), b""
     token = session_tokens.from_text(key)

@@ -56,7 +56,7 @@ class CipherState:
         self._nonces = map(_NONCE.pack, range(first, self._end))
 
     def _rekey(self) -> bytes:
-        """The first nonce under the next key."""
+        """Switch to the next key, and return the first nonce under it."""
         self._begin(self._aead.encrypt(_NONCE.pack(LAST_NONCE), bytes(32), b"")[:32], self._end)
         return next(self._nonces)
 
@@ -73,7 +73,7 @@ class CipherState:
             raise NotAuthentic from None
 
     def encrypt_into(self, pieces: Iterable[bytes | memoryview], message: memoryview) -> None:
-        """:meth:`encrypt` without copies; ``message`` is TAG_LENGTH longer than the pieces together."""
+        """Encrypt the pieces into ``message`` without a copy.  It is TAG_LENGTH longer than they are together."""
         nonce = next(self._nonces, None) or self._rekey()
         encryptor = Cipher(algorithms.AES(self._key), modes.GCM(nonce)).encryptor()
         for piece in pieces:
@@ -82,7 +82,9 @@ class CipherState:
         message[:] = encryptor.tag
 
     def decrypt_into(self, message: memoryview, output: memoryview) -> memoryview:
-        """:meth:`decrypt` without copies; ``output`` is as long as the message."""
+        """Decrypt a message into ``output`` without a copy, and return the plaintext.  ``output`` is as long as the
+        message.
+        """
         nonce = next(self._nonces, None) or self._rekey()
         text = message[:-TAG_LENGTH]
         tag = bytes(message[-TAG_LENGTH:])
@@ -135,7 +137,7 @@ class HandshakeState:
         return (first, second) if self._initiator else (second, first)
 
     def _mix_ephemeral(self, public: bytes, is_second: bool) -> None:
-        """The token ``e``, and in the second message ``ee``."""
+        """Mix an ephemeral public key into the state: Noise's token ``e``, and in the second message also ``ee``."""
         self._mix_hash(public)
         self._mix_key(public)
         if is_second:

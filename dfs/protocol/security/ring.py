@@ -65,7 +65,9 @@ class Ring:
 
     @property
     def version(self) -> int:
-        """0 before the first rotation.  The checksum orders the rings of two rotations that began at the same time."""
+        """A number that rises with each step of a key rotation, and is 0 before the first.  The checksum orders the
+        rings of two rotations that began at the same time.
+        """
         return self.steps and self.steps << 32 | int.from_bytes(self.encode()[-4:])
 
     @property

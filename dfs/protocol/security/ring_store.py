@@ -1,4 +1,4 @@
-"""Where a node keeps a key ring that is newer than its key file, which may be read-only or shared.
+"""Stores a node's key ring when it is newer than its key file, which may be read-only or shared.
 
 ``keys`` in the data folder holds the ring once for each key that the key file may have at the next start, encrypted
 with that key.  So a copy of the folder alone gives no key away.
@@ -35,7 +35,9 @@ MAX_COPIES = 32
 
 @frozen
 class StoredRing:
-    """The ``salt`` is new at each write, so that no key encrypts twice."""
+    """The content of the ``keys`` file: the ring, encrypted once with each key that may have to open it.  The ``salt``
+    is new at each write, so that no key encrypts twice.
+    """
 
     salt: Bytes32
     copies: Annotated[tuple[RingBytes, ...], AtMost(MAX_COPIES)]
@@ -91,7 +93,7 @@ class RingStore:
         raise Malformed("it was written with other keys, or is damaged")
 
     async def take(self, data: bytes) -> None:
-        """Use this ring if it is newer, once it is durable; b"" is none.  Raises DFSError."""
+        """Store an encoded key ring and then use it, if it is newer than ours.  b"" is ignored.  Raises DFSError."""
         if data:
             await self._writing.run(self._take, Ring.decode(data))
 

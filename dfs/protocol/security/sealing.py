@@ -1,4 +1,4 @@
-"""The cluster's key on a disk of `dfs serve --disk-key-file`.
+"""Encrypts the cluster's key file on a disk of `dfs serve --disk-key-file`.
 
 It is sealed with the disk key, because whoever has it is an admin of the cluster. Such a disk has no login of admin.
 Everything here blocks.
@@ -21,12 +21,12 @@ _REAL = RealDisk()
 
 
 def seal(key: bytes, keys: DiskKeys, entropy: Callable[[int], bytes] = os.urandom) -> bytes:
-    """The content of a sealed key file."""
+    """Encrypt the cluster key with the disk key, and return the content of its key file."""
     return keys.seal(PURPOSE, key, entropy)
 
 
 def sealed_content(path: str, disk: IDisk = _REAL) -> bytes:
-    """b"" for a key file that is not sealed. Raises DiskError."""
+    """Read an encrypted key file without decrypting it.  Returns b"" if it is not encrypted.  Raises DiskError."""
     with closing(disk.open(path, writable=False)) as file:
         content = file.pread(MAX_FILE, 0)
     return content if is_sealed(content) else b""

@@ -61,7 +61,7 @@ _CODEC = Codec(TemporaryKey)
 
 
 def sign(key: TemporaryKey, parent_secret: bytes) -> bytes:
-    """The key's token.  Raises BadRequest."""
+    """Encode and sign a temporary key, and return its session token.  Raises BadRequest."""
     body = _CODEC.encode(key)
     if len(body) + MAC_LENGTH > MAX_SESSION_TOKEN:
         raise BadRequest("the session policy is too large for a session token", "name fewer or shorter prefixes")
@@ -70,7 +70,7 @@ def sign(key: TemporaryKey, parent_secret: bytes) -> bytes:
 
 @lru_cache(256)
 def read(token: bytes) -> TemporaryKey:
-    """What a token claims; only :func:`secret_of` proves it.  Raises PermissionDenied."""
+    """Decode a session token without verifying it; only :func:`secret_of` does that.  Raises PermissionDenied."""
     try:
         return _CODEC.decode(token[:-MAC_LENGTH])
     except Malformed:
