@@ -11,7 +11,9 @@ whatever clock is global.  Use one of these instead:
 ==================  =============================================================================================
 
 An idle process does little but wake for ticks, and waking costs more than most of them do.  So an idle job may lengthen
-its interval, and the jobs fall due together, at whole seconds of the clock (doc/adr/idle-servers.md).
+its interval, and the jobs fall due together, at whole seconds of the clock (doc/adr/idle-servers.md).  A
+Periodic has a timer of its own for that: its rounds fall on the clock's multiples of an interval that changes, whereas
+a Ticker counts fixed intervals from its start.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.runtime.backoff import Backoff, full_jitter
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.periodic import Ticker
-from dfs.runtime.timeout import deadline
+from dfs.runtime.timeout import deadline, result_within
 
 
 class TickerTests(SynchronousTestCase):
@@ -220,3 +220,37 @@ class BackoffTests(SynchronousTestCase):
         waits = [backoff.next_delay() for _ in range(3)]
         backoff.reset()
         self.assertEqual(waits + [backoff.next_delay()], [1.0, 2.0, 4.0, 1.0])
+
+
+class ResultWithinTests(SynchronousTestCase):
+    """A timeout at which being late is no error."""
+
+    def setUp(self) -> None:
+        self.clock = Clock()
+
+    def test_in_time(self) -> None:
+        """A result that comes in time is passed on, and no timer is left."""
+        work: Deferred[int] = Deferred()
+        limited = result_within(self.clock, 5, work)
+        work.callback(3)
+        self.assertEqual((self.successResultOf(limited), self.clock.getDelayedCalls()), (3, []))
+
+    def test_late(self) -> None:
+        """Late work is cancelled, and gives None."""
+        cancelled: list[object] = []
+        limited: Deferred[int | None] = result_within(self.clock, 5, Deferred(cancelled.append))
+        self.clock.advance(5)
+        self.assertEqual((self.successResultOf(limited), len(cancelled)), (None, 1))
+
+    def test_error_while_cancelled(self) -> None:
+        """An error of the work's own is not taken for lateness, even if the cancellation brings it out."""
+        work: Deferred[int] = Deferred(lambda deferred: deferred.errback(ZeroDivisionError()))
+        limited = result_within(self.clock, 5, work)
+        self.clock.advance(5)
+        self.failureResultOf(limited, ZeroDivisionError)
+
+    def test_cancelled_by_the_caller(self) -> None:
+        """Cancelling from outside stays CancelledError, so the caller does not go on to its fallback."""
+        limited: Deferred[int | None] = result_within(self.clock, 5, Deferred())
+        limited.cancel()
+        self.failureResultOf(limited, CancelledError)
