@@ -40,6 +40,7 @@ from dfs.protocol.errors import (
 from dfs.protocol.interfaces import IConnection, Identity, IService
 from dfs.protocol.messages import GetLineage, GetMembers, GetStatus, Members, Status
 from dfs.runtime.backoff import full_jitter, while_starting
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 
 FIRST_DELAY = 0.05
@@ -394,7 +395,7 @@ class LeaderCaller:
             if seconds() + delay >= deadline:
                 raise attempts.give_up(patience)
             if delay:
-                await self._sleep(delay)
+                await pause(self._runtime.reactor, delay)
 
     def _connect_to_all(self) -> None:
         """Connect to all members at once if the first connection is still not open, since any of them may lead."""
@@ -432,12 +433,3 @@ class LeaderCaller:
 
     def _learning_ended(self, _: object) -> None:
         self._learning = None
-
-    async def _sleep(self, delay: float) -> None:
-        pause: Deferred[None] = Deferred()
-        timer = self._runtime.reactor.callLater(delay, pause.callback, None)
-        try:
-            await pause
-        finally:
-            if timer.active():
-                timer.cancel()

@@ -14,6 +14,7 @@ from dfs.protocol.errors import DFSError, Disconnected, Forbidden, VersionMismat
 from dfs.protocol.interfaces import IConnection, Identity, IService
 from dfs.protocol.values import Purpose
 from dfs.runtime.backoff import Backoff, full_jitter, while_starting
+from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
@@ -120,7 +121,7 @@ class Link(Service):
             except DFSError as error:
                 if not self.running:
                     return
-                await self._wait(self._failed(error))
+                await pause(self._runtime.reactor, self._failed(error))
                 continue
             closed = connection.when_closed()
             since = self._runtime.reactor.seconds()
@@ -137,7 +138,7 @@ class Link(Service):
             if self._runtime.reactor.seconds() - since > FIRST_DELAY:  # else it was of no use to us, or to the peer
                 self._backoff.reset()
             if self.running:
-                await self._wait(self._failed(reason))
+                await pause(self._runtime.reactor, self._failed(reason))
 
     def _reached(self) -> None:
         if self._has_warned:
@@ -165,12 +166,3 @@ class Link(Service):
         self._disconnected(error)
         delay = self._backoff.next_delay()
         return delay if self._was_reached else while_starting(delay, now - self._lost_at)
-
-    async def _wait(self, delay: float) -> None:
-        pause: Deferred[None] = Deferred()
-        timer = self._runtime.reactor.callLater(delay, pause.callback, None)
-        try:
-            await pause
-        finally:
-            if timer.active():
-                timer.cancel()
