@@ -39,11 +39,15 @@ class Authorizer:
 
         :param is_current: False for a follower's, which may lag: it counts only if it is later, and opens nothing.
         """
-        if not (is_current or (protection.protected and protection.cluster_time_ms > self._reported_ms)):
+        is_newer = protection.cluster_time_ms > self._reported_ms
+        if not is_current and not (protection.protected and is_newer):
             return
-        self._protected, self._revoked = protection.protected, frozenset(protection.revoked)
+
+        self._protected = protection.protected
+        self._revoked = frozenset(protection.revoked)
         self._reported_ms = protection.cluster_time_ms
         self._unregistered_clock.observe(self._reported_ms, self._seconds(), leads=True)
+
         for connection in [each for each in self.clients if each.peer.key in self._revoked]:
             connection.abort()
 
@@ -55,13 +59,15 @@ class Authorizer:
     def check_connection(self, connection: IConnection) -> None:
         """Authorise a connection before each request.  A connection does not outlive its ticket."""
         peer = connection.peer
-        if not peer.trusted and peer.claim is not None:
+        if peer.trusted:
+            return
+        if peer.claim is not None:
             try:
                 self._check_ticket(peer.claim)
             except Forbidden:
                 connection.close()
                 raise
-        elif not peer.trusted and self._protected:
+        elif self._protected:
             raise Forbidden("permission denied: this cluster is protected", hint="run `dfs login`")
 
     def check_read(self, peer: PeerInfo, file_id: FileId, grant: ReadGrant | None) -> None:
@@ -73,6 +79,7 @@ class Authorizer:
         self._check_heard(self._clock.known)
         if grant.kind is GrantKind.PUT and peer.trusted and peer.role is Role.CHUNK:
             return
+
         now_ms = self._clock.now_ms(self._seconds())
         session = peer.claim.session if peer.claim else b""
         self._keys.check(grant, grant.kind, ref.file_id, ref.index, ref.generation, now_ms, spread, session)

@@ -61,9 +61,13 @@ class ShortCircuit:
     """
 
     def __init__(
-        self, services: PutServices, service: ChunkService, traffic: ClientTraffic, machine: IMachine,
+        self,
+        services: PutServices,
+        service: ChunkService,
+        traffic: ClientTraffic,
+        machine: IMachine,
         key: SealedKey | None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._services = services
         self._service = service
         self._traffic = traffic
@@ -78,8 +82,12 @@ class ShortCircuit:
 
     def locate(self, ref: ChunkRef) -> ReplicaPlace | None:
         store = self._store
-        if not self._can_report_paths or store.damage.trouble or (found := store.index.locate(ref)) is None:
+        if not self._can_report_paths or store.damage.trouble:
             return None
+        found = store.index.locate(ref)
+        if found is None:
+            return None
+
         length, location = found
         self._traffic.count(length)
         if location is None:
@@ -121,6 +129,7 @@ class ShortCircuit:
         self._service.check_capacity()
         if self._running and running.began > self._running[0].began + STALL_TIMEOUT:  # each more would keep a thread
             raise Busy(f"the disk of {self._services.node} does not answer")
+
         view = self._map(memory)
         puts = [self._put_of(view, each) for each in replicas]
         self._running.append(running)

@@ -78,7 +78,8 @@ class PageWriter:
         written = 0
         try:
             for pages in _fillings(buffer, pieces):
-                written += (count := direct([pages], offset + written))
+                count = direct([pages], offset + written)
+                written += count
                 if count < len(pages):  # the ordinary way goes on, and meets the error
                     break
         except DiskError as error:

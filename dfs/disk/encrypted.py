@@ -126,7 +126,8 @@ def _decrypted(key: algorithms.AES, blocks: memoryview, offset: int, length: int
     """The ``length`` bytes at ``offset``, from the whole blocks that hold them.
 
     The cipher writes straight into the result: a BytesIO hands out its own buffer as bytes, without a copy."""
-    result, used = io.BytesIO(bytes(length + 2 * BLOCK)), 0  # the library wants a block to spare
+    result = io.BytesIO(bytes(length + 2 * BLOCK))  # the library wants a block to spare
+    used = 0
     with result.getbuffer() as buffer:
         for start, content in _units([blocks], offset - offset % BLOCK):
             context = _cipher(key, start).decryptor()
@@ -134,7 +135,8 @@ def _decrypted(key: algorithms.AES, blocks: memoryview, offset: int, length: int
                 used += context.update_into(content, buffer[used:])
             else:
                 first = memoryview(context.update(b"".join((ZEROS[: start % UNIT], content))))[offset % UNIT :]
-                buffer[: (used := len(first))] = first
+                used = len(first)
+                buffer[:used] = first
     result.truncate(length)
     return result.getvalue()
 
@@ -214,11 +216,13 @@ class EncryptedFile:
         if key is None and size:  # a new header ends the old bytes for good, so ask the disk itself once more
             self._file.distrust_cache()
             key = self.stored_key()
+
         start = min(offset, size)
         before = self.pread(start % BLOCK, start - start % BLOCK) if start % BLOCK else b""
         after = self.pread(-end % BLOCK, end) if end % BLOCK and end < size else b""
         plain = chain([before], _zeros(offset - start), pieces, [after.ljust(-end % BLOCK, b"\0")])
         at = START + start - len(before)
+
         first = []
         if key is None:
             salt = self._entropy(SALT)
@@ -228,6 +232,7 @@ class EncryptedFile:
             if at > START:
                 self._file.pwrite(first, 0)
                 first = []
+
         for batch in _encrypted(key, plain, at - START):
             is_new_end = at + len(batch) >= START + end > START + size
             filler = [bytes(BLOCK - -end % BLOCK)] if is_new_end else []

@@ -105,6 +105,7 @@ class Probe:
             if error.path == self.folder:
                 raise
             return None  # the witness may lie on a bad sector
+
         if (found.device, found.inode) == (self.device, self._inode):
             return None
         try:
@@ -118,6 +119,8 @@ class Probe:
         with suppress(DiskError):
             self._round_trip(path)
             return SOUND
+
+        # One bad sector must not condemn the disk, so try a new file, which gets other sectors.
         try:
             with suppress(NotFound):
                 self._disk.unlink(f"{path}.spare")
@@ -215,7 +218,9 @@ class DiskWatch:
         return checked
 
     def _begin(self) -> None:
-        self._ticks, self._waiting, self._next = 0, self._next, []
+        self._ticks = 0
+        self._waiting = self._next
+        self._next = []
         self._rested_ticks = 0
         self._probing = Deferred.fromCoroutine(self._probe())
 

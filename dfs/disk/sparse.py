@@ -21,7 +21,10 @@ def write_sparse(file: IDiskFile, pieces: Sequence[memoryview], offset: int) -> 
         first = 0
         length = piece.nbytes
         for at in range(0, length, BLOCK):
-            if piece[at] or not ZEROS.startswith(block := piece[at : at + BLOCK]):
+            if piece[at]:
+                continue
+            block = piece[at : at + BLOCK]
+            if not ZEROS.startswith(block):
                 continue
             if ZEROS.startswith(file.pread(len(block), offset + at)):
                 if start < offset + at:

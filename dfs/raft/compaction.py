@@ -113,6 +113,7 @@ class Compactor:
         elif self._seen_commit > self._marked and now - self._seen_at >= IDLE_TIME and self._executor.idle:
             self._marked = self._seen_commit
             self._watch(self._executor.run(self._storage.mark_commit, self._marked))
+
         interval = self._config.sync_interval
         due = now - self._synced_at >= interval or now - self._applied_at >= interval / 2  # so that disks rest sooner
         if not self._busy and self._applied_since and (due or self._applied_since >= self._config.sync_entries):
@@ -154,17 +155,21 @@ class Compactor:
         backed_up: int = await self._applier.run(backup.index) if backup and not self._executor.stopped else 0
         if self._executor.stopped:
             return 0
+
         spared = self.backlog() if self._core.lagging_from() <= self._durable_index else 0
         lengths = (backup.max_length(), max(backup.due_length(), config.trailing_length)) if backup else ()
         ends: list[int] = await self._executor.run(self._before_last, config.trailing_length, spared, *lengths)
+
         trailing, backlog = ends[:2]
         index = min(self._durable_index, trailing, max(backlog, self._core.lagging_from() - 1))
         if lengths:
-            (max_length, due), (oldest, self._stale_index) = lengths, ends[2:]
+            max_length, due = lengths
+            oldest, self._stale_index = ends[2:]
             covered = max(0, backed_up - 1)  # the backup's last entry stays, to prove that it fits the log
             if (oldest <= covered or due <= max_length) and max(oldest, covered) < index:
                 index = max(oldest, covered)
                 self._allowed = max_length
+
         if config.trailing_entries is not None:
             index = max(index, self._durable_index - config.trailing_entries)
         parked = self._sender.parked_index

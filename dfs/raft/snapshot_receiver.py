@@ -101,6 +101,7 @@ class SnapshotReceiver:
             if (reception.sender, reception.mark) == (sender, mark):
                 self._answer(sender, mark, reception.written, SnapshotProgress.WANTED)
             return
+
         if reception is None or (reception.sender, reception.mark) != (sender, mark):
             if piece.offset != 0:
                 self._answer(sender, mark, 0, SnapshotProgress.WANTED)
@@ -110,9 +111,11 @@ class SnapshotReceiver:
                 self._answer(sender, mark, 0, SnapshotProgress.REFUSED)
                 return
             reception = self._begin(sender, mark, piece.configuration)
+
         if piece.offset != reception.offset or reception.offset - reception.written > MAX_PENDING_BYTES:
             self._answer(sender, mark, reception.written, SnapshotProgress.WANTED)
             return
+
         reception.offset += len(piece.data)
         reception.complete = piece.last
         when(

@@ -36,8 +36,9 @@ _log = Logger()
 RESEND_TICKS = 6
 GIVE_UP_TIMEOUTS = 10
 PARK_TIMEOUTS = 60
-FIRST_BACKOFF_TIMEOUTS, MAX_BACKOFF_TIMEOUTS = 2, 128
-"""Election time-outs."""
+FIRST_BACKOFF_TIMEOUTS = 2
+MAX_BACKOFF_TIMEOUTS = 128
+"""The shortest and the longest wait after a failed transfer, in election time-outs."""
 
 
 class SenderCore(Protocol):
@@ -185,6 +186,7 @@ class SnapshotSender:
             self._parked.stuck_ticks += ticks
             if self._parked.stuck_ticks > self._park_ticks:
                 self._drop_parked()
+
         transfer = self._transfer
         if transfer is None:
             return
@@ -230,7 +232,10 @@ class SnapshotSender:
         transfer = self._parked
         if transfer is None or transfer.member != member or transfer.mark.index < index:
             return False
-        self._parked, self._transfer, transfer.term = None, transfer, self._core.term
+
+        self._parked = None
+        self._transfer = transfer
+        transfer.term = self._core.term
         transfer.quiet_ticks = transfer.stuck_ticks = 0
         self._core.snapshot_started(member, transfer.mark)
         _log.info(

@@ -70,7 +70,8 @@ def open_log(disk: IDisk, folder: str) -> LogStorage:
 def end_of(storage: LogStorage) -> LogEnd:
     view = storage.view()
     payload = view.configurations[-1].payload if view.configurations else storage.configuration
-    if not (payload := payload or storage.identity.configuration):
+    payload = payload or storage.identity.configuration
+    if not payload:
         raise StorageCorrupt("this member has not received anything yet")
     term = view.runs[-1][1] if view.runs else view.boundary.term
     epoch = epoch_of(storage.hard_state.term)
@@ -141,13 +142,16 @@ def go_on_alone(disk: IDisk, folder: str, name: str, command: bytes, epoch: int 
         alone = evolve(former, voters=(name,), learners=(), contacts=(), removed=removed)
         if not fits(alone) or len(encode_configuration(alone)) > MAX_CONFIGURATION // 2:  # new members need room too
             alone = evolve(alone, removed=())
-        term, checksum = max(epoch, end.epoch + 1) * EPOCH, storage.view().last_checksum
+
+        term = max(epoch, end.epoch + 1) * EPOCH
+        checksum = storage.view().last_checksum
         entries: list[Entry] = []
         for kind, payload in ((EntryKind.COMMAND, command), (EntryKind.CONFIGURATION, encode_configuration(alone))):
             if payload:
                 entries.append(encode_entry(end.index + 1 + len(entries), term, kind, payload, checksum))
                 checksum = entries[-1].checksum
         storage.write(Write(HardState(term), entries=tuple(entries)))
+
         record = MirroredRecord.open(disk, f"{folder}/{identities.FILE_NAME}", identities.KIND)
         try:
             record.write(identities.encode_identity(evolve(identity, node=name)))

@@ -170,8 +170,15 @@ def declared_length(content: bytes, length: int) -> int:
 def encode(footer: Footer) -> bytes:
     """The footer's bytes.  The number of checksums fits the length (asserted)."""
     assert len(footer.crcs) == piece_count(footer.length), (len(footer.crcs), footer.length)
+    if footer.description is None:
+        version = NAMELESS
+    elif is_fast(footer.sha256):
+        version = VERSION
+    else:
+        version = NAMED
+
     head = _HEAD.pack(
-        NAMELESS if footer.description is None else VERSION if is_fast(footer.sha256) else NAMED,
+        version,
         MAGIC,
         footer.cipher,
         bytes(3),
@@ -225,6 +232,7 @@ def _decode_body(body: memoryview, file_length: int) -> Footer:
         raise BadFooter(
             "version", f"the footer has version {version} and cipher {cipher}; this server knows 1 to 3 and cipher 0"
         )
+
     at = HEAD_LENGTH + 4 * piece_count(length)
     described = bytes(body[at:-TRAILER_LENGTH])
     if file_length != length + len(body) or at + len(described) + TRAILER_LENGTH != len(body):
@@ -233,6 +241,7 @@ def _decode_body(body: memoryview, file_length: int) -> Footer:
         )
     if version == NAMELESS and described:
         raise BadFooter("truncated", f"a footer of version 1 has {len(described)} bytes too many")
+
     table = array("I", bytes(body[HEAD_LENGTH:at]))
     if sys.byteorder == "little":
         table.byteswap()
@@ -257,7 +266,10 @@ def _decode_description(content: bytes) -> Description:
         raise BadFooter("damaged", f"the file description of {len(content)} bytes is truncated")
     flags, replication, length, chunk_size, size, written_ms = _DESCRIPTION.unpack_from(content)
     name = content[DESCRIPTION_LENGTH:]
-    if flags & ~(LAST | SIZED) or not 1 <= length <= MAX_NAME or len(name) != length or (size and not flags & SIZED):
+    has_unknown_flags = flags & ~(LAST | SIZED)
+    has_valid_name = 1 <= length <= MAX_NAME and len(name) == length
+    has_unflagged_size = size and not flags & SIZED
+    if has_unknown_flags or not has_valid_name or has_unflagged_size:
         raise BadFooter("damaged", "the description of the file contradicts itself")
     try:
         label = Label(name.decode(), size if flags & SIZED else None, chunk_size, replication)

@@ -75,8 +75,13 @@ class Block(NamedTuple):
         if not high or not self._fits(key):
             while low < high:
                 middle = (low + high) // 2
-                low, high = (middle + 1, high) if self.record(middle) < key else (low, middle)
+                if self.record(middle) < key:
+                    low = middle + 1
+                else:
+                    high = middle
             return low, False
+
+        # The key agrees with the template, so the short rows can be compared without unpacking them.
         rows = self.rows
         width = self.shape.width
         short = bytes(compress(key, self.shape.flags))

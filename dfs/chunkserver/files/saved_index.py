@@ -141,7 +141,8 @@ def write(disk: IDisk, layout: Layout, snapshot: Snapshot, batch: Batch) -> int:
         with closing(disk.open(_new(layout), create=True)) as file:
             file.truncate(0)
             for kind, content in frames:
-                start, at = at, _write_frame(file, at, kind, content)
+                start = at
+                at = _write_frame(file, start, kind, content)
                 file.begin_writeback(at - start, start)
             sync_file(file)
     except DiskError:
@@ -205,6 +206,7 @@ def _read_frames(file: IDiskFile, end: int) -> Loaded | None:
     base = 0
     totals = (0, 0)
     must_list = False
+
     while at < end:
         kind, length = _FRAME.unpack(file.pread(_FRAME.size, at).ljust(_FRAME.size, b"\0"))
         frame = _checked(file.pread(_FRAME.size + length + 4, at)) if at + length < end else b""
@@ -212,6 +214,7 @@ def _read_frames(file: IDiskFile, end: int) -> Loaded | None:
             return None
         at = at + _padded(len(frame) + 4)
         content = frame[_FRAME.size :]
+
         if kind == BLOCKS:
             blocks += decode_blocks(content)
         elif kind == TOTALS:

@@ -133,6 +133,7 @@ class ChunkWriter:
             pieces += block.pieces
             self._crcs += block.crcs
             self._length += block.length
+
         if pieces:
             if CRC_OF_ZEROS in self._crcs[start // PIECE :]:
                 write_sparse(file, pieces, start)  # the footer comes behind a hole at the end
@@ -290,12 +291,17 @@ def publish_all(disk: IDisk, layout: Layout, group: Sequence[NewFile]) -> list[i
             except DiskError as error:
                 failed[each] = error
 
+    # The bytes, footers and markers become durable first.
     each_left(lambda each: each.writer.seal(each.sha256, each.number, each.marker))
     files = [each.writer.file for each in group if each not in failed]
-    if not (len(files) > 1 and ISharedSync.providedBy(disk) and ISharedSync(disk).sync_together(files)):
+    can_share_sync = len(files) > 1 and ISharedSync.providedBy(disk)
+    are_files_synced = can_share_sync and ISharedSync(disk).sync_together(files)
+    if not are_files_synced:
         each_left(lambda each: each.writer.sync())
     if any(each.marker for each in group):
         disk.sync_folder(layout.changed)
+
+    # Only then do the files get their names.
     each_left(lambda each: each.writer.rename())
     folders = [each.writer.folder for each in group if each not in failed]
     # While other files are being written, each sync of a folder is a commit of ext4's journal.

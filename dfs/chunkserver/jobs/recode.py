@@ -79,9 +79,14 @@ class Recoding:
     """
 
     def __init__(
-        self, runtime: Runtime, store: ChunkStore, pool: Pool, node: NodeNumber, job: Job,
+        self,
+        runtime: Runtime,
+        store: ChunkStore,
+        pool: Pool,
+        node: NodeNumber,
+        job: Job,
         sent: Callable[[], None] = lambda: None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._sent = sent
         self._runtime = runtime
         self._store = store
@@ -100,17 +105,22 @@ class Recoding:
         message = ""
         if job.recode is None or not job.recode.sources:
             raise BadRequest("an order to recode needs sources")
+
         claim = await self._runtime.budget.claim(
             self._runtime.reactor, memory_to_recode(job.length, job.recode), MEMORY_CLAIM_TIMEOUT
         )
         try:
-            await (self._write(job.recode, claim) if job.recode.outputs else self._prove(job.recode.sources))
+            if job.recode.outputs:
+                await self._write(job.recode, claim)
+            else:
+                await self._prove(job.recode.sources)
         except DFSError as error:
             _log.warn("job {job} failed: {error}", job=job.job, error=error)
             code = error.code
             message = error.message
         finally:
             claim.keep(0)
+
         recoded = Recoded(tuple(self._written), tuple(self._failed), self._fast_hashes)
         return JobResult(
             job.job, job.kind, job.file_id, job.index, job.generation, self._node, 0, code, message, recoded
@@ -146,6 +156,7 @@ class Recoding:
         made = await self._runtime.threads.run(make_pieces, found, job.length, job.sha256, indexes, fast)
         found.clear()
         claim.keep(sum(piece_length(index, job.length) for index in indexes))  # the next job may read meanwhile
+
         for output in order.outputs:
             if any(output.sha256[:DIGEST_LENGTH]) and made[output.index][1] != output.sha256:
                 raise ReplicaCorrupt(f"{piece_name(output.index)} came out with another hash than is recorded")
@@ -159,10 +170,12 @@ class Recoding:
                 self._sent()
 
         async def put(output: PieceOrder) -> None:
-            (content, sha256), target = made[output.index], output.target
+            content, sha256 = made[output.index]
+            target = output.target
             length = piece_length(output.index, job.length)
             if output.grant is None:
                 raise BadRequest("an order to write a piece needs a grant")
+
             request = copy_request(self._ref(output), length, sha256, (target,), output.grant, description)
             send = partial(send_copy, self._runtime.reactor, request=request, source=_Made(content), sha256=sha256)
             answer = await connected(self._pool, target, partial(send, sent=partial(sent, content)))

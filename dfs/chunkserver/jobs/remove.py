@@ -76,7 +76,9 @@ class Remover:
         if grant is None or grant.evidence == 0 or grant.generation == 0:
             raise Forbidden("an order to delete needs a grant that names what ended the file, and its last generation")
         self._keys.check(grant, GrantKind.DELETE, job.file_id, job.index, job.generation, self._now_ms())
-        puts = Deferred.fromCoroutine(self._wait_for_puts(job.file_id, job.index))  # or their bytes would stay for good
+
+        # Puts in progress must end first, or their bytes would stay for good.
+        puts = Deferred.fromCoroutine(self._wait_for_puts(job.file_id, job.index))
         try:
             await deadline(puts, PUT_WAIT_TIMEOUT, self._reactor)
         except DeadlineExceeded:
@@ -86,6 +88,7 @@ class Remover:
         order = Order(Cause.FILE_ENDED, issuer)
         sets_aside = job.is_in_doubt and not store.disk.is_short
         store.ended.note(job.file_id, grant.generation, order)
+
         number = store.numbers.as_of
         index = store.index
         for held in (*index.generations(job.file_id, job.index), *index.shards(job.file_id, job.index)):
@@ -95,6 +98,7 @@ class Remover:
                 number = await store.trim(held.ref, held.number, UNFINISHED, order)
             else:
                 number = await store.delete(held.ref, order)
+
         await self._quarantine.garbage(job.file_id, job.index, grant.generation, order, keeps_whole=sets_aside)
         return number
 
@@ -105,17 +109,19 @@ class Remover:
         if removal is None:
             raise Forbidden("an order to trim needs a signed removal")
         self._keys.check_removal(removal, job.file_id, job.index, job.generation, self._now_ms())
+
         ref = ChunkRef(job.file_id, job.index, job.generation)
         held = self._store.index.get(ref)
-        message = refusal(removal, self._number(), held.number if held is not None else removal.number, self._term())
+        held_number = removal.number if held is None else held.number
+        message = refusal(removal, self._number(), held_number, self._term())
         if message:
             raise Forbidden(message)
 
         order = Order(Cause.NEVER_COMMITTED if removal.kind is RemovalKind.STALE else Cause.REPLACED, issuer)
         await self._remove_abandoned(ref, Generation(removal.committed - 1), Order(Cause.NEVER_COMMITTED, issuer))
-        if removal.kind is RemovalKind.STALE and is_shard(job.index):  # it was never acknowledged
-            return await self._store.delete(ref, order, removal.number)
-        if removal.kind is RemovalKind.RECODED:
+
+        is_stale_shard = removal.kind is RemovalKind.STALE and is_shard(job.index)  # it was never acknowledged
+        if is_stale_shard or removal.kind is RemovalKind.RECODED:
             return await self._store.delete(ref, order, removal.number)
         return await self._store.trim(ref, removal.number, removal.kind.name.lower(), order)
 
@@ -125,7 +131,10 @@ class Remover:
         for shard in store.index.shards(ref.file_id, ref.index):
             if may_delete(bound, shard.generation):
                 await store.delete(shard.ref, order)
-        for copy in [] if is_shard(ref.index) else store.index.generations(ref.file_id, ref.index):
+
+        if is_shard(ref.index):
+            return
+        for copy in store.index.generations(ref.file_id, ref.index):
             if copy.generation != ref.generation and may_delete(bound, copy.generation):
                 await store.trim(copy.ref, copy.number, "stale", order)
 

@@ -112,7 +112,8 @@ class InventoryReport:
     async def _list(self, after: bytes, upto: bytes) -> None:
         """Send the replicas of one range in pages.  Each page carries the change number at which it was made."""
         while self._going_on() and after != upto:
-            (listed, end), as_of = self._index.page(_start(after), REPLICAS_PER_PAGE, upto), self._numbers.as_of
+            listed, end = self._index.page(_start(after), REPLICAS_PER_PAGE, upto)
+            as_of = self._numbers.as_of  # before any await, so that it belongs to this page
             page = Inventory(self._node, self._incarnation, as_of, after, end, tuple(await self._held(listed)))
             taken = await self._connection.call(page, CALL_TIMEOUT)
             if isinstance(taken, InventoryTaken) and taken.unknown:
@@ -124,7 +125,10 @@ def _joined(spans: list[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
     """Merge adjacent ranges."""
     joined: list[tuple[bytes, bytes]] = []
     for begin, end in spans:
-        joined.append((joined.pop()[0] if joined and joined[-1][1] == begin else begin, end))
+        if joined and joined[-1][1] == begin:
+            joined[-1] = (joined[-1][0], end)
+        else:
+            joined.append((begin, end))
     return joined
 
 

@@ -128,22 +128,26 @@ class Reporters:
 
     def follow(self, members: tuple[MemberInfo, ...]) -> None:
         """Report to these from now on: the leader says that they are all the members."""
+        connected = []
         for address, contact in self._contacts.items():
             if contact.link.connection is not None:
                 self._names[address] = contact.link.connection.peer.name
-        reached = {self._names.get(a) for a, contact in self._contacts.items() if contact.link.connection is not None}
-        names = {member.name for member in members}
+                connected.append(address)
+
+        reached = {self._names[address] for address in connected}
         for member in members:
             if member.address and member.name not in reached and member.address not in self._contacts:
                 _log.info("{name} at {address} is a new metadata server", name=member.name, address=member.address)
                 self._add(member.address)
-        wanted = {member.address for member in members}
-        twice = {
-            self._names.get(a) for a in wanted if a in self._contacts and self._contacts[a].link.connection is not None
-        }
-        for address in [a for a in self._contacts if a not in wanted]:
+
+        # An address that the leader does not list stays while its member is not connected at a listed one.
+        listed = {member.address for member in members}
+        reached_as_listed = {self._names[address] for address in connected if address in listed}
+        still_needed = {member.name for member in members} - reached_as_listed
+        for address in [each for each in self._contacts if each not in listed]:
             name = self._names.get(address)
-            if (name is None and address not in self._given) or (name is not None and name not in names - twice):
+            is_kept = address in self._given if name is None else name in still_needed
+            if not is_kept:
                 _log.info("{address} is no longer a metadata server", address=address)
                 self._drop(address)
 

@@ -56,9 +56,11 @@ SPIN_UP_SECONDS = 30.0
 UNREADABLE_WARNING_COUNT = 3
 """With this many unreadable replicas since the start the node says that its disk is in trouble."""
 
-FIRST_READ_BACKS, READ_BACK_ONE_IN = 8, 16
-"""Of shards that replace lost ones so many are read back after a start, and then one in so many.  Reading all would
-halve the speed at which a new disk is filled."""
+FIRST_READ_BACKS = 8
+"""Of the shards that replace lost ones, this many are read back after a start."""
+
+READ_BACK_ONE_IN = 16
+"""After those, one in this many is read back.  Reading all would halve the speed at which a new disk is filled."""
 
 MAX_UNREADABLE_FILES = 65_536
 """Unreadable files remembered, some 20 MB; what else was left where it is is found by the next start."""
@@ -186,10 +188,10 @@ class DamageCheck:
         """Why this server should get no new replicas; "" for nothing."""
         if self._disk.failure:
             return f"its disk {describe(self._disk.condition)}"
-        if self._disk.waited > SLOW_DISK_SECONDS and self._disk.waited > (
-            slow := SPIN_UP_SECONDS if self._disk.may_sleep else SLOW_DISK_SECONDS
-        ):
-            return f"its disk has not answered for more than {slow:g} s"
+        if self._disk.waited > SLOW_DISK_SECONDS:
+            slow = SPIN_UP_SECONDS if self._disk.may_sleep else SLOW_DISK_SECONDS
+            if self._disk.waited > slow:
+                return f"its disk has not answered for more than {slow:g} s"
         if not self._disk.is_space_known:
             return "its data folder cannot be found, or its disk does not report its free space"
         if self._disk.refusal:
@@ -206,7 +208,8 @@ class DamageCheck:
 
     def served_again(self, reason: str) -> None:
         """A replica that was set aside for this reason is whole: what the disk did not read it reads again."""
-        self.unreadable -= self.unreadable > 0 and reason == DamageKind.UNREADABLE.name.lower()
+        if self.unreadable > 0 and reason == DamageKind.UNREADABLE.name.lower():
+            self.unreadable -= 1
 
     async def recheck(self, ref: ChunkRef, why: str) -> Footer | None:
         """Read the whole replica, alone with it: its footer where it is whole after all, None where it is off the list.
@@ -217,6 +220,7 @@ class DamageCheck:
             held = index.get(ref)
             if held is None:
                 return None
+
             try:
                 footer: Footer = await disk.with_files(reader.verify, ref, index.location(ref))
                 _log.warn(
@@ -229,6 +233,7 @@ class DamageCheck:
             except (ReplicaCorrupt, ReplicaNotFound, Unreadable) as error:
                 damage = Damage(held, _kind(error), _offset(error))
                 why = f"{why}; then {error}"
+
             if damage.kind is DamageKind.UNREADABLE:
                 await disk.check_readable()
             _log.error(
@@ -239,15 +244,19 @@ class DamageCheck:
                 offset=damage.offset,
                 why=why,
             )
-            with self._saved.changing(location.segment if (location := index.location(ref)) else ref):
+            location = index.location(ref)
+            with self._saved.changing(location.segment if location else ref):
                 await self._take_off(ref, damage)
         self.on_damage(damage)
         return None
 
     async def _take_off(self, ref: ChunkRef, damage: Damage) -> None:
         """Off the list, then into the quarantine.  What cannot be moved now stays where it is, and is tried again."""
-        self.corrupt += damage.kind is DamageKind.CORRUPT
-        self.unreadable += damage.kind is DamageKind.UNREADABLE
+        if damage.kind is DamageKind.CORRUPT:
+            self.corrupt += 1
+        elif damage.kind is DamageKind.UNREADABLE:
+            self.unreadable += 1
+
         length = damage.replica.length
         location = self._index.location(ref)
         number = await self._numbers.take()

@@ -122,7 +122,10 @@ class StoreDisk:
         """
         Wake those waiting for idleness.  This runs a turn after the last call, whose caller may have begun another.
         """
-        waiting, self._idle = ([], self._idle) if self._calls else (self._idle, [])
+        if self._calls:
+            return
+        waiting = self._idle
+        self._idle = []
         for each in waiting:
             each.callback(None)
 
@@ -234,8 +237,9 @@ class StoreDisk:
 
     async def _measure_and_notify(self) -> None:
         await self.measure()
-        for listener in self.on_short if self.is_below(self.free_space.watermarks.quarantine) else ():
-            listener()
+        if self.is_below(self.free_space.watermarks.quarantine):
+            for listener in self.on_short:
+                listener()
 
     async def measure(self) -> None:
         free_space = self.free_space

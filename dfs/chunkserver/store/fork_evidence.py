@@ -169,6 +169,7 @@ class ForkEvidence:
             return
         if not self._writing.called:
             return
+
         is_last = now >= self._stored_at + COMMIT_SECONDS
         if positions == self._saved:
             self._is_owed = not is_last

@@ -43,7 +43,9 @@ class Hashes:
             part = listed[first : first + FOOTERS_PER_CALL]
             wanted = [(each.ref, self._index.location(each.ref)) for each in part]
             for each, sha256 in zip(part, await self._disk.with_files(_read, wanted), strict=True):
-                footer = None if sha256 else await self._damage.recheck(each.ref, "its footer cannot be read")
+                footer = None
+                if not sha256:
+                    footer = await self._damage.recheck(each.ref, "its footer cannot be read")
                 if (sha256 or footer) and self._index.get(each.ref) == each:
                     found.append(each.held(footer.sha256 if footer else sha256))
         return found

@@ -94,6 +94,7 @@ class SavedIndex:
             self._epoch = marked.epoch
         if loaded is None or marked is None or not loaded.end:  # the first reservation outdates a file that is there
             return Resumed(cleaned=cleaned)
+
         self._base = loaded.base
         self._end = loaded.end
         if loaded.batch.segments:
@@ -101,6 +102,8 @@ class SavedIndex:
         self._changes = bytearray()
         self._is_due = True
         self._begin_marking()
+
+        # What has a marker may have changed since the index was saved, and is read from the disk again.
         for ref in marked.refs:
             if index.location(ref) is None:
                 index.remove(ref)
@@ -168,6 +171,7 @@ class SavedIndex:
             if not self.is_marking:
                 await disk.run(disk.files.make_folders, disk.layout.changed)
                 self._begin_marking()
+
             has_news = self._changes is None or self._changes or self._changed_segments or self._markers or self._is_due
             if "" in self._busy or not (has_news or self.must_list() != self._saved_must_list):
                 return
@@ -185,7 +189,9 @@ class SavedIndex:
 
     async def _save(self) -> None:
         disk = self._disk
-        if self._changes is None or self._end - self._base + len(self._changes) > max(MIN_LOG_BYTES, len(self._index)):
+        batch_bytes = self._end - self._base
+        if self._changes is None or batch_bytes + len(self._changes) > max(MIN_LOG_BYTES, len(self._index)):
+            # A snapshot is due.  Without the space for one, another batch has to do.
             space: Space = await disk.run(disk.free_space.measure)
             if space.writable > WIDTH * len(self._index) + 2 * disk.free_space.watermarks.log:
                 self._changes = None
@@ -204,9 +210,12 @@ class SavedIndex:
             rows = ((number, None if number in unknown else self._segments.get(number)) for number in numbers)
             batch = evolve(batch, segments=saved_index.encode_segments(rows))
             write = partial(saved_index.append, end=self._end, batch=batch)
+
         busy = list(self._busy)
         done = [name for name in self._markers if name not in self._busy]
-        self._changes, self._epoch, self._is_due = bytearray(), self._epoch + 1, False
+        self._changes = bytearray()
+        self._epoch += 1
+        self._is_due = False
         self._changed_segments = set()
 
         try:
@@ -214,10 +223,16 @@ class SavedIndex:
                 await disk.with_files(markers.leave, busy)
             end = await disk.with_files(write)
         except BaseException:
-            self._changes = None if changes is None or self._changes is None else changes + self._changes
+            # Nothing was saved, so the changes wait for the next try.
+            if changes is None or self._changes is None:
+                self._changes = None
+            else:
+                self._changes = changes + self._changes
             for number in changed_segments:
                 self._segment_changed(number)
             raise
+
+        # Rewriting the head of the file puts what was written in force.
         async with self._locks.hold(_HEAD):
             try:
                 step = saved_index.replace if changes is None else saved_index.confirm
@@ -226,8 +241,10 @@ class SavedIndex:
                 self._changes = None
                 self._end = 0
                 raise
-            self._base = end if changes is None else self._base
+            if changes is None:
+                self._base = end
             self._end = end
+
         self._saved_unknown = unknown
         self._saved_must_list = batch.must_list
         await self._remove(done)

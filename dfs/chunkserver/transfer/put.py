@@ -234,10 +234,16 @@ class ChunkPayload:
         self._services = services
         self._vouches = self.is_clients and not is_hashed and len(request.targets) > 1
         hashes = services.all_hash or not (is_hashed and self.is_clients)
+        has_fast_hash = isinstance(request, PutLabelled) and request.has_fast_hash and is_shard(request.index)
         self._writing = services.store.begin(
-            self.ref, request.limit, request.length, described(request), hashes, is_upload=self.is_clients,
-            has_fast_hash=isinstance(request, PutLabelled) and request.has_fast_hash and is_shard(request.index),
-        )  # fmt: skip
+            self.ref,
+            request.limit,
+            request.length,
+            described(request),
+            hashes,
+            is_upload=self.is_clients,
+            has_fast_hash=has_fast_hash,
+        )
         self._end = (0, b"")
 
     async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> list[HeldReplica | DFSError]:
@@ -246,6 +252,7 @@ class ChunkPayload:
             while not last:
                 await self._writing.append(batch)
                 batch, last = await blocks.read()
+
             assert blocks.end is not None
             self._end = blocks.end
             if self._vouches:
@@ -256,6 +263,8 @@ class ChunkPayload:
             forward_end()
             if self.is_clients or self.request.grant.evidence == PROOF_FOLLOWS:
                 return [await self._writing.finish(batch, *self._end)]
+
+            # A healed replica shares its sync with others, and is read back.
             store = self._services.store
             if batch:
                 await self._writing.append(batch)
@@ -319,6 +328,7 @@ class Put:
         self._last_block = self._clock.seconds()  # or a part of one
         self._missing = 0
         self._enough_since: float | None = None
+
         request = payload.request
         below = subtrees(request.targets, request.position)
         groups = [tuple(request.targets[at] for at in group) for group in [(request.position,), *below]]
@@ -328,6 +338,7 @@ class Put:
             number: Forwarder(self._clock, services.pool, groups[number], payload.forwarded(at), self._flow)
             for number, (at, *_) in enumerate(below, 1)
         }
+
         self._timer: IDelayedCall | None = self._clock.callLater(TICK_INTERVAL, self._tick)
         tasks = [self._store(), *(self._forward(group) for group in list(self._children))]
         self._tasks = DeferredList([Deferred.fromCoroutine(task) for task in tasks]).addCallback(self._members_ended)
@@ -493,33 +504,40 @@ class Put:
         """Drop any peer that has made no progress for too long, or far less than the others."""
         self._timer = self._clock.callLater(TICK_INTERVAL, self._tick)
         now = self._clock.seconds()
+
+        # The sender: a part of a block counts as progress too.
         if self._stream.missing != self._missing:
-            self._last_block, self._missing = now, self._stream.missing
-        if self._blocks.end is None and not self._paused and now - self._last_block > STALL_TIMEOUT:
+            self._last_block = now
+            self._missing = self._stream.missing
+        awaits_sender = self._blocks.end is None and not self._paused
+        if awaits_sender and now - self._last_block > STALL_TIMEOUT:
             self.fail(DeadlinePassed(f"{self._services.node} received nothing for {STALL_TIMEOUT:g} s"))
+
+        # Our own disk.
         busy_since = self._blocks.busy_since
         if busy_since is not None and now - busy_since > STALL_TIMEOUT:
             self._disk_hangs = True
             node = self._services.node
             self.fail(DiskFailed(f"the disk of {node} made no progress for {STALL_TIMEOUT:g} s", nodes=(node,)))
             self._close()
+
+        # The children.  ``waited`` is the time since the quorum had the chunk.
         waited = 0.0 if self._enough_since is None else now - self._enough_since
         for group, child in list(self._children.items()):
             if all(each.paused for each in self._children.values()):  # then it is no slower than the others
                 child.note_drip()
             stalled = now - child.since if child.paused or child.ended else 0.0
-            if stalled > STALL_TIMEOUT or (child.paused and stalled > GRACE_SECONDS and self._quorum.may_lose(group)):
+            blocks_stream = child.paused and stalled > GRACE_SECONDS
+            holds_others_up = child.paused or waited > BAD_LINK_TIMEOUT
+            if stalled > STALL_TIMEOUT or (blocks_stream and self._quorum.may_lose(group)):
                 self._quorum.lose(group)
                 child.give_up(DeadlinePassed(f"no progress for {stalled:.0f} s"))
-            elif (
-                (child.paused or waited > BAD_LINK_TIMEOUT)
-                and self._has_bad_link(group)
-                and self._quorum.may_lose(group)
-            ):
+            elif holds_others_up and self._has_bad_link(group) and self._quorum.may_lose(group):
                 self._quorum.lose(group)
                 child.give_up(DeadlinePassed("its link is slow or silent"), cut=True)
             elif waited > GRACE_SECONDS and self._quorum.pending(group):
                 self._quorum.lose(group)  # it has all the bytes: it goes on, and is added when it is durable
+
         self._flow()
         self._review()
 

@@ -101,11 +101,12 @@ class BatchPayload:
     def _describe(self, request: PutChunks) -> list[NewReplica]:
         return [
             NewReplica(
-                ChunkRef(chunk.file_id, 0, chunk.generation), description_of(request, chunk, chunk.length),
+                ChunkRef(chunk.file_id, 0, chunk.generation),
+                description_of(request, chunk, chunk.length),
                 chunk.length > SMALL and request.position > 0,
             )
             for chunk in request.chunks
-        ]  # fmt: skip
+        ]
 
     async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> list[HeldReplica | DFSError]:
         chunks = self.request.chunks
@@ -148,11 +149,13 @@ class BatchPayload:
         ]
         replicas = [quorum.replicas(at) for at in range(self.count)]
         dropped = tuple(quorum.lost)
+
         taken = [at for at, outcome in enumerate(outcomes) if outcome is False]
         if self.request.position == 0 and taken:
             done = await self._services.finish_all([self.commit_of(at, replicas[at]) for at in taken])
             for at, outcome in zip(taken, done, strict=True):
                 outcomes[at] = outcome
+
         return ChunksWritten(
             tuple(
                 ChunkOutcome((), False, refusal_of(outcome))

@@ -213,8 +213,11 @@ class Compactor:
             outcomes: list[tuple[bool, Any]] = await DeferredList(moves, consumeErrors=True)
             for failure in (outcome for ok, outcome in outcomes if not ok):
                 failure.raiseException()
+
+        # Only a scan after the moves proves that the segment is empty.
         left = await packing.scan(number) if found.replicas else found
-        if permit := gate.try_permit(EmptySegment(left.whole, len(left.replicas))):
+        permit = gate.try_permit(EmptySegment(left.whole, len(left.replicas)))
+        if permit is not None:
             await store.disk.with_files(remove_segment, number, permit)
             packing.forget(number)
             self.removed += 1
@@ -241,10 +244,12 @@ class Compactor:
             if store.index.location(ref) != head.location:
                 await self._mark_moved(head)
                 return ""
+
             try:
                 body: bytes = await store.disk.with_files(read_body, ref, head.location)
             except (ReplicaCorrupt, ReplicaNotFound, Unreadable) as error:
                 return str(error)
+
             location: RecordLocation = await packing.groups.add(Record(head.held, body))
             packing.grown(location, len(body))
             try:
@@ -252,6 +257,7 @@ class Compactor:
             except DFSError:  # the new record goes, or it would come back after the removal of the old one
                 await packing.erase(location, ref, gate.permit(DuplicatePiece(ref, kept=head.ref)))
                 raise
+
             store.index.add(head.held, location)
             self.moved += 1
             await packing.erase(head.location, ref, gate.permit(DuplicatePiece(ref, moved.ref)), punches=False)

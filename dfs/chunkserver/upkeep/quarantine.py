@@ -165,13 +165,16 @@ class QuarantineReview:
     async def _end_early(self) -> None:
         store = self._store
         now = self._runtime.reactor.seconds()
-        if not (now_ms := store.quarantine.time_ms()):
+        now_ms = store.quarantine.time_ms()
+        if not now_ms:
             return
+
         waiting = [entry for entry in store.quarantine.all() if now >= self._ask_at or entry not in self._staying]
         waiting.sort(key=lambda entry: entry.at_ms)
         if now >= self._ask_at:
             self._ask_again = min(2 * self._ask_again, MAX_INTERVAL) if self._staying else FIRST_RETRY_DELAY
             self._ask_at = now + self._ask_again
+
         for start in range(0, len(waiting), BATCH_ENTRIES):
             if self._rounds.stopped or not store.disk.is_short:
                 return
@@ -191,6 +194,7 @@ class QuarantineReview:
                     await self._tried(entry, self._drop_duplicate(entry, ref))
                 continue
             asked.append((entry, ref, await self._offer(entry, ref, expired)))
+
         if asked and not self._rounds.stopped:
             order = Order(Cause.QUARANTINE_OVER, self._store.fork_evidence.served)
             verdicts = await self._ask(tuple(offer for _, _, offer in asked))
@@ -262,6 +266,7 @@ class QuarantineReview:
         for entry in self._store.quarantine.take_new():
             left = (entry.at_ms - now_ms) / 1000 + self._period
             self._schedule_review(now + max(0.0, min(self._interval, left)), 0, entry)
+
         due: list[tuple[Entry, ChunkRef]] = []
         while self._schedule and self._schedule[0][0] <= now and len(due) < BATCH_ENTRIES:
             _, _, count, entry = heappop(self._schedule)
@@ -282,7 +287,8 @@ class QuarantineReview:
     async def _offer(self, entry: Entry, ref: ChunkRef, expired: bool) -> SetAside:
         was_trimmed = entry.reason in TRIMMED
         footer = await self._footer_if_intact(entry, ref, reading.footer_of if was_trimmed else reading.verify)
-        length, sha256 = (0, bytes(32)) if footer is None else (footer.length, footer.sha256)
+        length = 0 if footer is None else footer.length
+        sha256 = bytes(32) if footer is None else footer.sha256
         is_whole = footer is not None
         return SetAside(ref.file_id, ref.index, ref.generation, length, sha256, is_whole, expired, was_trimmed)
 
@@ -352,6 +358,7 @@ class QuarantineReview:
             await store.disk.run(reader.close)
             raise
         await store.disk.run(reader.close)
+
         kept = await store.verify(ref)  # read back: no healthy byte goes before its replacement is proven
         _log.info("{node} serves {ref} again", node=self._node, ref=ref)
         await self._erase(entry, gate.permit(DuplicatePiece(ref, kept.ref)))
@@ -394,6 +401,7 @@ class QuarantineReview:
         for generation, entry in self._store.quarantine.of_chunk(self._store.disk.layout.cluster, file_id, index):
             if may_delete(bound, generation) and not (keeps_whole and entry.reason in TRIMMED):
                 await self._erase(entry, self._permit(order))
+
         for ref in self._store.unreadable.of_chunk(file_id, index):
             if may_delete(bound, ref.generation):
                 await self._store.delete(ref, order)

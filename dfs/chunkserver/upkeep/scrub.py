@@ -222,6 +222,7 @@ class Scrubber:
         self.state = loaded.resumed(self._now_ms()) if loaded else ScrubPass(1, self._store.numbers.as_of)
         self._counted = self._saved = self._clock.seconds()
         self._estimate()
+
         while self._running:
             try:
                 await self._round()
@@ -243,6 +244,7 @@ class Scrubber:
                 self._counted = self._clock.seconds()
                 self._estimate()
             return
+
         batch, upto = self._store.index.page(b"" if state.after == FIRST else state.after, BATCH_REPLICAS)
         ends = [held.position for held in batch]
         for at, held in enumerate(batch):
@@ -258,6 +260,7 @@ class Scrubber:
             if self._clock.seconds() - self._saved >= SAVE_INTERVAL:
                 await self._save()
                 self._estimate()
+
         self.state = state = evolve(self._count(), after=upto)
         if upto == LAST:
             _log.info("scrub: pass {number} is done, {bytes} bytes verified", number=state.number, bytes=state.done)
@@ -329,7 +332,8 @@ class Scrubber:
 
     async def _save(self) -> None:
         """Save the cursor.  A failure is only logged, since it merely causes replicas to be read twice."""
-        self._saved, slot = self._clock.seconds(), self._slot
+        self._saved = self._clock.seconds()
+        slot = self._slot
         self._slot = 1 - slot
         state = evolve(self._count(), saved_ms=self._now_ms())
         try:

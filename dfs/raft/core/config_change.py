@@ -95,8 +95,8 @@ def _activate(s: State) -> None:
         return
     s.configuration = configuration
     s.membership_changed = True
-    s.trace(f"counts {' '.join(configuration.voters) or 'nobody'}"
-            + "".join(f" (+{learner})" for learner in configuration.learners))  # fmt: skip
+    learners = "".join(f" (+{learner})" for learner in configuration.learners)
+    s.trace(f"counts {' '.join(configuration.voters) or 'nobody'}" + learners)
     if s.role is Role.LEADER:
         _follow_up(s)
 
@@ -136,6 +136,7 @@ def tick_leaving(s: State) -> None:
         committed = s.commit >= progress.leaving_index
         if committed and not progress.farewell_round and progress.match >= progress.leaving_index:
             progress.farewell_round = s.round + 1
+
         is_notified = progress.farewell_round and progress.acked_round >= progress.farewell_round
         if is_notified or (committed and progress.leaving_ticks <= 0):
             del s.progress[member]
@@ -181,6 +182,7 @@ def next_configuration(s: State, change: Change, known: Mapping[str, str]) -> Co
     name = change.name
     if isinstance(change, AddLearner):
         return _let_in(configuration, name, change.contact, known)
+
     if isinstance(change, Promote):
         if name in configuration.voters:
             return configuration
@@ -195,6 +197,8 @@ def next_configuration(s: State, change: Change, known: Mapping[str, str]) -> Co
                 f"the limit of {len(configuration.voters)} voters is reached: {name} cannot become one",
             )
         return _live(s, larger)
+
+    # The change is a Remove.
     if name in configuration.removed:
         return configuration
     if name not in configuration.members:

@@ -43,6 +43,7 @@ def campaign(s: State) -> None:
     if not s.may_campaign or s.disk_slow:
         s.draw_timeout()
         return
+
     s.role = Role.PRE_CANDIDATE
     s.leader = None
     s.lose_forwarded()
@@ -50,6 +51,7 @@ def campaign(s: State) -> None:
     if s.early_campaigns:
         s.early_campaigns -= 1
         s.timeout = min(s.timeout, RANK_TICKS * len(s.configuration.voters))
+
     s.trace(f"pre-campaigns for term {s.term + 1} with {s.log.last_index}/{s.log.last_term}")
     s.votes = {s.me: True}
     _ask(s, VoteRequest(s.term + 1, s.log.last_index, s.log.last_term, pre=True))
@@ -97,16 +99,19 @@ def asked(s: State, sender: str, request: VoteRequest) -> None:
     if sender in s.configuration.removed and config_change.settled(s):
         s.send(sender, RemovedNotice(s.term))  # it can win nothing any more
         return
+
     sticky = s.role is Role.LEADER or s.heard_ticks < s.config.election_ticks
     if request.term > s.term and sticky and not request.transfer:
         return  # a leader is heard: whoever asks does not hear it (thesis 4.2.3)
     if request.term > s.term and not request.pre:
         s.follow(request.term, None)
+
     current = (request.last_term, request.last_index) >= (s.log.last_term, s.log.last_index)  # in this order
     if request.pre:
         granted = request.term > s.term and current
         s.send(sender, VoteReply(request.term if granted else s.term, granted, pre=True))
         return
+
     may_vote = request.term == s.term and s.role in (Role.FOLLOWER, Role.PRE_CANDIDATE) and s.vote in (None, sender)
     # Also where this member is no voter as far as it knows: the candidate may know better, and it alone counts.
     granted = may_vote and current
@@ -133,7 +138,10 @@ def _tally(s: State) -> None:
     if s.role is Role.PRE_CANDIDATE:
         elect(s)
         return
-    s.role, s.leader, s.votes = Role.LEADER, s.me, {}
+
+    s.role = Role.LEADER
+    s.leader = s.me
+    s.votes = {}
     s.trace(f"leads term {s.term}")
     replication.lead(s)
 

@@ -35,6 +35,7 @@ def begin(s: State, to: str | None) -> TransferTaken:
         return TransferTaken(to or "", Refusal.BUSY, f"{s.transferee} is already taking over")
     if to is not None and to not in s.configuration.voters:
         return TransferTaken(to, Refusal.UNKNOWN_MEMBER, f"{to} is not a voter of this cluster")
+
     target = to if to is not None else best(s)
     if target is None:
         return TransferTaken("", Refusal.NOT_CAUGHT_UP, "no other member could lead now: try again later")
@@ -45,6 +46,7 @@ def begin(s: State, to: str | None) -> TransferTaken:
         return TransferTaken(target, Refusal.NOT_CAUGHT_UP, reason)
     if s.transfer_elapsed < 0:
         return TransferTaken(target, Refusal.BUSY, "a transfer has just failed: try again soon")
+
     s.transferee = target
     s.transfer_elapsed = 0
     s.trace(f"hands term {s.term} over to {target}")
@@ -99,4 +101,5 @@ def _last_resort(s: State) -> None:
 def end(s: State) -> None:
     """The transfer has ended and this member still leads: refuse new transfers for a while."""
     s.trace(f"gives up handing over to {s.transferee}")
-    s.transferee, s.transfer_elapsed = None, -REST_TIMEOUTS * s.config.election_ticks
+    s.transferee = None
+    s.transfer_elapsed = -REST_TIMEOUTS * s.config.election_ticks

@@ -51,6 +51,8 @@ def take(s: State) -> Ready | None:
     if s.role is Role.LEADER and read_index.wants_round(s):
         replication.read_round(s)
     read_index.send_forwarded(s)
+
+    # Term, vote and role go into the Ready only if they differ from what the last one had.
     log = s.log
     hard = s.reported_hard
     soft_state = s.reported_soft
@@ -58,11 +60,13 @@ def take(s: State) -> Ready | None:
         hard = HardState(s.term, s.vote)
     if soft_state.role is not s.role or soft_state.term != s.term or soft_state.leader != s.leader:
         soft_state = SoftState(s.role, s.term, s.leader)
+
     committed = _take_committed(s)
     writes = log.handed != log.last_index or hard is not s.reported_hard or log.truncate_from is not None
     writes = writes or log.reset_to is not None
     if not (writes or committed or soft_state is not s.reported_soft or s.now or _has_other_output(s)):
         return None
+
     ready = Ready(
         number=s.last_ready + 1,
         hard_state=hard if hard is not s.reported_hard else None,
@@ -83,11 +87,14 @@ def take(s: State) -> Ready | None:
         reset_configuration=s.reset_configuration,
         membership=_membership(s) if s.membership_changed else None,
     )
+
+    # All of that is now the caller's duty.
     s.reported_soft = soft_state
     s.reported_hard = hard
     s.last_ready += 1
     if writes:
         s.in_flight.append(InFlight(ready.number, hard, log.handed))
+
     log.reset_to = log.truncate_from = s.unknown = None
     s.reset_configuration = b""
     s.membership_changed = False
@@ -133,11 +140,13 @@ def _take_committed(s: State) -> tuple[Entry, ...]:
         return ()
     if len(s.apply_batches) >= s.config.apply_batches or not s.is_apply_due:
         return ()
+
     first = s.handed_apply + 1
     last = min(s.commit, s.log.durable)
     if first > last:
         s.fetched = ()
         return ()
+
     entries: tuple[Entry, ...] | None = s.fetched
     s.fetched = ()
     if not entries:
@@ -150,6 +159,7 @@ def _take_committed(s: State) -> tuple[Entry, ...]:
         s.fetches[s.last_fetch] = None
         s.entry_reads.append(EntryRead(s.last_fetch, first, last, s.config.apply_bytes))
         return ()
+
     if entries:
         s.handed_apply = entries[-1].index
         s.apply_batches.append(s.handed_apply)

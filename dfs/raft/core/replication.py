@@ -20,6 +20,7 @@ def propose(s: State, payloads: Sequence[bytes]) -> Proposed:
         return Proposed(first, s.term, 0, Refusal.NOT_LEADER, s.leader)
     if s.transferee is not None:
         return Proposed(first, s.term, 0, Refusal.BUSY, s.me)  # the shell holds them back until it ended
+
     accepted = 0
     for payload in payloads:
         # One proposal is always let in, or a limit below its size would refuse it for ever.
@@ -30,6 +31,7 @@ def propose(s: State, payloads: Sequence[bytes]) -> Proposed:
             break
         _append_own(s, EntryKind.COMMAND, payload)
         accepted += 1
+
     if accepted:
         broadcast(s)
     refusal = Refusal.BUSY if accepted < len(payloads) else None
@@ -219,14 +221,17 @@ def answered(s: State, member: str, reply: AppendReply) -> None:
     progress = heard(s, member)
     if progress is None:
         return
+
     if reply.round > progress.acked_round:
         progress.is_prompt = read_index.quorum_round(s) < reply.round
         progress.acked_round = reply.round
         read_index.confirm(s)
+
     progress.lacks_tables = reply.wants_snapshot
     if progress.lacks_tables and s.serves and not progress.put_off and not progress.leaving_index:
         # It cannot apply what it holds.  What follows in its log is sent meanwhile, and it counts for that.
         _ask_for_transfer(s, member, progress)
+
     if reply.accepted:
         _accepted(s, member, progress, reply)
     else:
@@ -236,6 +241,7 @@ def answered(s: State, member: str, reply: AppendReply) -> None:
 def _accepted(s: State, member: str, progress: Progress, reply: AppendReply) -> None:
     if reply.index > s.log.last_index:
         return  # it claims what was never sent
+
     news = progress.acknowledged(reply.index)
     if progress.mode is Mode.SNAPSHOT:
         if progress.match < max(s.log.boundary.index, progress.snapshot_index or 0, 1):
@@ -249,6 +255,7 @@ def _accepted(s: State, member: str, progress: Progress, reply: AppendReply) -> 
                 _want_snapshot(s, member, progress)
             return
         progress.replicate()
+
     if news:
         advance_commit(s)
     if member in s.progress:  # else it was the commit that ended this leadership
@@ -320,18 +327,25 @@ def tick_leader(s: State) -> None:
     if heard < s.configuration.quorum:
         s.step_down("no quorum answered")
         return
-    s.lag_ticks = s.lag_ticks + 1 if s.disk_slow and s.commit > s.log.durable else max(0, s.lag_ticks - 1)
+
+    if s.disk_slow and s.commit > s.log.durable:
+        s.lag_ticks += 1
+    else:
+        s.lag_ticks = max(0, s.lag_ticks - 1)
     if s.lag_ticks > s.config.max_lag_ticks:
         step_aside(s, "its disk does not keep up with the others")
         return
+
     leader_transfer.tick(s)
     if s.role is not Role.LEADER:
         return
     config_change.tick_leaving(s)
+
     s.heartbeat_elapsed += 1
     if s.heartbeat_elapsed >= s.config.heartbeat_ticks:
         s.heartbeat_elapsed = 0
-        s.commit_before, s.commit_then = s.commit_then, s.commit
+        s.commit_before = s.commit_then
+        s.commit_then = s.commit
         heartbeat(s)
         _probe_stuck_followers(s)
         leader_transfer.send_timeout_now(s)

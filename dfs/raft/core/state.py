@@ -94,8 +94,15 @@ class State:
         ``forward_elapsed`` ticks ago.
     """
 
-    def __init__(self, config: Config, configuration: Configuration, hard: HardState, log: Log, chance: RandomSource,
-                 trace: Callable[[str], None] | None) -> None:  # fmt: skip
+    def __init__(
+        self,
+        config: Config,
+        configuration: Configuration,
+        hard: HardState,
+        log: Log,
+        chance: RandomSource,
+        trace: Callable[[str], None] | None,
+    ) -> None:
         self.config = config
         payload = encode_configuration(configuration) if configuration.voters else b""
         self.configurations = [Adopted(log.boundary.index, payload, configuration)]
@@ -105,12 +112,14 @@ class State:
         self.needs_snapshot = False
         self.chance = chance
         self.trace_line = trace
+
         self.term = hard.term
         self.vote = hard.vote
         self.durable_hard = hard
         self.log = log
         self.role = Role.FOLLOWER
         self.leader: str | None = None
+
         self.commit = 0
         self.applied = 0
         self.handed_apply = 0
@@ -121,6 +130,7 @@ class State:
         self.installing: SnapshotMark | None = None
         self.installing_configuration = b""
         self.reset_configuration = b""
+
         self.progress: dict[str, Progress] = {}
         self.votes: dict[str, bool] = {}
         self.elapsed = 0
@@ -131,6 +141,7 @@ class State:
         self.disk_slow = False
         self.lag_ticks = 0
         self.why_resigned = ""
+
         self.round = 0
         self.waiting_reads: list[int | Forwarded] = []
         self.round_reads: list[tuple[int, int, tuple[int | Forwarded, ...]]] = []
@@ -139,9 +150,11 @@ class State:
         self.forward_waiting: list[int] = []
         self.forward_out: tuple[int, tuple[int, ...]] | None = None
         self.forward_elapsed = 0
+
         self.transferee: str | None = None
         self.transfer_elapsed = 0
         self.commit_before = self.commit_then = 0
+
         self.uncommitted: deque[tuple[int, int]] = deque()
         self.uncommitted_bytes = 0
         self.first_own_index = 0
@@ -152,6 +165,7 @@ class State:
         self.in_flight: list[InFlight] = []
         self.reported_soft = SoftState(Role.FOLLOWER, hard.term, None)
         self.reported_hard = hard
+
         # what the next Ready takes
         self.now: list[Outgoing] = []
         self.after: list[Outgoing] = []

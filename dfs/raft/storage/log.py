@@ -106,10 +106,12 @@ class Log:
         length = sectors(HEADER_LENGTH + sum(len(entry.encoded) for entry in entries))
         if self._end > SECTOR and self._end + length > self._segment_length and not self._needs_reserve(length):
             self._rotate(max(self._segment_length, SECTOR + length))
+
         segment = self._tail()
         seed = segment.header.checksum
         pieces, link = encode_batch(seed, self._link, self._next_batch, cut, known, entries)
         segment.append(pieces, self._end, self._allocated)
+
         end = self._end + length
         self._spans.append(segment.header.sequence, self._end, end, cut, len(entries))
         self._end = end

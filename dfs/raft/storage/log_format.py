@@ -147,7 +147,8 @@ def encode_batch(
     assert body_length <= MAX_BODY, body_length
     head = _BATCH.pack(VERSION, BATCH_KIND, 0, len(entries), number, cut, commit, body_length, link, body_checksum)
     checksum = crc32c(head, seed)
-    pieces[0], pieces[1] = head, _CHECKSUM.pack(checksum)
+    pieces[0] = head
+    pieces[1] = _CHECKSUM.pack(checksum)
     length = HEADER_LENGTH + body_length
     pieces.append(bytes(sectors(length) - length))
     return pieces, checksum

@@ -177,7 +177,9 @@ class StorageQueue:
     def _written(self, result: object) -> None:
         if result is _NOT_WRITTEN:
             return
-        self._since, self.is_full, self._written_at = None, False, self._clock.seconds()
+        self._since = None
+        self.is_full = False
+        self._written_at = self._clock.seconds()
         self._report()
         self._begin()
 

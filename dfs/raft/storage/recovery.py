@@ -109,6 +109,7 @@ def recover(disk: IDisk, folder: str, first_segment: int, base_index: int) -> Re
     sequences = _clean(disk, folder, first_segment)
     if not sequences or sequences != list(range(first_segment, sequences[-1] + 1)):
         raise corrupt(folder, 0, f"segments are missing: found {sequences}, expected {first_segment} and later")
+
     last_batch: tuple[int, bytes] | None = None
     for sequence in sequences:
         segment = _open(disk, folder, sequence, is_last=sequence == sequences[-1], is_only=len(sequences) == 1)
@@ -122,6 +123,7 @@ def recover(disk: IDisk, folder: str, first_segment: int, base_index: int) -> Re
         log.next_batch = header.first_batch
         log.end = SECTOR
         last_batch = _read_segment(disk, log, segment, is_last=sequence == sequences[-1])
+
     tail = log.segments[max(log.segments)].file
     if log.last_index < base_index:
         raise corrupt(tail.path, log.end, f"the log ends at entry {log.last_index}, below its start {base_index}")

@@ -147,9 +147,11 @@ class LogStorage:
             # A crash may leave this without the rest: of the log as it is, only what stays is what the index speaks of.
             known = min(write.commit, cut) if write.reset_to is None else 0
             self._hard.write(write.hard_state, max(known, self.commit_index))
+
         if write.reset_to is not None and write.reset_to != self._log.fresh_at():
             self._log.reset(write.reset_to, write.reset_configuration)
             cut = write.reset_to.index
+
         if write.entries and (reserved := self.machine_reserved()) < self._spare_length:
             is_slight = all(self.is_slight(each.payload) for each in write.entries if each.kind is EntryKind.COMMAND)
             self._spare(reserved, self._spare_length // 8 if is_slight else self._spare_length)
@@ -282,11 +284,13 @@ def _found_if_new(disk: IDisk, folder: str, founder: Identity, segment_length: i
             f"{folder} is not empty ({', '.join(names[:4])}) and has no {IDENTITY_NAME} record: give the node an empty "
             "folder, or restore the record if this folder was in use."
         )
+
     for name in names:
         if name != UNFINISHED_NAME:
             disk.unlink(f"{folder}/{name}")
     MirroredRecord.create(disk, f"{folder}/{UNFINISHED_NAME}", IDENTITY_KIND, encode_identity(founder)).close()
     disk.sync_folder(folder)
+
     Log.create(disk, folder, founder.incarnation, segment_length)
     HardStateFile.create(disk, folder, HardState(FOUNDING_TERM if founder.configuration else 0), 0).close()
     if founder.configuration:
