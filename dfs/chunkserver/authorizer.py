@@ -1,5 +1,5 @@
-"""Who may read and write here.  A chunk server asks nobody: tickets and grants are signed with the cluster's key, and
-the answers to heartbeats tell whether the cluster is protected and which keys were revoked.
+"""Decides who may read and write chunks on this server.  A chunk server asks nobody: tickets and grants are signed with
+the cluster's key, and the answers to heartbeats tell whether the cluster is protected and which keys were revoked.
 
 A refusal here is Forbidden, never final: the client asks metadata for a new ticket or grant, and hears there whether it
 has lost the right.
@@ -18,7 +18,7 @@ from dfs.protocol.values import ChunkRef, FileId, Grant, GrantKind, ReadGrant, R
 
 
 class Authorizer:
-    """The checks raise Forbidden, or Busy while metadata has not told enough.
+    """Checks tickets and grants.  The checks raise Forbidden, or Busy until metadata has been heard from.
 
     :ivar clients: the open connections that proved a ticket.
     """
@@ -35,7 +35,7 @@ class Authorizer:
         self.clients: dict[IConnection, None] = {}
 
     def observe(self, protection: Protection, is_current: bool) -> None:
-        """Take metadata's word; the transfers of revoked keys end.
+        """Apply what metadata says about protection and revoked keys, and abort the connections of revoked keys.
 
         :param is_current: False for a follower's, which may lag: it counts only if it is later, and opens nothing.
         """
@@ -75,7 +75,9 @@ class Authorizer:
             self._check_read(peer.claim, file_id, grant)
 
     def check_write(self, peer: PeerInfo, grant: Grant, ref: ChunkRef, spread: Spread) -> None:
-        """A put that a chunk server forwards was checked by its primary, which alone knows the session."""
+        """Check the grant of a write.  A put that a chunk server forwards is exempt: its primary, which alone knows the
+        session, has checked it.
+        """
         self._check_heard(self._clock.known)
         if grant.kind is GrantKind.PUT and peer.trusted and peer.role is Role.CHUNK:
             return
@@ -89,7 +91,9 @@ class Authorizer:
 
     @property
     def _read_clock(self) -> ClusterClock:
-        """A server that is not registered takes no chunks, but may hold the last replica of one."""
+        """The clock by which read grants and tickets expire.  An unregistered server has a fallback clock: it takes no
+        chunks, but may hold the last replica of one.
+        """
         return self._clock if self._clock.known else self._unregistered_clock
 
     def _check_read(self, ticket: Claim | None, file_id: FileId, grant: ReadGrant | None) -> None:

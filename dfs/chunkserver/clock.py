@@ -1,4 +1,4 @@
-"""What time it is in the cluster: estimated, as the leader tells it."""
+"""Estimates the cluster's time from what the metadata leader reports."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ MAX_FREE_RUN_MS = 30_000
 
 
 class ClusterClock:
-    """Pure.  Cluster time in ms as last told by metadata, plus what our monotonic clock counted since.
+    """Estimates cluster time in ms: the last time that metadata reported, plus the monotonic time since.  Pure.
 
     The leader is followed up and down: an estimate that only rose would be ahead for ever after an outage, and refuse
-    each new grant as expired.  The others lag the leader, so their word counts only where it is higher.
+    each new grant as expired.  Followers lag the leader, so their reports count only if they are higher.
     """
 
     def __init__(self) -> None:
@@ -20,21 +20,22 @@ class ClusterClock:
         self._at = 0.0
 
     def observe(self, reported_ms: int, now: float, leads: bool) -> None:
-        """Metadata said ``reported_ms`` just now, 0 says nothing; ``leads``: it was the leader's word."""
+        """Record a cluster time that metadata has just reported. 0 is ignored.  ``leads`` is true if the leader sent
+        it.
+        """
         if reported_ms and (not self.known or leads or reported_ms > self.now_ms(now)):
             self.known = True
             self._reported_ms = reported_ms
             self._at = now
 
     def now_ms(self, now: float) -> int:
-        """The estimate, 0 while nothing is known."""
+        """The estimated cluster time in ms, or 0 until metadata has reported one."""
         if not self.known:
             return 0
         return self._reported_ms + min(int((now - self._at) * 1000), MAX_FREE_RUN_MS)
 
     def latest_ms(self, now: float) -> int:
-        """
-        The latest that cluster time can be, if a leader went on without us.  Tickets expire by this, even on a server
-        that hears no revocation.
+        """The upper bound of cluster time, assuming that a leader kept running while this server was cut off.  Tickets
+        expire by this time, even on a server that hears no revocation.
         """
         return self._reported_ms + int((now - self._at) * 1000) if self.known else 0

@@ -1,4 +1,4 @@
-"""What a chunk server is started with."""
+"""The settings that a chunk server is started with."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from dfs.runtime.settings import from_setting, settings_of
 
 @frozen
 class ChunkServerConfig:
-    """One chunk server.  Times are seconds.
+    """The configuration of one chunk server.  Times are seconds.
 
     :ivar data: the absolute path of its folder.
     :ivar listen: an endpoint description; ``advertise`` is the host:port that others use.

@@ -1,4 +1,4 @@
-"""The disk's errors as the wire's, in one table; and the errors of this package."""
+"""The chunk server's own errors, and the table that translates disk errors into protocol errors."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dfs.protocol.errors import DFSError, DiskFailed, NoSpace, ReplicaCorrupt
 
 
 class RefusedStart(Exception):
-    """The server cannot start on this folder or with these settings; the sentence says what to do."""
+    """The server cannot start on this folder or with these settings.  The message says what to do."""
 
 
 TABLE: tuple[tuple[type[DiskError], type[DFSError], str], ...] = (
@@ -19,7 +19,7 @@ TABLE: tuple[tuple[type[DiskError], type[DFSError], str], ...] = (
 
 
 def dfs_error(error: DiskError, node: str) -> DFSError:
-    """What a peer is told of a disk error at ``node``; the path is only in our log."""
+    """Translate a disk error at ``node`` into the error that is sent to a peer.  The file's path is left out."""
     for disk_class, wire_class, message in TABLE:
         if isinstance(error, disk_class):
             return wire_class(f"{node}: {message} ({error.reason})", nodes=(node,))
@@ -37,8 +37,9 @@ class CorruptPiece(ReplicaCorrupt):
 
 
 class Unreadable(DiskFailed):
-    """A media error in one replica: on the wire a DiskFailed.  ``offset`` is that of the first piece that the
-    disk does not read, None where it is not even opened or its footer is concerned."""
+    """The disk gave a media error while reading a replica.  It is sent as DiskFailed.  ``offset`` is that of the first
+    unreadable piece, or None if opening the file or reading its footer failed.
+    """
 
     def __init__(self, message: str, offset: int | None) -> None:
         super().__init__(message)

@@ -1,4 +1,4 @@
-"""What this server does for the metadata leader in its own process (doc/adr/short-circuit.md).
+"""Short-circuit reads and writes, for a metadata leader in the same process (doc/adr/short-circuit.md).
 
 The disk is written straight from the writer's memory, after the checksums were compared there.  The writer changes that
 memory again only once it has heard that all is stored.
@@ -36,7 +36,8 @@ KEEP_MAPPED = 1.0
 
 @define(eq=False)
 class SharedPut:
-    """A put from shared memory, for :meth:`ChunkService.follow`.  It finishes only when its disk has answered."""
+    """A put from shared memory, as :meth:`ChunkService.follow` tracks it.  It finishes only when its disk has
+    answered."""
 
     replicas: Sequence[SharedReplica]
     began: float
@@ -96,7 +97,9 @@ class ShortCircuit:
         return ReplicaPlace(self._services.node, segment, location.offset + BODY, self._key)
 
     def store(self, memory: str, replicas: Sequence[SharedReplica], is_batch: bool) -> Deferred[list[int]]:
-        """The work begins in this server's own turn of the reactor, so a server that has ended does none."""
+        """Store replicas from a writer's shared memory, and fire with their change numbers.  The work is scheduled on
+        this server's own reactor, so a server that has ended does none.
+        """
         answer: Deferred[list[int]] = Deferred()
         self._services.runtime.reactor.callFromThread(
             lambda: Deferred.fromCoroutine(self._store_all(memory, replicas, is_batch)).chainDeferred(answer)
@@ -104,7 +107,7 @@ class ShortCircuit:
         return answer
 
     def stop(self) -> None:
-        """Let go of the writer's memory.  Call it once the service takes no more puts."""
+        """Unmap the writer's shared memory.  Call it once the service takes no more puts."""
         if self._unmapping is not None and self._unmapping.active():
             self._unmapping.cancel()
         self._unmap()
@@ -148,7 +151,9 @@ class ShortCircuit:
         running.finished.callback(None)
 
     def _put_of(self, view: memoryview, replica: SharedReplica) -> SmallPut:
-        """The writer has hashed these very bytes after their CRCs, so the CRCs prove the hash too."""
+        """Build the put for one replica in shared memory.  Its hash need not be verified: the writer hashed these very
+        bytes after computing their CRCs, so the CRCs prove the hash too.
+        """
         piece = replica.piece
         length = replica.length
         if len(content := view[piece.offset : piece.offset + length]) < length:

@@ -95,7 +95,7 @@ class Options(DaemonOptions):
 
 
 def refuse(message: str) -> NoReturn:
-    """End the process with one sentence on stderr and exit code 1."""
+    """End the process with this message on stderr and exit code 1."""
     raise SystemExit(f"dfs-chunk: {message}")
 
 
@@ -135,8 +135,9 @@ def config_of(options: Any, settings: Settings, key_file: str | None, disk: IDis
 
 
 def check_start(config: ChunkServerConfig, disk: IDisk) -> bool:
-    """Try folder, lock, disk key and port, and give them back.  Returns whether the folder is new.  Raises
-    RefusedStart, SettingError."""
+    """Check that the folder, its lock, the disk key and the port can be used, and release them again.  Returns whether
+    the folder is new.  Raises RefusedStart, SettingError.
+    """
     folder = open_folder(disk, config.data, config.node, cluster_id_of(config.key))
     folder.lock.release()
     if folder.identity is not None:
@@ -146,7 +147,7 @@ def check_start(config: ChunkServerConfig, disk: IDisk) -> bool:
 
 
 def makeService(options: Options) -> IService:
-    """The chunk server, checked as far as can be before the start."""
+    """Check that the chunk server can start, and build its service for twistd."""
     from twisted.internet import reactor
 
     install_monotonic(reactor)
@@ -158,7 +159,7 @@ def makeService(options: Options) -> IService:
         print(f"dfs-chunk: {WARNING.format(path=keys.path)}", file=sys.__stderr__)
 
     def fatal(message: str) -> None:
-        """The start was refused after all, or metadata will not have us: stop in order, and exit 1."""
+        """Print why the server cannot start or go on, then stop cleanly with exit code 1."""
         print(f"dfs-chunk: {message}", file=sys.__stderr__)
         end_process(reactor)
 
@@ -166,7 +167,9 @@ def makeService(options: Options) -> IService:
 
 
 def build(options: Options, runtime: Runtime, end: Callable[[str], None], files: OpenFiles | None = None) -> IService:
-    """The server, for twistd and for `dfs serve`.  It calls ``end`` with a sentence when it cannot go on."""
+    """Build the chunk server's service, for twistd and for `dfs serve`.  It calls ``end`` with a message if it cannot
+    go on.
+    """
     keep_freed_memory()
     release_when_idle(runtime.reactor)
     if options.config.disk_keys is not None:

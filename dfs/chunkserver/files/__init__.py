@@ -1,4 +1,4 @@
-"""What lies in a chunk server's data folder.  Everything here blocks and is called on threads.
+"""The files in a chunk server's data folder, and their formats.  Everything here blocks and is called on threads.
 
 - :mod:`~dfs.chunkserver.files.paths`: the names of all files;
 - :mod:`~dfs.chunkserver.files.identity`: whose folder it is, and its lock;

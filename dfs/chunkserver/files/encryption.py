@@ -1,4 +1,4 @@
-"""Encrypted data folders.  doc/adr/encryption-at-rest.md gives the reasons.
+"""Encryption at rest for a chunk server's data folder.  doc/adr/encryption-at-rest.md gives the reasons.
 
 A folder is encrypted from its formatting or never.  It has a random *folder key*, which lies in its identity, sealed
 with the disk key.  So a change of the disk key rewrites only that file and its copy.  Everything here blocks.
@@ -38,7 +38,9 @@ def sealed_key(identity: FolderIdentity) -> SealedKey | None:
 
 
 def folder_key(root: str, identity: FolderIdentity, keys: DiskKeys | None) -> bytes:
-    """b"" for a folder that is not encrypted.  Raises RefusedStart if the keys do not fit the folder."""
+    """Unseal and return the folder's key, or b"" if the folder is not encrypted.  Raises RefusedStart if the keys do
+    not fit the folder.
+    """
     if keys is None and identity.sealed_key:
         raise RefusedStart(f"{root} is encrypted: give its key with --disk-key-file")
     if keys is None:
@@ -55,7 +57,9 @@ def folder_key(root: str, identity: FolderIdentity, keys: DiskKeys | None) -> by
 
 
 def files_of(disk: IDisk, root: str, identity: FolderIdentity, keys: DiskKeys | None, entropy: Entropy) -> IDisk:
-    """The disk through which the store of this folder works.  Raises RefusedStart."""
+    """Return ``disk`` wrapped to encrypt the folder's files, or unchanged if the folder is not encrypted.  Raises
+    RefusedStart.
+    """
     key = folder_key(root, identity, keys)
     return EncryptedDisk(disk, key, entropy, {f"{root}/{name}" for name in identities.FILES}) if key else disk
 

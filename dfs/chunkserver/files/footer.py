@@ -1,4 +1,4 @@
-"""The footer that ends every chunk file: what makes the file describe itself.
+"""The footer at the end of every chunk file, which makes the file self-describing.
 
 A chunk file is the chunk's bytes from offset 0, then the footer.  The footer is
 found from the file's end by its trailer, so the bytes keep their offsets and a
@@ -116,7 +116,7 @@ footer_layout = Layout(
 
 
 class BadFooter(Exception):
-    """The file does not end in a footer that belongs to it; ``reason`` is one word for the quarantine."""
+    """The file does not end in a valid footer of its own.  ``reason`` is one word, for its name in the quarantine."""
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(message)
@@ -125,8 +125,9 @@ class BadFooter(Exception):
 
 @record
 class Footer:
-    """What a chunk file says of itself.  ``crcs`` has one CRC-32C a piece; ``number`` counts adds at this node;
-    ``description`` is None where the writer did not know the file's name."""
+    """The decoded footer of a chunk file.  ``crcs`` has one CRC-32C a piece; ``number`` counts adds at this node;
+    ``description`` is None where the writer did not know the file's name.
+    """
 
     cluster: bytes
     file_id: FileId
@@ -158,8 +159,9 @@ def footer_length(length: int, description: Description | None = None) -> int:
 
 
 def declared_length(content: bytes, length: int) -> int:
-    """Bytes of the footer that begins behind ``length`` bytes of ``content``, by what it says itself, right or wrong;
-    where it is cut or says nothing, of one without a description."""
+    """The length that the footer behind the first ``length`` bytes of ``content`` declares for itself, unverified.  If
+    the footer is cut off or has no description, this is the length of a footer without one.
+    """
     bare = footer_length(length)
     at = length + bare - TRAILER_LENGTH
     if len(content) < at + DESCRIPTION_LENGTH or content[length] not in (NAMED, VERSION):
@@ -168,7 +170,7 @@ def declared_length(content: bytes, length: int) -> int:
 
 
 def encode(footer: Footer) -> bytes:
-    """The footer's bytes.  The number of checksums fits the length (asserted)."""
+    """Encode a footer.  The number of checksums fits the length (asserted)."""
     assert len(footer.crcs) == piece_count(footer.length), (len(footer.crcs), footer.length)
     if footer.description is None:
         version = NAMELESS
@@ -208,8 +210,9 @@ def _encode_description(description: Description) -> bytes:
 
 
 def decode(tail: bytes, file_length: int) -> Footer:
-    """The footer at the end of a file of ``file_length`` bytes whose last bytes are ``tail``
-    (MAX_FOOTER of them are always enough).  Raises BadFooter."""
+    """Decode the footer from ``tail``, the last bytes of a file of ``file_length`` bytes (MAX_FOOTER of them are always
+    enough).  Raises BadFooter.
+    """
     if file_length < MIN_FOOTER or len(tail) < MIN_FOOTER:
         raise BadFooter(
             "empty" if file_length == 0 else "truncated", f"{file_length} bytes are too few to hold a footer"
@@ -224,7 +227,7 @@ def decode(tail: bytes, file_length: int) -> Footer:
 
 
 def _decode_body(body: memoryview, file_length: int) -> Footer:
-    """The fields of a footer whose checksum is right."""
+    """Decode the fields of a footer whose checksum has been verified."""
     version, magic, cipher, zero, key_id, index, cluster, file_id, generation, length, number, sha256 = (
         _HEAD.unpack_from(body)
     )
@@ -279,5 +282,5 @@ def _decode_description(content: bytes) -> Description:
 
 
 def _reason_of(tail: bytes) -> str:
-    """A zero-filled file is what a file system leaves after a power cut; it is worth telling apart."""
+    """Name why a file has no footer: "zeros", as file systems leave after a power cut, or else "truncated"."""
     return "zeros" if not any(tail) else "truncated"

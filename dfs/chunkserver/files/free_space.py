@@ -1,6 +1,6 @@
-"""What writes may still take of a chunk server's disk.  Used on any thread.
+"""Tracks how much of a chunk server's disk new writes may still use.  Used on any thread.
 
-The server obeys its marks itself, whatever the leader believes.
+The server enforces its watermarks itself, whatever the leader believes.
 """
 
 from __future__ import annotations
@@ -20,11 +20,13 @@ MAX_ABANDONED = 1024
 class Writer(Protocol):
     @property
     def missing(self) -> int:
-        """Bytes that its file will still take."""
+        """How many more bytes the writer's file will take."""
 
 
 class FreeSpace:
-    """:param folder: one within the data folder.  Without its disk, the mount point would be another disk's.
+    """Measures a disk's free space, and subtracts its watermarks and what the writes in progress will take.
+
+    :param folder: one within the data folder.  Without its disk, the mount point would be another disk's.
 
     :ivar tables: the length of the cluster's metadata tables, as the leader last told it.
     :ivar writers: those that began.  The file system does not know what they will still take.
@@ -66,8 +68,9 @@ class FreeSpace:
                     return
 
     def left(self, is_upload: bool) -> int:
-        """The bytes above the mark for uploads, or else for healing, that no writer counts on.  Blocks.  Raises
-        DiskError."""
+        """Measure the disk, and return the bytes that a new write may use: those above the watermark for uploads (or
+        for healing) that no write in progress needs.  Blocks.  Raises DiskError.
+        """
         self.measure()
         return self.left_when_measured(is_upload)
 

@@ -1,4 +1,4 @@
-"""Who a data folder belongs to, and the lock that keeps a second process off.
+"""The identity file, which names the node and cluster of a data folder, and the lock against a second process.
 
 Identity file (kept twice, see dfs.disk.small_files), big endian::
 
@@ -52,7 +52,7 @@ class FolderIdentity:
 
 @frozen
 class OpenFolder:
-    """A folder that is locked by us; ``identity`` is None while it is empty (see :func:`claim`)."""
+    """A data folder that this process has locked.  ``identity`` is None until it is formatted (see :func:`claim`)."""
 
     root: str
     identity: FolderIdentity | None
@@ -60,7 +60,7 @@ class OpenFolder:
 
 
 def encode(identity: FolderIdentity) -> bytes:
-    """The file's bytes."""
+    """Encode an identity as the content of its file."""
     name = identity.node.encode()
     assert 1 <= len(name) <= 255, identity.node
     body = bytes([identity.version]) + MAGIC + identity.cluster + identity.incarnation + bytes([len(name)]) + name
@@ -116,7 +116,7 @@ def claim(disk: IDisk, folder: OpenFolder, node: str, cluster: bytes, incarnatio
 
 
 def format_folder(disk: IDisk, folder: OpenFolder, identity: FolderIdentity) -> FolderIdentity:
-    """As :func:`claim`, with any identity."""
+    """Format an empty folder with the given identity, durably.  Raises RefusedStart."""
     assert folder.identity is None
     try:
         return _format(disk, folder.root, identity)
@@ -125,7 +125,7 @@ def format_folder(disk: IDisk, folder: OpenFolder, identity: FolderIdentity) -> 
 
 
 def explain(root: str, error: DiskError) -> str:
-    """The sentence for the operator when the folder cannot be used."""
+    """Turn a disk error into a message that tells the operator why the folder cannot be used."""
     if isinstance(error, ReadOnly):
         return (
             f"{root} cannot be written ({error.reason}): check its owner, its mode and whether it is mounted read-only"
@@ -159,13 +159,15 @@ def exists(disk: IDisk, root: str) -> bool:
 
 
 def read(disk: IDisk, root: str) -> FolderIdentity:
-    """What the file or its copy says.  Raises RefusedStart, DiskError."""
+    """Read the folder's identity from its file, or from the copy if the file is damaged.  Raises RefusedStart,
+    DiskError.
+    """
     path = f"{root}/identity"
     return decode(small_files.read_either(disk, path, _is_sound), path)
 
 
 def mend(disk: IDisk, root: str, identity: FolderIdentity) -> None:
-    """Make both copies say what was read.  Raises SyncFailed."""
+    """Rewrite each copy of the identity file that differs from ``identity``.  Raises SyncFailed."""
     small_files.mend(disk, f"{root}/identity", encode(identity), is_secret=bool(identity.sealed_key))
 
 
@@ -180,8 +182,9 @@ def mark_segments(disk: IDisk, root: str) -> None:
 
 
 def _check_empty(disk: IDisk, root: str) -> None:
-    """A format that was cut short has folders but no file in them.  Raises RefusedStart where there is one: to claim
-    it would give the replicas to a node that metadata does not know for them."""
+    """Raise RefusedStart if a folder without an identity holds replicas: formatting it would give them to a node that
+    metadata does not know for them.  An interrupted format leaves only empty subfolders.
+    """
     for folder in (*chunk_folders(root), f"{root}/quarantine"):
         try:
             files = disk.list_folder(folder)
@@ -195,7 +198,7 @@ def _check_empty(disk: IDisk, root: str) -> None:
 
 
 def _format(disk: IDisk, root: str, identity: FolderIdentity) -> FolderIdentity:
-    """Make all that a store needs; the identity comes last, so that a format cut short is begun again."""
+    """Create the subfolders and files of a new store.  The identity comes last, so an interrupted format is redone."""
     disk.make_folders(*chunk_folders(root), f"{root}/quarantine")
     for folder in _parents(root):  # a format cut short may have made them and not have synced what names them
         disk.sync_folder(folder)
@@ -205,11 +208,11 @@ def _format(disk: IDisk, root: str, identity: FolderIdentity) -> FolderIdentity:
 
 
 def write(disk: IDisk, root: str, identity: FolderIdentity) -> None:
-    """Replace both copies durably.  Raises DiskError."""
+    """Replace both copies of the identity file durably.  Raises DiskError."""
     small_files.write_both(disk, f"{root}/identity", encode(identity))
 
 
 def _parents(root: str) -> list[str]:
-    """Every folder that holds a name which the replicas' 256 folders depend on, the one above ``root`` included."""
+    """The folders that must be synced to make the 256 replica folders durable, including the parent of ``root``."""
     above = root.rpartition("/")[0] or ("/" if root.startswith("/") else ".")
     return [above, root, f"{root}/chunks", *(f"{root}/chunks/{digit}" for digit in HEX)]

@@ -1,4 +1,4 @@
-"""A block of the index: records in key order, without the bytes that all of them share.
+"""A compressed block of the replica index: records in key order, without the bytes that all of them share.
 
 Neighbours in key order agree in the high bytes of every field.  A block keeps one whole record as its *template*, and
 of each record only the columns in which some record differs from it.  That leaves about half of the 40 bytes.
@@ -29,8 +29,9 @@ _SAVED = struct.Struct(f">H{WIDTH}s{WIDTH}s16s")  # count, template, a flag for 
 
 
 class Shape(NamedTuple):
-    """Which columns a block keeps.  ``shared`` has the bits of the others; ``whole`` picks a record from the template
-    and a row behind it."""
+    """Describes which byte columns of its records a block stores.  ``shared`` is a bit mask of the columns that are
+    equal in all records.  ``whole`` rebuilds a full record from the template followed by one row.
+    """
 
     flags: bytes
     columns: tuple[int, ...]
@@ -69,7 +70,9 @@ class Block(NamedTuple):
         return records
 
     def search(self, key: bytes) -> tuple[int, bool]:
-        """The place of the first record at or above a key of 20 bytes, and whether it has that key."""
+        """Binary search for a 20-byte key.  Returns the position of the first record at or above it, and whether that
+        record has the key.
+        """
         low = 0
         high = self.size
         if not high or not self._fits(key):
@@ -94,7 +97,9 @@ class Block(NamedTuple):
         return low, low < self.size and rows.startswith(short, low * width)
 
     def spliced(self, at: int, removed: int, record: bytes, total: int) -> Block:
-        """The block without ``removed`` records from ``at`` on, and with ``record`` there unless that is empty."""
+        """A copy of the block in which ``removed`` records at position ``at`` are replaced by ``record``, which may be
+        empty.
+        """
         if record and not (self.size and self._fits(record)):
             records = self.records()
             records[at * WIDTH : (at + removed) * WIDTH] = record
@@ -143,7 +148,7 @@ def block_of(records: bytes | bytearray, total: int) -> Block:
 
 
 def decode_blocks(content: bytes) -> Iterator[Block]:
-    """Encoded blocks that follow one another."""
+    """Decode a concatenation of encoded blocks."""
     at = 0
     while at < len(content):
         size, template, flags, total = _SAVED.unpack_from(content, at)
@@ -154,5 +159,5 @@ def decode_blocks(content: bytes) -> Iterator[Block]:
 
 
 def sum_of(records: bytes | bytearray) -> int:
-    """The sum of their hashes."""
+    """The sum of the replica hashes of these concatenated records."""
     return sum(replica_hash(*fields) for fields in _HASHED.iter_unpack(records))

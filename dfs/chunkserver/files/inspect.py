@@ -1,4 +1,4 @@
-"""List what is in a chunk server's folder, and change nothing: for people who look for a chunk on a disk.
+"""Lists the replicas in a chunk server's folder without changing it, for ``dfs store replicas``.
 
 Everything here blocks.  No lock is taken, so a server may use the folder at the same time: what it writes or
 removes meanwhile may be listed as unfinished, or be missing.
@@ -29,7 +29,7 @@ from dfs.protocol.values import ChunkRef, chunk_id
 
 @frozen
 class FoundReplica:
-    """A replica, or what was found in its place.
+    """One line of a folder's listing: a replica, or a file or record that should have been one.
 
     :ivar ref: None where nothing tells whose it is.
     :ivar chunk: its chunk's id in hex, "" where that is not known.
@@ -54,13 +54,15 @@ def layout_of(disk: IDisk, root: str) -> Layout:
 
 
 def open_files(disk: IDisk, root: str, keys: DiskKeys | None) -> IDisk:
-    """The disk through which the folder is read.  Raises RefusedStart, DiskError."""
+    """Return a disk that reads the folder's files, and decrypts them if they are encrypted.  Raises RefusedStart,
+    DiskError.
+    """
     return files_of(disk, root, read(disk, root), keys, os.urandom)
 
 
 def inspect_folder(disk: IDisk, layout: Layout, prefix: str = "", verify: bool = False) -> Iterator[FoundReplica]:
-    """Everything in the folder, files first; removed records and the quarantine are left out.  Raises RefusedStart
-    for what another cluster or a newer program wrote, DiskError.
+    """List the folder's replicas: files first, then records in segments.  Removed records and the quarantine are left
+    out.  Raises RefusedStart for what another cluster or a newer program wrote, DiskError.
 
     :param prefix: of a chunk's id; others, and what nobody can name, are left out where it is given.
     :param verify: read every byte of each and compare it with its checksums; else only footers and heads are read.

@@ -29,7 +29,9 @@ _NAME = re.compile(r"([0-9]{1,18})\.([0-9]{1,20})(?:\.([0-9]{1,10})\.([0-9]{1,20
 
 @frozen
 class Marked:
-    """What a start found.  ``epoch`` is above that of every marker."""
+    """The markers that a start found: the replicas and segments that may differ from the saved index.  ``epoch`` is
+    above that of every marker.
+    """
 
     names: frozenset[str]
     refs: frozenset[ChunkRef]
@@ -38,7 +40,7 @@ class Marked:
 
 
 def name_of(epoch: int, what: ChunkRef | int) -> str:
-    """The marker of a replica's file, or of a segment."""
+    """The file name of the marker for a replica's file, or for a segment."""
     return f"{epoch}.{what}" if isinstance(what, int) else f"{epoch}.{what.file_id}.{what.index}.{what.generation}"
 
 
@@ -62,14 +64,16 @@ def remove(disk: IDisk, layout: Layout, names: Iterable[str]) -> None:
 
 
 def clean(disk: IDisk, layout: Layout) -> int:
-    """Remove the temporary files that the process before has left.  Returns their count.  Raises DiskError."""
+    """Remove the temporary files that the previous process left among the markers.  Returns their count.  Raises
+    DiskError.
+    """
     names = [name for name in disk.list_folder(layout.changed) if is_temporary(name)]
     remove(disk, layout, names)
     return len(names)
 
 
 def read(disk: IDisk, layout: Layout) -> Marked:
-    """The markers, which are durable from now on.  Raises DiskError."""
+    """Sync the folder of markers, and read the markers in it.  Raises DiskError."""
     disk.sync_folder(layout.changed)
     found = [match for name in disk.list_folder(layout.changed) if (match := _NAME.fullmatch(name))]
     return Marked(

@@ -1,4 +1,4 @@
-"""The numbers of durable adds and removes: they never go back, and tell what an inventory proves.
+"""Change numbers: a sequence that counts durable adds and removes of replicas, and never goes back.
 
 Each durable add or remove of a replica at this node gets the next number (u64).
 A commit records the number of the add.  An inventory "as of n" proves that what
@@ -42,7 +42,7 @@ _SLOT = struct.Struct(">B3s4xQ4x")
 
 
 class NumberRange:
-    """Pure: gives numbers out of the reserved range and knows which are settled."""
+    """Hands out change numbers from the range that is reserved on disk, and tracks which are unsettled.  Pure."""
 
     def __init__(self, last: int, reserved: int) -> None:
         self.last = last
@@ -57,24 +57,24 @@ class NumberRange:
         return self.reserved - self.last
 
     def give(self) -> int:
-        """The next number; the range must not be used up (asserted).  It is open until :meth:`settle`."""
+        """Hand out the next number.  The range must not be used up (asserted).  It is open until :meth:`settle`."""
         assert self.last < self.reserved, "a number beyond the reservation"
         self.last += 1
         self._open.add(self.last)
         return self.last
 
     def settle(self, number: int) -> None:
-        """The add or remove of this number is in the index, or will never be."""
+        """Mark a number as settled: its add or remove is in the index, or will never be."""
         self._open.remove(number)
 
     @property
     def as_of(self) -> int:
-        """The highest number with nothing open at or below it: what an inventory may claim."""
+        """The highest number up to which all are settled.  An inventory is complete up to this number."""
         return min(self._open) - 1 if self._open else self.last
 
 
 def encode_slot(reserved: int) -> bytes:
-    """One slot's 512 bytes."""
+    """Encode a reservation as one 512-byte slot of the file ``numbers``."""
     head = _SLOT.pack(VERSION, MAGIC, reserved)
     return (head + crc32c(head).to_bytes(4, "big")).ljust(SLOT, b"\0")
 
@@ -89,8 +89,7 @@ def decode_slot(content: bytes) -> int | None:
 
 
 def format_numbers(disk: IDisk, path: str, reserved: int = 0) -> None:
-    """Make the file with a reservation, and nothing else, in both slots; blocking.  The folder is synced by the
-    caller."""
+    """Create the file ``numbers`` with this reservation in both slots.  Blocks.  The folder is synced by the caller."""
     file = disk.open(path, create=True)
     try:
         file.pwrite([encode_slot(reserved), encode_slot(reserved)], 0)
@@ -100,9 +99,9 @@ def format_numbers(disk: IDisk, path: str, reserved: int = 0) -> None:
 
 
 def read_reserved(disk: IDisk, path: str) -> int | None:
-    """Up to where numbers may have been given, or None where no slot is whole; blocking.
+    """Read the highest change number that may have been used, or None if neither slot is valid.  Blocks.
 
-    Raises DiskError where the disk does not read: that is no verdict on the slots.
+    Raises DiskError if the disk fails to read, which says nothing about the slots.
     """
     try:
         file = disk.open(path, writable=False)
@@ -119,8 +118,10 @@ def read_reserved(disk: IDisk, path: str) -> int | None:
 
 
 def remove_if_unreadable(disk: IDisk, path: str) -> None:
-    """Both slots lie in one page, so a bad sector takes both, and cannot be written in part.  Without the file a start
-    leaps, and makes a new one.  Blocking.  Raises DiskError."""
+    """Delete the file ``numbers`` if reading it gives a media error twice.  The start then jumps far above all numbers,
+    and makes a new file.  Both slots lie in one page, so a bad sector takes both, and the page cannot be written in
+    part.  Blocks.  Raises DiskError.
+    """
     for _ in range(2):  # one error may be a passing one
         try:
             read_reserved(disk, path)
@@ -146,7 +147,7 @@ def reserve(disk: IDisk, path: str, reserved: int) -> None:
 
 
 def first_range(reserved: int | None, highest: int) -> NumberRange:
-    """The range to start from: after every number that may ever have been given.
+    """The range of change numbers to begin with at a start, above every number that may ever have been used.
 
     ``highest`` is the highest number in any footer.  Nothing is reserved yet; the reservation is a
     multiple of RANGE from then on, so that slots alternate.

@@ -87,7 +87,7 @@ class Layout:
         return f"{self.root}/position"
 
     def folder(self, ref: ChunkRef) -> str:
-        """The folder that a replica lives in."""
+        """The subfolder that holds a replica's file."""
         name = chunk_id(self.cluster, ref.file_id, ref.index).hex()
         return f"{self.chunks}/{name[0]}/{name[1]}"
 
@@ -100,12 +100,12 @@ class Layout:
         return f"{self.folder(ref)}/{self.name(ref)}"
 
     def temporary(self, ref: ChunkRef, nonce: bytes) -> str:
-        """The path of one write in progress; ``nonce`` is 8 random bytes of that write alone."""
+        """The path of the temporary file for one write.  ``nonce`` is 8 random bytes that make it unique."""
         stem = self.name(ref).removesuffix(".chunk")
         return f"{self.folder(ref)}/{stem}.{nonce.hex()}.tmp"
 
     def set_aside(self, name: str, reason: str, nonce: bytes) -> str:
-        """A fresh path in the quarantine; a long foreign name is cut to fit."""
+        """A new path in the quarantine for the file ``name``.  A long name is shortened to fit."""
         short = name.encode(errors="surrogateescape")[:150].decode(errors="ignore")
         return f"{self.quarantine}/{short}.{reason}.{nonce.hex()}"
 

@@ -40,7 +40,9 @@ class Entry:
 
 
 def parse(name: str, length: int) -> Entry:
-    """What a name in the quarantine says; anything is accepted."""
+    """Parse the name of a file in the quarantine.  A name of another form gives an entry of unknown reason, time and
+    chunk.
+    """
     new = _NAME.fullmatch(name)
     if new is None:
         return Entry(name, name, "", 0, None, length)
@@ -75,8 +77,9 @@ def set_aside(
 def set_bytes_aside(
     disk: IDisk, layout: Layout, ref: ChunkRef, body: bytes, reason: str, at_ms: int, nonce: bytes
 ) -> Entry:
-    """Set bytes aside that have no file of their own, durably, before what holds them lets them go.  Raises
-    DiskError."""
+    """Durably write a packed replica's bytes to a new file in the quarantine, before its record is removed.  Raises
+    DiskError.
+    """
     target = layout.set_aside(layout.name(ref), f"{reason}.{at_ms}.{ref.file_id}-{ref.index}", nonce)
     file = disk.open(target, create=True, exclusive=True)
     try:
@@ -110,7 +113,9 @@ def entries(disk: IDisk, layout: Layout) -> list[Entry]:
 
 
 def stamp(disk: IDisk, layout: Layout, entry: Entry, at_ms: int, nonce: bytes) -> Entry:
-    """Give an entry of unknown time its time, durably: from now on it ages.  Raises DiskError."""
+    """Durably rename an entry so that its arrival time is ``at_ms``, from which its quarantine period counts.  Raises
+    DiskError.
+    """
     chunk = UNKNOWN if entry.ref is None else f"{entry.ref.file_id}-{entry.ref.index}"
     target = layout.set_aside(entry.was, f"{entry.reason or 'unknown'}.{at_ms}.{chunk}", nonce)
     disk.rename(f"{layout.quarantine}/{entry.name}", target)
@@ -119,7 +124,7 @@ def stamp(disk: IDisk, layout: Layout, entry: Entry, at_ms: int, nonce: bytes) -
 
 
 class Quarantine:
-    """What is set aside, in memory.  Pure; used on the reactor thread only.
+    """The in-memory list of the files in the quarantine.  Pure; used on the reactor thread only.
 
     :ivar bytes: length of all files together.
     :ivar time_ms: cluster time, 0 while it is not known: from when on an entry ages.
@@ -135,7 +140,7 @@ class Quarantine:
         return len(self._entries)
 
     def add(self, entry: Entry) -> None:
-        """A file was moved there."""
+        """Record a file that was moved into the quarantine."""
         self.discard(entry)
         self._entries[entry.name] = entry
         self._new.append(entry)

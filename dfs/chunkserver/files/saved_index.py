@@ -1,4 +1,4 @@
-"""The index on disk, so that a start lists no folder and opens only what has changed (doc/adr/chunk-index.md).
+"""The checkpoint of the replica index on disk, which lets a start open only what has changed (doc/adr/chunk-index.md).
 
 The file ``index`` is only a copy of what footers and segments say: a snapshot, and behind it batches of changes.  What
 has changed since the last batch has a marker (dfs.chunkserver.files.markers).
@@ -88,7 +88,9 @@ class Batch:
     must_list: bool
 
     def each_segment(self) -> Iterator[tuple[int, Usage | None]]:
-        """What :func:`encode_segments` was given.  Of several rows of one segment the last counts."""
+        """Decode the batch's rows into (segment number, usage), as :func:`encode_segments` was given them.  Of several
+        rows of one segment the last counts.
+        """
         for number, length, gone, flags in _SEGMENT.iter_unpack(self.segments):
             is_unpunched = gone > 0 and not flags & _PUNCHED
             yield number, Usage(length, gone, True, is_unpunched) if length else None
@@ -115,8 +117,10 @@ class Loaded:
 
 
 def encode_segments(segments: Iterable[tuple[int, Usage | None]]) -> bytes:
-    """The rows of segments, by their numbers.  A segment is *known* if it is whole and the index lists its replicas
-    exactly, so that a start need not read it.  None stands for one that is not known, or is gone."""
+    """Encode pairs of a segment's number and its usage as the rows of a batch.  A segment is *known* if it is whole and
+    the index lists its replicas exactly, so that a start need not read it.  None stands for one that is not known, or
+    is gone.
+    """
     rows = bytearray()
     for number, usage in segments:
         if usage is None or not usage.whole:
@@ -127,7 +131,9 @@ def encode_segments(segments: Iterable[tuple[int, Usage | None]]) -> bytes:
 
 
 def write(disk: IDisk, layout: Layout, snapshot: Snapshot, batch: Batch) -> int:
-    """Write a new index beside the present one, for :func:`replace`.  Returns its end.  Raises DiskError."""
+    """Write a new index to a temporary file, which :func:`replace` then puts in place.  Returns its end.  Raises
+    DiskError.
+    """
     blocks = snapshot.blocks
     at = START
     frames = chain(
@@ -153,14 +159,16 @@ def write(disk: IDisk, layout: Layout, snapshot: Snapshot, batch: Batch) -> int:
 
 
 def replace(disk: IDisk, layout: Layout, end: int, announced: int) -> None:
-    """Put the new index in force, durably.  Raises DiskError."""
+    """Durably replace the saved index with the one that :func:`write` made.  Raises DiskError."""
     _write_head(disk, layout, _new(layout), end, announced)
     disk.rename(_new(layout), layout.index)
     disk.sync_folder(layout.root)
 
 
 def append(disk: IDisk, layout: Layout, end: int, batch: Batch) -> int:
-    """Write a batch behind the others, for :func:`confirm`.  Returns the new end.  Raises DiskError."""
+    """Append a batch of changes to the saved index.  It counts only after :func:`confirm`.  Returns the new end.
+    Raises DiskError.
+    """
     with closing(disk.open(layout.index)) as file:
         end = _write_frame(file, end, BATCH, _encode(batch))
         sync_file(file)
@@ -168,7 +176,9 @@ def append(disk: IDisk, layout: Layout, end: int, batch: Batch) -> int:
 
 
 def confirm(disk: IDisk, layout: Layout, end: int, announced: int) -> None:
-    """Say durably where the frames end, and which reservation may follow.  Needs no space.  Raises DiskError."""
+    """Durably rewrite the index's header with the end of its frames and the next reservation of change numbers.  Needs
+    no space.  Raises DiskError.
+    """
     _write_head(disk, layout, layout.index, end, announced)
 
 

@@ -23,7 +23,7 @@ from dfs.protocol.values import ChunkRef
 
 @implementer(IDiskFile)
 class RecordFile:
-    """The body of a record; only to be read."""
+    """A read-only view of one record's body in a segment, with the interface of a file."""
 
     def __init__(self, file: IDiskFile, head: RecordHead) -> None:
         self.path = file.path
@@ -78,8 +78,9 @@ class RecordFile:
 def open_record(
     disk: IDisk, layout: Layout, ref: ChunkRef, location: RecordLocation, aside: bool = False, from_disk: bool = False
 ) -> RecordFile:
-    """The replica in a record, ``aside``: also one that was set aside there.  Raises BadFooter where the record is not
-    whole or another's, NotFound where it was taken away, DiskError."""
+    """Open a packed replica as a read-only file.  With ``aside``, a record that was quarantined in place is opened too.
+    Raises BadFooter if the record is damaged or belongs to another chunk, NotFound if it was removed, DiskError.
+    """
     file = disk.open(layout.segment(name_of(location.segment)), writable=False)
     try:
         if from_disk:

@@ -45,7 +45,7 @@ _ENTRY = struct.Struct(">IIQIQQI32s")
 
 
 def encode(found: SegmentContent, nonce: bytes) -> bytes:
-    """The file's bytes.  The segment is whole (asserted)."""
+    """Encode the summary of a segment.  The segment is whole (asserted)."""
     assert found.whole, found.number
     newest = max((head.footer_version for head in found.replicas), default=0)
     count = len(found.replicas)
@@ -79,7 +79,9 @@ def decode(content: bytes, segment: SegmentHead, length: int) -> SegmentContent 
 
 
 def save(disk: IDisk, layout: Layout, found: SegmentContent) -> None:
-    """Write the summary of a whole segment that nobody appends to or marks meanwhile.  Raises DiskError."""
+    """Write the summary of an undamaged segment.  Nothing may append to it or mark its records meanwhile.  Raises
+    DiskError.
+    """
     segment, _ = _segment(disk, layout, found.number)
     if segment is None:
         return
@@ -92,7 +94,7 @@ def save(disk: IDisk, layout: Layout, found: SegmentContent) -> None:
 
 
 def load(disk: IDisk, layout: Layout, number: int) -> SegmentContent | None:
-    """What a segment's summary says; None where there is none that holds, or the disk does not read it."""
+    """Read a segment's content from its summary.  Returns None if that is missing, invalid or unreadable."""
     try:
         file = disk.open(layout.summary(number), writable=False)
     except DiskError:
@@ -110,22 +112,24 @@ def load(disk: IDisk, layout: Layout, number: int) -> SegmentContent | None:
 
 
 def read_segment(disk: IDisk, layout: Layout, number: int, durable: bool) -> SegmentContent:
-    """What a segment holds, by its summary or by a scan; a whole one has a summary then, if there is room for it.
-    Raises RefusedStart, DiskError."""
+    """Get a segment's content from its summary, or else scan it and try to write a summary.  Raises RefusedStart,
+    DiskError.
+    """
     found = load(disk, layout, number)
     return summarise(disk, layout, number, durable) if found is None else found
 
 
 def summarise(disk: IDisk, layout: Layout, number: int, durable: bool) -> SegmentContent:
-    """Scan a segment that nobody appends to or marks meanwhile, and write its summary.  Raises RefusedStart,
-    DiskError."""
+    """Scan a segment and write its summary.  Nothing may append to it or mark its records meanwhile.  Raises
+    RefusedStart, DiskError.
+    """
     found = segment_scan.scan(disk, layout, number, durable)
     save_if_whole(disk, layout, found)
     return found
 
 
 def save_if_whole(disk: IDisk, layout: Layout, found: SegmentContent) -> None:
-    """The summary of what a scan found, if the segment is whole and there is room for it."""
+    """Write the summary of a scanned segment unless it is damaged.  A failure, as on a full disk, is only logged."""
     if found.whole:
         try:
             save(disk, layout, found)
@@ -134,7 +138,7 @@ def save_if_whole(disk: IDisk, layout: Layout, found: SegmentContent) -> None:
 
 
 def _segment(disk: IDisk, layout: Layout, number: int) -> tuple[SegmentHead | None, int]:
-    """The head and the length of a segment."""
+    """Read a segment's header (None if it is invalid) and the length of its file."""
     file = disk.open(layout.segment(name_of(number)), writable=False)
     try:
         return segment_format.decode_segment(file.pread(PAGE, 0)), file.size()

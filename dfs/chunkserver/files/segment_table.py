@@ -1,4 +1,4 @@
-"""How much space each segment takes, how much of that is wasted, and which segments are worth some work.
+"""Tracks each segment's used and wasted space, and ranks the segments for compaction (garbage collection).
 
 A disk of 12 TB may have 186,000 segments, and one process serves twelve disks.  So the table is five arrays in the
 order of the segments' numbers, and has no object for a segment.  Each change sets the *rank* of its segment and adjusts
@@ -35,7 +35,7 @@ _DAMAGED, _WHOLE, _UNPUNCHED = range(3)
 
 
 class Usage(NamedTuple):
-    """The state of a segment.
+    """The space that a segment takes, and how much of it is wasted.
 
     :ivar length: the bytes that it takes on the disk, so without its holes.
     :ivar gone: those of them that are wasted: what is left of removed records, and filler.
@@ -104,7 +104,9 @@ class SegmentTable:
         return None if at is None else self._usage(at)
 
     def items(self) -> Iterator[tuple[int, Usage]]:
-        """All segments.  That is too slow for the reactor, so give a :meth:`copy` to a thread."""
+        """Iterate over (number, usage) of all segments.  This is too slow for the reactor, so give a :meth:`copy` to a
+        thread.
+        """
         return ((number, self._usage(at)) for at, number in enumerate(self._numbers))
 
     def __setitem__(self, number: int, usage: Usage) -> None:
@@ -155,7 +157,7 @@ class SegmentTable:
             self.on_change(number)
 
     def copy(self) -> SegmentTable:
-        """The table as it is now, for a thread to read."""
+        """A snapshot of the table, for another thread to read."""
         other = SegmentTable(self.segment_size)
         other.reclaimable = self.reclaimable
         other._numbers = self._numbers[:]
@@ -166,7 +168,7 @@ class SegmentTable:
         return other
 
     def numbers_from(self, lowest: int) -> list[int]:
-        """The segments of this number and above."""
+        """The numbers of all segments from ``lowest`` on."""
         return self._numbers[bisect_left(self._numbers, lowest) :].tolist()
 
     def rank(self, number: int) -> int:
@@ -174,8 +176,9 @@ class SegmentTable:
         return NOT_DUE if at is None else self._ranks[at]
 
     def ranked(self, lowest: int) -> Iterator[int]:
-        """The segments of this rank and above: the highest rank first, and in each the oldest.  The table must not
-        change meanwhile."""
+        """The numbers of the segments of at least this compaction rank: the highest rank first, and within a rank the
+        oldest.  The table must not change meanwhile.
+        """
         for rank in range(EMPTY, lowest - 1, -1):
             yield from self._having(self._ranks, rank)
 

@@ -1,4 +1,4 @@
-"""Check the 256 folders of replicas when the server starts: clean up, validate, set aside.
+"""Checks the 256 replica folders at a start: removes temporary files, validates footers, quarantines bad files.
 
 Everything here blocks; it works in slices, so that a thread is never held for long.
 Only the tail of each file is read: names, lengths and footers are compared here, the
@@ -44,8 +44,13 @@ MAX_UNREADABLE = 8
 
 @frozen
 class FolderScan:
-    """What was found in one slice: good replicas, temporary files removed, files set aside as (name, reason), files
-    left alone that the disk could not read as (path, sentence), replicas of the saved index that have no file."""
+    """The result of examining some files at a start.
+
+    :ivar cleaned: the count of temporary files that were removed.
+    :ivar quarantined: (name, reason) of the files that were moved to the quarantine.
+    :ivar unreadable: (path, message) of the files that the disk could not read.  They are left alone.
+    :ivar missing: replicas of the saved index that have no file.
+    """
 
     replicas: tuple[HeldReplica, ...]
     cleaned: int
@@ -61,7 +66,9 @@ _KNOWN = struct.Struct(">32sQIQ")
 def slices(
     disk: IDisk, layout: Layout, entropy: Callable[[int], bytes], known: Iterable[tuple[int, int, int]] = ()
 ) -> Iterator[FolderScan]:
-    """Examine all files but the ``known`` ones (file id, index, generation); each step is one call's worth."""
+    """Examine all replica files except the ``known`` ones (file id, index, generation).  Each step of the iterator is
+    short enough for one call on a thread.
+    """
     by_folder = [bytearray() for _ in range(256)]  # packed, because there may be millions
     for key in known:
         identity = chunk_id(layout.cluster, key[0], key[1])  # type: ignore[arg-type]  # FileId() would cost a tenth
@@ -80,7 +87,7 @@ def slices(
 def marked(
     disk: IDisk, layout: Layout, entropy: Callable[[int], bytes], refs: Iterable[ChunkRef]
 ) -> Iterator[FolderScan]:
-    """Examine the files of these replicas, as far as they exist; each step is one call's worth."""
+    """Examine the files of these replicas, if they exist.  Each step of the iterator is one call on a thread."""
     for path in sorted(map(layout.path, refs)):
         folder, _, name = path.rpartition("/")
         try:
@@ -99,7 +106,8 @@ def sync_folders(disk: IDisk, folders: Sequence[str]) -> None:
 
 
 def scan(disk: IDisk, layout: Layout, folder: str, files: Sequence[str], entropy: Callable[[int], bytes]) -> FolderScan:
-    """Examine files of one folder; the caller syncs it before anybody relies on a name in it.
+    """Examine these files of one folder: remove temporary ones, and quarantine invalid ones.  The caller syncs the
+    folder before relying on a name in it.
 
     Raises DiskError but for a media error, RefusedStart for a file that another cluster or a newer program wrote.
     """
@@ -129,13 +137,14 @@ def scan(disk: IDisk, layout: Layout, folder: str, files: Sequence[str], entropy
 
 
 def held_of(footer: Footer) -> HeldReplica:
-    """The replica as the index lists it."""
+    """Build a replica's index entry from its footer."""
     return HeldReplica(footer.file_id, footer.index, footer.generation, footer.length, footer.sha256, footer.number)
 
 
 def examine(disk: IDisk, layout: Layout, folder: str, name: str) -> Footer:
-    """The footer of a file that is what its name and folder say.  Raises BadFooter with the reason, RefusedStart,
-    DiskError."""
+    """Read a replica file's footer, and check that it matches the file's name and folder.  Raises BadFooter with the
+    reason, RefusedStart, DiskError.
+    """
     if not paths.is_chunk(name):
         raise BadFooter("name", "the file is not named like a replica")
     path = f"{folder}/{name}"

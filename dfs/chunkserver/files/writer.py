@@ -1,4 +1,4 @@
-"""Write one chunk into a file: check, hash and write it in the same pass.
+"""Writes one replica to a file of its own, and verifies and hashes it in the same pass.
 
 Everything here blocks and runs on a thread, one call at a time.  The order that
 makes a replica whole or absent after a crash at any step:
@@ -44,10 +44,13 @@ CRC_OF_ZEROS = piece_crc(memoryview(bytes(PIECE)))
 
 @frozen
 class WriteRules:
-    """``watermarks``: how much of the disk writes leave free.
-    ``durable``: False skips every sync (DFS_DURABILITY=none).  ``segments``: small replicas are packed into segments
-    (DFS_SEGMENTS); those that are packed already are served either way.  ``segment_size``: bytes at which a segment is
-    full."""
+    """The settings for writing replicas.
+
+    :ivar watermarks: how much of the disk writes leave free.
+    :ivar durable: False skips every sync (DFS_DURABILITY=none).
+    :ivar segments: pack small replicas into segments (DFS_SEGMENTS).  Those packed already are served either way.
+    :ivar segment_size: the bytes at which a segment is full.
+    """
 
     watermarks: WatermarksOf = watermarks_of
     durable: bool = True
@@ -63,7 +66,7 @@ def check_pieces(block: Block) -> None:
 
 
 class ChunkWriter:
-    """Writes one replica; see the module for the order.  After any error :meth:`abort` is due.
+    """Writes one replica to a temporary file, syncs it and renames it.  After any error, call :meth:`abort`.
 
     :param limit: the most bytes that the chunk may have.
     :param expected: its length, or None where only the end will tell.
@@ -152,21 +155,25 @@ class ChunkWriter:
         self._publish(sha256, number, marker)
 
     def compare(self, length: int, sha256: bytes) -> None:
-        """Raises BadRequest or ReplicaCorrupt unless what was appended is what the sender says.  Does not block."""
+        """Check the appended bytes against the sender's length and hash.  Raises BadRequest, ReplicaCorrupt.  Does not
+        block.
+        """
         if length != self._length or (self._expected is not None and length != self._expected):
             raise BadRequest(f"the chunk ended after {self._length} bytes, not {length} or {self._expected}")
         if (self._hashes or length <= SMALL) and self._hash.digest() != sha256:
             raise ReplicaCorrupt(f"the SHA-256 of the {length} bytes received differs from the sender's")
 
     def check(self, blocks: Sequence[Block], length: int, sha256: bytes) -> None:
-        """As :meth:`finish`, but the replica is there already: compare, then :meth:`abort`."""
+        """Verify a repeated write of a replica that exists already: append, compare, then discard the temporary
+        file."""
         self.append(blocks)
         self.compare(length, sha256)
         self.abort()
 
     def abort(self) -> None:
-        """Leave nothing behind; idempotent, and harmless after :meth:`finish`.  Raises DiskError if the
-        temporary file cannot be removed: :meth:`FreeSpace.measure` tries again."""
+        """Remove the temporary file.  Idempotent, and harmless after :meth:`finish`.  Raises DiskError if the temporary
+        file cannot be removed: :meth:`FreeSpace.measure` tries again.
+        """
         self._free_space.writers.discard(self)
         if self._file is None:
             return
@@ -185,7 +192,7 @@ class ChunkWriter:
         return max(0, self._promised - self._length)
 
     def _opened(self) -> IDiskFile:
-        """The temporary file, made at the first write; refuses when the disk is nearly full."""
+        """Return the temporary file, and create it at the first call.  Raises NoSpace if the disk is nearly full."""
         if self._file is None:
             wanted = self._limit if self._expected is None else self._expected
             self._promised = wanted
@@ -199,7 +206,9 @@ class ChunkWriter:
         return self._file
 
     def _accept(self, block: Block) -> None:
-        """A stream has no gaps, no short piece but the last, and an end."""
+        """Raise BadRequest if the block leaves a gap, follows a partial piece, exceeds the limit or has a wrong count
+        of checksums.
+        """
         if block.offset != self._length or self._length % PIECE:
             raise BadRequest(f"a block at offset {block.offset} does not follow {self._length} whole bytes")
         if self._length + block.length > self._limit:
@@ -246,7 +255,7 @@ class ChunkWriter:
             sync_file(self.file)
 
     def rename(self) -> None:
-        """Bytes and marker must be durable by now."""
+        """Give the temporary file its final name.  Bytes and marker must be durable by now."""
         self.file.close()
         self._disk.rename(self._temporary, self._layout.path(self._ref))
         self.is_renamed = True
@@ -269,7 +278,8 @@ class ChunkWriter:
 
 @frozen
 class NewFile:
-    """A file whose bytes are written and compared, under the number that it was given."""
+    """A replica file that is written and verified, and waits for its sync and rename.  ``number`` is its change
+    number."""
 
     writer: ChunkWriter
     sha256: bytes
@@ -278,8 +288,11 @@ class NewFile:
 
 
 def publish_all(disk: IDisk, layout: Layout, group: Sequence[NewFile]) -> list[int | DiskError]:
-    """Make files durable under their names, each step for all before the next, so that they share the disk's flushes.
-    For each 0, or why it is not stored.  Raises DiskError for all, SyncFailed above all."""
+    """Sync and rename a group of replica files.  Each step is done for all files before the next, so that they share
+    the disk's flushes.
+
+    Returns 0 or an error for each file.  Raises DiskError, above all SyncFailed, if the whole group fails.
+    """
     failed: dict[NewFile, DiskError] = {}
 
     def each_left(step: Callable[[NewFile], None]) -> None:
@@ -321,9 +334,11 @@ def is_read_soon(ref: ChunkRef, length: int, description: Description | None) ->
 
 
 def sync_file(file: IDiskFile) -> None:
-    """Make new bytes durable.  Some file systems notice only now that they are full (fsync(2): NFS, quotas, thin
-    volumes).  That concerns these bytes alone, which the caller removes: it is no failure of the disk.  Raises DiskFull
-    then, else SyncFailed."""
+    """Sync a file, and raise DiskFull instead of SyncFailed if the sync failed for lack of space.
+
+    Some file systems notice only then that they are full (fsync(2): NFS, quotas, thin volumes).  That concerns only the
+    new bytes, which the caller removes, and is no failure of the disk.
+    """
     try:
         file.sync()
     except SyncFailed as error:

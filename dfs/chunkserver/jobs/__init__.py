@@ -1,4 +1,4 @@
-"""What metadata orders.
+"""Carries out the jobs that the metadata leader sends.
 
 - :mod:`~dfs.chunkserver.jobs.jobs`: the queue of jobs, their deadlines and results;
 - :mod:`~dfs.chunkserver.jobs.worker`: copy a replica to another server, verify one;

@@ -1,4 +1,4 @@
-"""The queue of jobs from metadata: bounded; each result is reported until a leader has taken it.
+"""The bounded queue of jobs from the metadata leader.  Each result is reported until a leader has acknowledged it.
 
 A job is known by its number *and* what it names, only while it is queued, running or
 unreported: numbers of another leader never hide a new order, and nothing is blocked by an
@@ -50,12 +50,12 @@ Key = tuple[int, JobKind, int, int, int]
 
 
 def key_of(job: Job | JobResult) -> Key:
-    """What makes two orders the same."""
+    """The key by which a repeated order is recognised: the job's number, kind and chunk."""
     return job.job, job.kind, job.file_id, job.index, job.generation
 
 
 class JobQueue:
-    """Jobs that wait or run, and results that nobody has taken yet.
+    """Runs the leader's jobs a few at a time, and keeps their results until a leader acknowledges them.
 
     :param perform: does one job, given the position of the leader that ordered it, and returns its results; raises
         DFSError.
@@ -88,16 +88,16 @@ class JobQueue:
 
     @property
     def active(self) -> int:
-        """How many run now."""
+        """How many jobs are running now."""
         return len(self._running)
 
     @property
     def hanging(self) -> int:
-        """How many were given up and have not ended."""
+        """How many jobs have timed out and still have not ended."""
         return len(self._hanging)
 
     def results(self, limit: int) -> tuple[JobResult, ...]:
-        """Results that no leader has taken yet, oldest first."""
+        """Up to ``limit`` job results that no leader has acknowledged yet, oldest first."""
         found: list[JobResult] = []
         for results in self._results.values():
             if len(found) + len(results) > limit:
@@ -106,7 +106,7 @@ class JobQueue:
         return tuple(found)
 
     def accept(self, jobs: Iterable[Job], issuer: Lineage) -> None:
-        """Queue the orders that are new.
+        """Queue the jobs that are not known yet, as far as MAX_ACCEPTED_JOBS allows.
 
         :param issuer: the position of the leader that gives them.
         """
@@ -118,12 +118,12 @@ class JobQueue:
         self._next()
 
     def taken(self, results: Iterable[JobResult]) -> None:
-        """A leading metadata server has these results."""
+        """Forget results that the leader has received."""
         for result in results:
             self._results.pop(key_of(result), None)
 
     def sent(self, job: Job) -> None:
-        """The job only waits for its target from now on."""
+        """Note that a job has sent its bytes and only waits for its target, so that the next job may begin."""
         if key_of(job) in self._running and len(self._sent) < MAX_WAITING_COPIES:
             self._sent.add(key_of(job))
             self._next()
@@ -193,7 +193,7 @@ class JobQueue:
 
 
 def timeout_of(job: Job) -> float:
-    """Seconds that a job may take."""
+    """The seconds after which a job is abandoned as hanging."""
     return VERIFY_TIMEOUT if job.kind is JobKind.VERIFY else JOB_TIMEOUT + job.length / MIN_BYTES_PER_SECOND
 
 
@@ -202,6 +202,6 @@ def _log_fields(job: Job) -> dict[str, object]:
 
 
 def failed(job: Job, error: DFSError) -> JobResult:
-    """The result of a job that raised."""
+    """Build the result that reports a job's error."""
     target = job.targets[0].node if job.targets else NodeNumber(0)
     return JobResult(job.job, job.kind, job.file_id, job.index, job.generation, target, 0, error.code, error.message)

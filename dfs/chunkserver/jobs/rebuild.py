@@ -80,7 +80,9 @@ class RebuildRequests:
         return page
 
     def index_page(self, request: ListIndex) -> IndexPage:
-        """The replicas above a position as the index has them.  The disk is not touched.  Raises BadRequest."""
+        """List one page of replicas from the in-memory index, after the request's position.  The disk is not touched.
+        Raises BadRequest.
+        """
         if not 0 < request.limit <= MAX_INDEX_PAGE - SPARE_ROWS:
             raise BadRequest(f"a page must have 1 to {MAX_INDEX_PAGE - SPARE_ROWS} replicas")
         rows: list[bytes] = []
@@ -97,7 +99,9 @@ class RebuildRequests:
         return IndexPage(request.upto, b"".join(rows))
 
     async def page(self, request: ListReplicas) -> ReplicaPage:
-        """The replicas above a position with what their footers say.  Raises BadRequest, Busy, DiskFailed."""
+        """List one page of replicas after the request's position, with the hashes and file names from their footers.
+        Raises BadRequest, Busy, DiskFailed.
+        """
         if not 0 < request.limit <= MAX_REPLICA_PAGE:
             raise BadRequest(f"a page must have 1 to {MAX_REPLICA_PAGE} replicas")
         if self._pages >= MAX_PAGES:
@@ -129,8 +133,9 @@ class RebuildRequests:
             reading.close()
 
     async def adopt(self, request: AdoptCluster) -> Done:
-        """Stay with the cluster of ``request.founding`` from the next start on.  Raises Forbidden, WrongCluster,
-        DiskFailed."""
+        """Leave a cluster whose metadata was lost, and join the rebuilt one of ``request.founding``.  The process then
+        ends, to be started again.  Raises Forbidden, WrongCluster, DiskFailed.
+        """
         known = self._founding.known
         if known in (request.founding, b""):
             return Done()  # it is done, or nothing is to be left

@@ -58,7 +58,7 @@ MEMORY_CLAIM_TIMEOUT = 10.0  # seconds
 
 
 def memory_to_recode(length: int, order: Recode) -> int:
-    """The most bytes that a job holds for a chunk of this length."""
+    """The peak memory, in bytes, that a recoding job needs for a chunk of this length."""
     if not order.outputs:
         shards = sum(piece_length(each.index, length) for each in order.sources if is_shard(each.index))
         return shards or length
@@ -71,8 +71,7 @@ def memory_to_recode(length: int, order: Recode) -> int:
 
 
 class Recoding:
-    """
-    A job that reads pieces of a chunk, and proves them or writes other pieces from them.
+    """An erasure coding job: it reads copies or shards of a chunk, and verifies them or writes other ones from them.
 
     :param node: our own number.
     :param sent: is called when a job with one output only waits for its target.
@@ -99,7 +98,7 @@ class Recoding:
         self._error: DFSError | None = None
 
     async def run(self) -> JobResult:
-        """The result names what was written and which pieces failed, whether the job succeeded or not."""
+        """Run the job.  The result names what was written and which pieces failed, whether the job succeeded or not."""
         job = self._job
         code = 0
         message = ""
@@ -188,7 +187,7 @@ class Recoding:
             raise self._error
 
     async def _description(self, sources: Sequence[PieceOrder]) -> Description | None:
-        """What the chunk says of its file, from the piece that this server holds."""
+        """Read the description of the chunk's file from the footer of the piece that this server holds."""
 
         async def describe(source: PieceOrder) -> Description | None:
             reading = await self._store.open_reader(self._ref(source))
@@ -220,7 +219,8 @@ class Recoding:
     async def _all(
         self, pieces: Iterable[PieceOrder], work: Callable[[PieceOrder], Coroutine[Any, Any, T]]
     ) -> dict[int, T]:
-        """Work on all at once.  Returns the results by index, and notes the pieces that failed."""
+        """Call ``work`` for all pieces concurrently.  Returns the results by index, and notes the pieces that
+        failed."""
         found: dict[int, T] = {}
 
         async def attempt(piece: PieceOrder) -> None:
@@ -279,7 +279,7 @@ def _not_as_recorded(source: PieceOrder) -> ReplicaCorrupt:
 
 
 class _Made:
-    """A piece in parts of READ bytes, for a Sender."""
+    """Presents a computed piece, held in memory in parts of READ bytes, as a source for a Sender."""
 
     def __init__(self, parts: Sequence[memoryview]) -> None:
         self._parts = parts
@@ -322,7 +322,7 @@ class _Blocks:
 
 
 async def _get(connection: IConnection, ref: ChunkRef, length: int) -> tuple[list[Block], bytes]:
-    """A whole piece, and the hash in its footer."""
+    """Download a whole copy or shard from another server.  Returns its blocks and the hash from its footer."""
     sink = _Blocks(length)
     await connection.open_get(GetChunk(ref.file_id, ref.index, ref.generation, 0, length), sink, READ_TIMEOUT)
     outcome = await sink.done
@@ -336,7 +336,9 @@ async def _get(connection: IConnection, ref: ChunkRef, length: int) -> tuple[lis
 
 
 def is_proven(found: Mapping[int, Parts], length: int, sha256: bytes) -> bool:
-    """Whether each of these shards, by index, is exactly what the chunk gives.  Raises ReplicaCorrupt."""
+    """Whether these shards, given by index, are exactly the encoding of the chunk with this length and hash.  Raises
+    ReplicaCorrupt.
+    """
     indexes = sorted(found)
     k = data_of(indexes[0])
     if len(indexes) < k:

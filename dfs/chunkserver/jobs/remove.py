@@ -1,4 +1,4 @@
-"""Perform jobs that delete or trim replicas, or serve one again: each job must carry a proof.
+"""Garbage collection on a chunk server: jobs that delete, trim or restore replicas.  Each job must carry a proof.
 
 - DELETE, of garbage: a grant names what ended the file, and its last generation.  Garbage that is in doubt goes to
   the quarantine, unless the disk is so short of space that its time there would be over at once.
@@ -70,8 +70,11 @@ class Remover:
         self._term = term
 
     async def delete(self, job: Job, issuer: Lineage) -> int:
-        """Delete garbage: the job has a grant, signed by metadata, that names what ended the file
-        and its last generation; bytes of another history stay.  The number of the last remove."""
+        """Delete the replicas of a chunk whose file has ended, and return the change number of the last removal.
+
+        The job needs a grant, signed by metadata, that names what ended the file and its last generation.  Replicas of
+        another history stay.
+        """
         grant = job.grant
         if grant is None or grant.evidence == 0 or grant.generation == 0:
             raise Forbidden("an order to delete needs a grant that names what ended the file, and its last generation")
@@ -103,8 +106,9 @@ class Remover:
         return number
 
     async def trim(self, job: Job, issuer: Lineage) -> int:
-        """See dfs.protocol.messages.removal: the replica of exactly one number goes to the quarantine; having none is
-        success. The number of the remove.  Raises Forbidden."""
+        """Quarantine or delete the one replica that a signed removal names (see dfs.protocol.messages.removal), and
+        return the change number of that removal.  A replica that is not there counts as success.  Raises Forbidden.
+        """
         removal = job.removal
         if removal is None:
             raise Forbidden("an order to trim needs a signed removal")
@@ -126,7 +130,9 @@ class Remover:
         return await self._store.trim(ref, removal.number, removal.kind.name.lower(), order)
 
     async def _remove_abandoned(self, ref: ChunkRef, bound: Generation, order: Order) -> None:
-        """The other pieces of the chunk whose generation is at most ``bound``.  Copies go to the quarantine."""
+        """Remove what failed writers left of this chunk: other pieces of a generation up to ``bound``.  Copies go to
+        the quarantine.
+        """
         store = self._store
         for shard in store.index.shards(ref.file_id, ref.index):
             if may_delete(bound, shard.generation):
@@ -139,7 +145,7 @@ class Remover:
                 await store.trim(copy.ref, copy.number, "stale", order)
 
     async def restore(self, job: Job) -> int:
-        """The replica's new number."""
+        """Bring a trimmed replica back from the quarantine, and return its new change number."""
         if not any(job.sha256):
             raise BadRequest("an order to restore needs the committed SHA-256")
         return (await self._quarantine.restore(ChunkRef(job.file_id, job.index, job.generation), job.sha256)).number

@@ -33,7 +33,7 @@ from dfs.runtime.interfaces import Runtime
 
 
 class Worker:
-    """Performs jobs.
+    """Runs the leader's jobs: it copies and verifies replicas itself, and delegates removing and recoding.
 
     :param number: our own node number, 0 while it is not known.
     :ivar on_sent: told of a job that only waits for its target.
@@ -57,7 +57,7 @@ class Worker:
         self.on_sent: Callable[[Job], None] = lambda job: None
 
     async def perform(self, job: Job, issuer: Lineage) -> Sequence[JobResult]:
-        """Run a job of a leader at this position, and return its results.  Raises DFSError."""
+        """Run a job and return its results.  ``issuer`` is the lineage of the leader that sent it.  Raises DFSError."""
         match job.kind:
             case JobKind.COPY if job.file_id == PROBE_FILE and job.targets:
                 return [await self._probe(job)]
@@ -111,14 +111,17 @@ class Worker:
             raise self._other_bytes()
 
     def _other_bytes(self) -> ReplicaCorrupt:
-        """Metadata removes the replica from its record.  The file stays: a wrong order must not move a good replica."""
+        """The error for a replica that differs from the committed hash.  Metadata then drops it from its record.  The
+        file stays, because a wrong order must not move a good replica.
+        """
         return ReplicaCorrupt(f"{self._node} holds bytes that differ from the committed ones", nodes=(self._node,))
 
     # ---- verify --------------------------------------------------------------------------
 
     async def _verify_job(self, job: Job) -> JobResult:
-        """A bad or absent replica is a result with the number as of which we looked: it proves nothing of a replica
-        that was made later."""
+        """Verify a replica.  The result of a bad or missing one has the change number at which the check began, so it
+        says nothing about a replica that was stored later.
+        """
         result = _done(job, self._number(), self._store.numbers.as_of)
         try:
             await self._verify(job)

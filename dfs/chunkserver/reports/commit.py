@@ -1,4 +1,4 @@
-"""Commit chunks with metadata, many in one request.
+"""Commits stored chunks with the metadata leader, many in one request (group commit).
 
 Commits that arrive while a request is in flight wait for its end and are sent together.  So one log entry carries many
 chunks, and a single chunk does not wait.
@@ -35,7 +35,7 @@ MAX_WAITING_COMMITS = 4096
 
 
 class CommitBatcher:
-    """Gathers commits.
+    """Collects the commits of stored chunks, and sends them to the leader in batches.
 
     :param call: asks the leading metadata server; it retries by itself and fails with a DFSError in the end.
     """
@@ -62,8 +62,9 @@ class CommitBatcher:
             raise error
 
     async def finish_all(self, commits: Sequence[ChunkCommit]) -> list[DFSError | bool]:
-        """Commit the only chunks of small files, and the files with them: for each whether the file is finished, or
-        the error that it is not committed for."""
+        """Commit files that have a single chunk, and finish their uploads in the same request.  Returns for each
+        whether the file is finished, or the error if its chunk was not committed.
+        """
         try:
             answer = await self._call(FinishUploads(tuple(commits)))
             if not isinstance(answer, UploadsFinished) or len(answer.outcomes) != len(commits):
@@ -119,7 +120,7 @@ class CommitBatcher:
 
 
 def _refusal(outcome: CommitOutcome | FinishOutcome) -> DFSError | None:
-    """Why a chunk must not be acknowledged."""
+    """The error for a commit that the leader refused, or None if the chunk may be acknowledged."""
     if outcome == CommitOutcome.STALE:
         return StaleGeneration("this write came too late: the chunk was assigned to other servers")
     if outcome == CommitOutcome.GONE:
@@ -128,7 +129,9 @@ def _refusal(outcome: CommitOutcome | FinishOutcome) -> DFSError | None:
 
 
 def _error_of(error: Exception) -> DFSError:
-    """The error that a put is told when a call failed; the traceback of a defect is only in the log."""
+    """Turn the exception of a failed call into the error for the put.  An unexpected one is logged, and becomes
+    InternalError.
+    """
     if isinstance(error, DFSError):
         return error
     _log.failure("a request to metadata failed unexpectedly", Failure(error))

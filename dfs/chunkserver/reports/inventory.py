@@ -1,4 +1,4 @@
-"""Report the list of replicas to metadata: digests of ranges first, then the replicas of those ranges that differ.
+"""Anti-entropy: reports the replicas to metadata, first as digests of ranges, then in full for the ranges that differ.
 
 A node whose record is right sends 32 bytes for each thousand replicas, however long it was away.  What is listed is
 listed as of the number when its page is made; what is not listed is equal to the record, or is none.
@@ -81,7 +81,7 @@ class InventoryReport:
             after = ranges[-1].upto
 
     async def _differing(self, after: bytes, ranges: list[RangeDigest]) -> list[tuple[bytes, bytes]]:
-        """The ranges to list, as (after, upto)."""
+        """Send digests of ranges to metadata, and return those that differ from its record, as (after, upto)."""
         ends = [after, *(one.upto for one in ranges)]
         request = CompareInventory(self._node, self._incarnation, after, tuple(ranges))
         answer = await self._connection.call(request, CALL_TIMEOUT)
@@ -90,7 +90,7 @@ class InventoryReport:
         return [(ends[at], ends[at + 1]) for at in answer.ranges]
 
     async def _narrow(self, after: bytes, upto: bytes) -> None:
-        """List the parts of a range that differ."""
+        """Compare a differing range again in small parts, and send the replicas of the parts that differ."""
         if after == FIRST:  # a comparison from there would tell metadata that the inventory begins again
             after = self._index.page(b"", REPLICAS_PER_PART, upto)[1]
             await self._list(FIRST, after)

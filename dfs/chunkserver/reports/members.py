@@ -1,4 +1,4 @@
-"""Report to every metadata server.
+"""Keeps a connection and a reporter for every metadata server, as members are added and removed.
 
 The first addresses are those of the settings.  Every few seconds the leader is asked who the members are: a new member
 gets a connection and a reporter, a removed one loses them.  A member that is connected already, under another address,
@@ -91,13 +91,13 @@ class Reporters:
             contact.link.stopService()
 
     def kick(self) -> None:
-        """Send a heartbeat at once to the leader; to everybody where no leader is known."""
+        """Send a heartbeat to the leader at once, or to all metadata servers if no leader is known."""
         reporters = [contact.reporter for contact in self._contacts.values()]
         for reporter in [reporter for reporter in reporters if reporter.leads] or reporters:
             reporter.kick()
 
     def introduce(self, founding: bytes) -> None:
-        """Name this founding in every Hello from now on."""
+        """Send this founding id, which identifies the cluster, in the handshake of every new connection."""
         self._identity = evolve(self._identity, founding=founding)
         for contact in self._contacts.values():
             contact.link.identity = self._identity
@@ -105,7 +105,9 @@ class Reporters:
     # ---- who they are
 
     def _tick(self, _ticks: int) -> None:
-        """A server that stays unregistered asks too, because its flags may name only followers."""
+        """Ask the leader for the list of metadata servers.  A server that stays unregistered asks too, because its
+        flags may name only followers.
+        """
         self._ticks += 1
         if self._asking is None and (self._status.number or self._ticks > MEMBERS_INTERVAL):
             asking = self._leader.call(GetMembers(True), CALL_TIMEOUT, CALL_TIMEOUT).addCallbacks(
@@ -127,7 +129,7 @@ class Reporters:
         self.follow(answer.members)
 
     def follow(self, members: tuple[MemberInfo, ...]) -> None:
-        """Report to these from now on: the leader says that they are all the members."""
+        """Start and stop reporters to match the leader's list of all metadata servers."""
         connected = []
         for address, contact in self._contacts.items():
             if contact.link.connection is not None:
@@ -178,8 +180,10 @@ class Reporters:
         self._on_refusal(message)
 
     def _turned_away(self, address: str, error: DFSError) -> None:
-        """A metadata server refuses our connection.  If all do and none ever accepted us, key or addresses are wrong.
-        If this server was registered before, metadata has changed: it waits until metadata is repaired or rebuilt."""
+        """Handle a metadata server that refuses the connection.  If all do and none ever accepted us, key or addresses
+        are wrong.  If this server was registered before, metadata has changed: it waits until metadata is repaired or
+        rebuilt.
+        """
         if isinstance(error, Forbidden | WrongCluster):
             self._refusing.add(address)
         served = self._status.number or self._status.founding.known

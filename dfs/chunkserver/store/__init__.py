@@ -1,4 +1,4 @@
-"""The replicas of one data folder, for everybody on the reactor thread.
+"""The store: manages the replicas of one data folder.  Called on the reactor thread.
 
 ::
 

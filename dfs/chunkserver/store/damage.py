@@ -1,4 +1,4 @@
-"""What becomes of a replica that was read wrongly: read once more, then set aside and reported.
+"""Handles a replica that failed a read, as by bit rot: it is read again, then quarantined and reported.
 
 - *Whole at the second look*, through a new descriptor: it stays.  What a bad cable spoiled is not the disk's.
 - *Corrupt*: it goes to the quarantine.
@@ -76,7 +76,8 @@ class Damage:
 
 
 class UnreadableFiles:
-    """Files that the disk did not read, or whose write failed behind the rename: off the list and left where they are.
+    """Remembers replica files that are out of the index but still in place: the disk could not read them, or their
+    write failed after the rename.
 
     :ivar paths: of the files, the one that was tried longest ago first.
     """
@@ -102,7 +103,7 @@ class UnreadableFiles:
             _log.warn("{node} will find {path} again at its next start", node=self._disk.node, path=path)
 
     def found(self, scanned: startup.FolderScan) -> None:
-        """Add what a start found.  Raises RefusedStart where they become too many."""
+        """Remember the unreadable files that a start found.  Raises RefusedStart where they become too many."""
         for path, reason in scanned.unreadable:
             _log.error("{path} cannot be read and stays where it is: {reason}", path=path, reason=reason)
             self.add(path)
@@ -114,13 +115,15 @@ class UnreadableFiles:
             )
 
     def of_chunk(self, file_id: FileId, index: int) -> list[ChunkRef]:
-        """The generations of a chunk that were left where they are."""
+        """The generations of a chunk that are among the unreadable files."""
         stem = f"/{chunk_id(self._disk.layout.cluster, file_id, index).hex()}."
         found = [generation_of(path.rpartition("/")[2]) for path in self.paths if stem in path]
         return [ChunkRef(file_id, index, Generation(generation)) for generation in found if generation is not None]
 
     async def retry(self, path: str) -> Entry | None:
-        """Move the file into the quarantine, if the disk reads its end by now: what it is there.  Raises DFSError."""
+        """Try an unreadable file again.  If its footer can be read now, move it to the quarantine and return its entry.
+        Raises DFSError.
+        """
         disk = self._disk
         if path not in self.paths:
             return None
@@ -141,8 +144,9 @@ class UnreadableFiles:
         return entry
 
     async def set_aside(self, ref: ChunkRef, reason: str) -> Entry | None:
-        """Move the file of a replica into the quarantine: kept, not served, not listed.  Whoever asks holds the lock.
-        None if it is gone already.  Raises DFSError."""
+        """Move a replica's file into the quarantine, and return its entry, or None if the file is gone.  The caller
+        holds the replica's lock.  Raises DFSError.
+        """
         disk = self._disk
         at_ms = self._quarantine.time_ms()
         path = disk.layout.path(ref)
@@ -156,7 +160,7 @@ class UnreadableFiles:
 
 
 class DamageCheck:
-    """Looks again at replicas that were read wrongly.
+    """Rechecks replicas that failed a read, and quarantines and reports those that are really damaged.
 
     :ivar unreadable, corrupt: replicas found so since the start.
     :ivar on_damage: told of each replica that is off the list.
@@ -185,7 +189,7 @@ class DamageCheck:
 
     @property
     def trouble(self) -> str:
-        """Why this server should get no new replicas; "" for nothing."""
+        """The reason why this server's disk should get no new replicas, or "" if it is healthy."""
         if self._disk.failure:
             return f"its disk {describe(self._disk.condition)}"
         if self._disk.waited > SLOW_DISK_SECONDS:
@@ -201,19 +205,26 @@ class DamageCheck:
         return f"its disk could not read {self.unreadable} replicas since the start"
 
     def is_sampled(self) -> bool:
-        """Whether the next shard that replaces a lost one is read back.  After any damage on this disk all are."""
+        """Whether to read back the next shard that replaces a lost one.  Normally only a sample is read back.  After
+        any damage on this disk all are.
+        """
         self._replacements += 1
         is_trusted = self._replacements > FIRST_READ_BACKS and not (self.corrupt or self.unreadable)
         return not is_trusted or self._replacements % READ_BACK_ONE_IN == 0
 
     def served_again(self, reason: str) -> None:
-        """A replica that was set aside for this reason is whole: what the disk did not read it reads again."""
+        """Note that a quarantined replica was restored.  If it had been unreadable, the count of unreadable replicas
+        goes down.
+        """
         if self.unreadable > 0 and reason == DamageKind.UNREADABLE.name.lower():
             self.unreadable -= 1
 
     async def recheck(self, ref: ChunkRef, why: str) -> Footer | None:
-        """Read the whole replica, alone with it: its footer where it is whole after all, None where it is off the list.
-        Raises DiskFailed where the disk fails in another way: that tells nothing of the replica."""
+        """Verify a replica again, under its lock, after a failed read.  Returns its footer if it is intact.  Otherwise
+        it is taken out of the index and reported, and the result is None.
+
+        Raises DiskFailed if the disk fails in a way that says nothing about the replica.
+        """
         disk = self._disk
         index = self._index
         async with self._locks.hold(ref):
@@ -251,7 +262,9 @@ class DamageCheck:
         return None
 
     async def _take_off(self, ref: ChunkRef, damage: Damage) -> None:
-        """Off the list, then into the quarantine.  What cannot be moved now stays where it is, and is tried again."""
+        """Remove a damaged replica from the index, and move it to the quarantine.  What cannot be moved now stays where
+        it is, and is tried again.
+        """
         if damage.kind is DamageKind.CORRUPT:
             self.corrupt += 1
         elif damage.kind is DamageKind.UNREADABLE:
@@ -286,8 +299,7 @@ class DamageCheck:
             self._packed.unreadable[location] = (ref, length)
 
     async def set_aside(self, ref: ChunkRef, location: RecordLocation | None, length: int, reason: str) -> None:
-        """Move a replica into the quarantine: kept, not served, not listed.  Whoever asks holds the lock.  Raises
-        DFSError."""
+        """Move a replica, packed or not, into the quarantine.  The caller holds its lock.  Raises DFSError."""
         if location is None:
             await self._files.set_aside(ref, reason)
         else:

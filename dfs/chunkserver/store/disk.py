@@ -1,4 +1,4 @@
-"""The disk of a store: calls on threads, the failure that ends all writes, free space.
+"""Runs a store's disk calls on threads, stops all writes when the disk fails, and tracks its free space.
 
 Everything here is called on the reactor thread; the disk is touched on threads only.  A call on a thread is never
 cancelled, so a file is never used by two threads.
@@ -38,7 +38,7 @@ REFUSAL_SECONDS = 60.0
 
 
 class StoreDisk:
-    """The disk that holds one data folder.
+    """The store's access to its disk: it runs blocking calls on threads, and tracks failures and free space.
 
     :ivar files: the file system; its calls block.
     :ivar watch: probes the disk while the server runs.
@@ -95,7 +95,7 @@ class StoreDisk:
             raise
 
     def _ended(self, result: Any, call: object) -> Any:
-        """A call on a thread ended, with a Failure or what it returned."""
+        """Account for a finished disk call, and pass on its result.  A disk error is raised as a DFSError."""
         del self._calls[call]
         error = result.value if isinstance(result, Failure) else None
         if self.free_space.has_refused:
@@ -110,7 +110,7 @@ class StoreDisk:
         return result
 
     def idle(self) -> Deferred[None]:
-        """Fires when no thread works in the folder: it may be given to another process."""
+        """Fires when no disk call is running, so that the folder may be given to another process."""
         waiting: Deferred[None] = Deferred()
         if self._calls:
             self._idle.append(waiting)
@@ -146,7 +146,9 @@ class StoreDisk:
     # ---- failure --------------------------------------------------------------------------------
 
     def translate(self, error: DiskError) -> DFSError:
-        """The error as a peer is told it.  Where it is one that ends all writes, they end now."""
+        """Translate a disk error into the error for a peer.  A failed sync or a read-only file system also stops all
+        writes.
+        """
         if isinstance(error, DiskFull):
             self._refused = (error.reason, self._runtime.reactor.seconds())
         before = self.failure
@@ -161,7 +163,7 @@ class StoreDisk:
 
     @property
     def condition(self) -> Condition:
-        """The worse of what the probe and ordinary calls have found."""
+        """The disk's condition: the worse of what the probe and ordinary calls have found."""
         probed = SOUND if self.watch is None else self.watch.condition
         reason = self._failed_sync or self._read_only
         return Condition(DiskState.READ_ONLY, reason) if reason and probed.state is not DiskState.FAILED else probed
@@ -172,7 +174,7 @@ class StoreDisk:
         return self.condition.reason
 
     def probed(self, found: Condition) -> None:
-        """A probe has ended.  If it could write, the file system is not read-only any more."""
+        """Take the result of a probe.  If it could write, the file system no longer counts as read-only."""
         if found.state is DiskState.SOUND:
             self._read_only = ""
 
@@ -189,11 +191,11 @@ class StoreDisk:
     # ---- free space -----------------------------------------------------------------------------
 
     async def space(self) -> Space:
-        """The space as metadata is told it.  ``free`` includes what compaction could free.  It is 0 where the disk does
-        not tell, has failed, or takes no new files.
+        """The total and free space to report to metadata.  ``free`` includes what compaction could reclaim.  It is 0 if
+        the disk has failed, cannot be measured, or takes no new files.
 
-        After the first time it answers at once with what was last measured and measures anew: a report must not wait
-        for threads that a slow disk holds.
+        After the first call this returns the last measurement at once, and starts a new one: a report must not wait for
+        threads that a slow disk holds.
         """
         if self._measuring is None or self._measuring.called:
             self._measuring = Deferred.fromCoroutine(self._measure_and_notify())
@@ -206,26 +208,28 @@ class StoreDisk:
         return evolve(space, free=space.free + self._counted_as_free())
 
     def _counted_as_free(self) -> int:
-        """The reclaimable bytes, as long as compaction keeps ahead of the uploads.  If it does not, or has no room to
-        work in, the leader has to know that this disk is about to refuse them."""
+        """The reclaimable bytes that are reported as free.  They are 0 once compaction falls behind the uploads or
+        lacks the space to work, because the leader has to know that this disk is about to refuse uploads.
+        """
         space = self.free_space.space
         watermarks = self.free_space.watermarks
         return self.reclaimable() if space is not None and space.free >= watermarks.uploads + watermarks.step else 0
 
     @property
     def is_short(self) -> bool:
-        """Whether the space that is only kept for convenience should be given back."""
+        """Whether free space is so low that the quarantine should be emptied early."""
         return self.is_below(self.free_space.watermarks.quarantine - self._counted_as_free())
 
     def is_below(self, mark: int) -> bool:
-        """Whether the disk works, and its file system had fewer free bytes when it was last measured."""
+        """Whether the disk works, and had fewer than ``mark`` free bytes when it was last measured."""
         space = self.free_space.space
         return space is not None and space.free < mark and self.is_space_known and not self.failure
 
     @property
     def refusal(self) -> str:
-        """Why the disk takes no new file, or took none a moment ago, though it has free bytes: its inodes are used up,
-        or a quota is reached.  "" where that is not so."""
+        """The reason why the disk refuses new files although it has free bytes, such as exhausted inodes or a quota.
+        It is "" if the disk has not done so lately.
+        """
         space = self.free_space.space
         if space is not None and not space.has_inodes:
             return "no inodes are left"

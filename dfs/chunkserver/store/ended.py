@@ -1,4 +1,4 @@
-"""The files whose deletion this server was lately ordered.
+"""Remembers recently deleted files (tombstones), so that their late puts can be discarded.
 
 A put can arrive after that order, for example once a partition has ended.  Metadata has forgotten the file by then, so
 nothing would ever remove its bytes.  The order covers them too, and it is remembered for as long as a put may be late.
@@ -18,12 +18,14 @@ MAX_ORDERS = 20_000
 
 
 class EndedFiles:
+    """Remembers recent orders to delete files, so that a put that arrives after its order is deleted too."""
+
     def __init__(self, clock: IReactorTime) -> None:
         self._clock = clock
         self._orders: OrderedDict[FileId, tuple[Generation, float, Order]] = OrderedDict()
 
     def note(self, file_id: FileId, bound: Generation, order: Order) -> None:
-        """A signed order deletes the file's generations up to ``bound``."""
+        """Remember a signed order that deletes the file's generations up to ``bound``."""
         now = self._clock.seconds()
         self._orders[file_id] = bound, now + REMEMBER_SECONDS, order
         self._orders.move_to_end(file_id)
@@ -40,7 +42,7 @@ class EndedFiles:
         self._orders.clear()
 
     def order_for(self, file_id: FileId, generation: Generation) -> Order | None:
-        """The order that covers this generation of a file, if there is one."""
+        """The remembered order to delete this generation of a file, or None."""
         if (known := self._orders.get(file_id)) is None:
             return None
         bound, expires, order = known

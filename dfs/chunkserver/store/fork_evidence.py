@@ -1,4 +1,5 @@
-"""The folder as a witness: it keeps a position of each branch that it has served (doc/adr/lineage.md).
+"""Detects split brain: the folder keeps the last position of each metadata branch that it has served
+(doc/adr/lineage.md).
 
 Metadata that was put back lacks such a position.  So it learns that this folder holds bytes of changes which it has
 forgotten, before it can take them for garbage (S85).  A position is given up only for a leader that contains it, or
@@ -63,7 +64,7 @@ _BRANCHES_CODEC: Codec[_Branches] = Codec(_Branches, _BRANCHES_VERSION)
 
 
 def read_positions(disk: IDisk, layout: Layout) -> Positions:
-    """Read the file.  Blocks."""
+    """Read the folder's saved lineage positions.  A missing or damaged file gives none.  Blocks."""
     try:
         content = small_files.read_file(disk, layout.position)
         body = content[:-4]
@@ -77,7 +78,7 @@ def read_positions(disk: IDisk, layout: Layout) -> Positions:
 
 
 def _write(disk: IDisk, layout: Layout, positions: Positions) -> bool:
-    """Replace the file, and return whether that worked.  Blocks."""
+    """Replace the file of lineage positions, and return whether that worked.  Blocks."""
     body = LINEAGE_CODEC.encode(positions[0]) if len(positions) == 1 else _BRANCHES_CODEC.encode(_Branches(positions))
     try:
         small_files.write_draft(disk, layout.position, _checked(body))
@@ -97,8 +98,8 @@ def _are_in_same_runs(one: Positions, other: Positions) -> bool:
 
 
 class ForkEvidence:
-    """Keeps the folder's positions, and states the facts for each erasure that a leader has ordered.  Until
-    :meth:`open` it neither reads nor writes the file.
+    """Remembers how far the metadata's history had come when this folder served it, so that a leader which was restored
+    from an older state cannot have its replicas erased.  Until :meth:`open` it neither reads nor writes the file.
 
     :ivar positions: one for each branch, the oldest first.  There are several only during a fork.
     :ivar served: the position of the leader that was heard last.
@@ -126,19 +127,21 @@ class ForkEvidence:
 
     @property
     def oldest(self) -> Lineage | None:
-        """The position of the branch that the folder has served first."""
+        """The position in the metadata branch that this folder served first, or None if it has served none."""
         return self.positions[0] if self.positions else None
 
     def lacked_by(self, leader: Lineage) -> list[Lineage]:
-        """The positions with changes that a leader at this position lacks."""
+        """This folder's positions that have changes which a leader with this lineage lacks."""
         return list(filterfalse(partial(contains, leader), self.positions))
 
     def proof(self, order: Order) -> OrderedPiece:
-        """The facts by which the gate decides whether this order may be obeyed now."""
+        """Collect the facts by which dfs.erasing decides whether this order to erase may be obeyed now."""
         return OrderedPiece(order, self.served, self.is_forked, self.positions)
 
     def observe_leader(self, position: Lineage, is_forked: bool = False) -> None:
-        """Take a leader's position.  Unless it has an open fork, it must have been shown all that it lacks."""
+        """Record the lineage position that a leader reports.  Without an open fork it replaces all others, so that
+        leader must have been shown every position that it lacks.
+        """
         self.served = position
         self.is_forked = is_forked
         if position.runs:
@@ -146,8 +149,9 @@ class ForkEvidence:
             self._save_if_due()
 
     def _beside_other_branches(self, position: Lineage) -> Positions:
-        """The positions once this one is known.  Their order stays while two leaders take turns, or each heartbeat
-        would look like news."""
+        """Merge a leader's position into those kept for other branches, and return the result.  Their order stays the
+        same while two leaders take turns, or each heartbeat would look like a change.
+        """
         others = self.lacked_by(position)
         if any(contains(each, position) for each in others):
             return tuple(others)

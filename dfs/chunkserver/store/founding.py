@@ -1,4 +1,4 @@
-"""Which cluster of a key this folder's replicas belong to: the founding that metadata named at the first registration.
+"""Ties a data folder to one cluster, by the founding id that metadata named at the first registration.
 
 One key may have founded two clusters by mistake, where founders were given different member lists.  A server that
 spoke to both would take orders from two sources of truth, so it stays with the first one it met: nodes of another
@@ -44,7 +44,9 @@ def _is_sound(content: bytes) -> bool:
 
 
 def read_founding(disk: IDisk, root: str) -> bytes:
-    """16 bytes, b"" before the first registration.  It mends a damaged copy.  Blocks.  Raises RefusedStart."""
+    """Read the folder's 16-byte founding id, or b"" before its first registration.  It mends a damaged copy.  Blocks.
+    Raises RefusedStart.
+    """
     path = f"{root}/founding"
     try:
         if not small_files.exists(disk, path):
@@ -86,8 +88,9 @@ class Founding:
         self._pinned = pinned
 
     def check(self, connection: IConnection) -> None:
-        """Raises WrongCluster, and closes, where the other side is of another founding: its Hello came before ours
-        was known."""
+        """Close the connection and raise WrongCluster if the peer has another founding id.  That can happen if the
+        handshake came before this server knew its own.
+        """
         theirs = connection.peer.founding
         if self.known and theirs and theirs != self.known:
             connection.close()
@@ -98,14 +101,14 @@ class Founding:
             )
 
     async def change(self, founding: bytes) -> None:
-        """Stay with another cluster from the next start on; durable when it returns.  Raises DiskFailed."""
+        """Durably store another cluster's founding id, which takes effect at the next start.  Raises DiskFailed."""
         try:
             await self._threads.run(write_founding, self._disk, self._root, founding)
         except DiskError as error:
             raise DiskFailed(f"the cluster's founding record could not be written: {error}") from error
 
     async def registered(self, connection: IConnection) -> None:
-        """A metadata server accepted our registration: stay with its cluster."""
+        """At the first accepted registration, adopt and save the founding id of that metadata server."""
         self.check(connection)
         founding = connection.peer.founding
         if self.known or not founding:

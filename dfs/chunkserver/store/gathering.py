@@ -40,7 +40,9 @@ class Gathering:
         self._is_stopped = False
 
     async def with_others(self, publish: Callable[[], Awaitable[T]]) -> T:
-        """Call ``publish`` when it is time, in one turn with the others."""
+        """Wait briefly for other healed replicas, then call ``publish`` together with theirs, so that they share a
+        sync.
+        """
         now = self._clock.seconds()
         if self._inside:
             self._until = now + OVERLAP_WINDOW_SECONDS
@@ -53,7 +55,9 @@ class Gathering:
             self._inside -= 1
 
     def stop(self) -> None:
-        """Let no replica wait any more.  One that waits uses no thread, so a stop would take the disk for idle."""
+        """Release all waiting replicas, and delay no more.  A waiting replica uses no thread, so a stopping server
+        would take the disk for idle.
+        """
         self._is_stopped = True
         if self._timer is not None:
             self._timer.cancel()

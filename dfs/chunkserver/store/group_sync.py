@@ -1,4 +1,4 @@
-"""Group sync: work that arrives during a sync is made durable together by the next one.
+"""Group commit: work that arrives during a sync is made durable together by the next one.
 
 A single piece of work does not wait; a thousand at once need one sync for as many as fit into MAX_GROUP_BYTES.
 """
@@ -30,7 +30,7 @@ _Work = TypeVar("_Work", bound=Work | NewFile)
 
 
 def weight(work: Work | NewFile) -> int:
-    """Bytes of memory that a piece of work holds, about."""
+    """Estimate the bytes of memory that a piece of work holds."""
     match work:
         case NewRecord():
             return BODY + len(work.put.content)
@@ -50,7 +50,7 @@ class _Batch(Generic[_Work]):
 
 
 class GroupSync(Generic[_Work]):
-    """Hands work to a thread, one group at a time.
+    """Batches writes so that they share a sync (group commit).  One group at a time runs on a thread.
 
     :param run: calls ``perform`` with a group on a thread, for one outcome each; its Deferred fails where the whole
         group failed.
@@ -90,7 +90,7 @@ class GroupSync(Generic[_Work]):
 
     @contextmanager
     def together(self) -> Iterator[None]:
-        """Work that is added within goes into one group."""
+        """A context that holds back the next group, so that all work added within it shares one sync."""
         self._gathering += 1
         try:
             yield
@@ -122,7 +122,9 @@ class GroupSync(Generic[_Work]):
         running.addBoth(self._group_ended, group)  # type: ignore[unused-awaitable]
 
     def _group_ended(self, result: Sequence[Outcome] | Failure, group: Sequence[_Batch[_Work]]) -> None:
-        """Answer each batch.  What their callers add meanwhile goes into the next group."""
+        """Deliver a finished group's outcomes to its batches, and start the next group.  What their callers add
+        meanwhile goes into the next group.
+        """
         if isinstance(result, Failure):
             for batch in group:
                 batch.done.errback(result)

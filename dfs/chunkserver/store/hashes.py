@@ -1,4 +1,4 @@
-"""The SHA-256 of listed replicas.  The index has no room for it, so it is read from the footer."""
+"""Reads the SHA-256 of replicas from their footers, because the index saves memory by not keeping it."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ FOOTERS_PER_CALL = 32
 
 
 class Hashes:
-    """A replica whose footer cannot be read takes the way of every other that was read wrongly."""
+    """Reads the hashes of replicas from their footers.  A replica whose footer cannot be read is checked for damage."""
 
     def __init__(self, disk: StoreDisk, index: ReplicaIndex, damage: DamageCheck) -> None:
         self._disk = disk

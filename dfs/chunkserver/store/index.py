@@ -33,7 +33,7 @@ _NO_SEGMENT = bytes(4)
 
 
 class ListedReplica(NamedTuple):
-    """What the index knows of a replica.  ``number`` is the one of its durable add."""
+    """A replica's entry in the index.  ``number`` is the change number with which it was added."""
 
     file_id: FileId
     index: int  # type: ignore[assignment]  # as in HeldReplica; nobody searches in this tuple
@@ -78,7 +78,7 @@ class ReplicaIndex:
         return _listed(block.record(at)) if is_there else None
 
     def location(self, ref: ChunkRef) -> RecordLocation | None:
-        """Where the replica is packed; None where it has a file of its own, or is not held."""
+        """The replica's location in a segment, or None if it has a file of its own or is not held."""
         found = self.locate(ref)
         return None if found is None else found[1]
 
@@ -93,11 +93,11 @@ class ReplicaIndex:
         return length, RecordLocation(segment, offset) if segment else None
 
     def generations(self, file_id: FileId, index: int) -> list[ListedReplica]:
-        """Every generation held of a chunk, lowest first; looks at no more than these and the next record."""
+        """All generations of a chunk that this server holds, lowest first."""
         return list(takewhile(lambda each: each[:2] == (file_id, index), self._from(KEY.pack(file_id, index, 0))))
 
     def shards(self, file_id: FileId, chunk: int) -> list[ListedReplica]:
-        """Every shard held of a chunk, of any scheme and generation."""
+        """All shards of a chunk that this server holds, of any scheme and generation."""
         if chunk >= MAX_CODED_CHUNKS:
             return []
         low = FIRST_SHARD | chunk << 8
@@ -112,11 +112,13 @@ class ReplicaIndex:
         self.apply(RECORD.pack(held.file_id, held.index, held.generation, held.length, held.number, *where))
 
     def remove(self, ref: ChunkRef) -> bool:
-        """Take the replica out; False if it was not there."""
+        """Remove a replica from the index, and return whether it was there."""
         return self.apply(KEY.pack(ref.file_id, ref.index, ref.generation))
 
     def apply(self, change: Change) -> bool:
-        """Add a record, or remove the one of a key.  Returns whether that key was there."""
+        """Apply one change: a whole record is added or replaced, and a bare key is removed.  Returns whether that key
+        was there.
+        """
         key = change[: KEY.size]
         record = change if len(change) == WIDTH else b""
         position = self._block_of(key)
@@ -140,9 +142,11 @@ class ReplicaIndex:
         return is_there
 
     def page(self, after: Position, limit: int, upto: Position = LAST) -> tuple[list[ListedReplica], Position]:
-        """Replicas above position ``after`` (12 bytes; b"" is the start) up to and including ``upto``, and the last
-        position covered: ``upto`` at the end.  All generations of one chunk are on one page, so a page may pass
-        ``limit`` by a few."""
+        """List about ``limit`` replicas after position ``after`` (12 bytes; b"" is the start), up to and including
+        ``upto``.  Also returns the last position covered, which is ``upto`` on the last page.
+
+        All generations of a chunk are on one page, so a page may exceed ``limit`` by a few.
+        """
         replicas: list[ListedReplica] = []
         end = POSITION.unpack(upto)
         for each in self._from(_above(after)):
@@ -154,21 +158,24 @@ class ReplicaIndex:
         return replicas, upto
 
     def records_above(self, after: Position) -> Iterator[bytes]:
-        """The records above a position, a block at a time; the index must not change meanwhile."""
+        """Yield the raw records after a position, one block at a time.  The index must not change meanwhile."""
         first = self._block_of(low := _above(after))
         for position in range(first, len(self._blocks)):
             block = self._blocks[position]
             yield bytes(block.records()[block.search(low)[0] * WIDTH if position == first else 0 :])
 
     def count_above(self, after: Position) -> int:
-        """How many replicas lie above a position."""
+        """How many replicas come after a position in key order."""
         position = self._block_of(low := _above(after))
         return sum(block.size for block in self._blocks[position:]) - self._blocks[position].search(low)[0]
 
     def ranges(self, after: Position, limit: int, size: int) -> list[RangeDigest]:
-        """Digests of at most ``limit`` ranges that follow one another above position ``after`` (b"" is the start), of
-        ``size`` replicas or a block more each; all generations of a chunk are in one.  The last of all ends at
-        12 x ff."""
+        """Split the index after position ``after`` (b"" is the start) into at most ``limit`` consecutive ranges, and
+        return their digests for an inventory.
+
+        A range has ``size`` replicas, or up to a block more, and all generations of a chunk are in the same one.  The
+        index's last range ends at LAST.
+        """
         blocks = self._blocks
         position = self._block_of(low := _above(after))
         at = blocks[position].search(low)[0]
@@ -191,11 +198,11 @@ class ReplicaIndex:
         return found
 
     def snapshot(self) -> Snapshot:
-        """All records as they are now.  It shares its blocks with the index."""
+        """A snapshot of all records.  It shares its blocks with the index."""
         return Snapshot(tuple(self._blocks) if self._count else (), self.bytes, self.files)
 
     def restore(self, snapshot: Snapshot) -> None:
-        """Fill an empty index."""
+        """Load a snapshot into this index, which must be empty."""
         assert not self._count
         if snapshot.blocks:
             self._blocks = list(snapshot.blocks)
@@ -205,7 +212,9 @@ class ReplicaIndex:
             self.files = snapshot.files
 
     def _counted(self, record: Change, sign: int) -> int:
-        """Count a record in or out.  Returns what that adds to the sum of its block."""
+        """Update the totals for a record that is added (``sign`` 1) or removed (-1).  Returns the change to its block's
+        sum of hashes.
+        """
         self._count += sign
         file_id, index, _, length, number = _LISTED.unpack(record)
         self.bytes += sign * length
@@ -213,7 +222,7 @@ class ReplicaIndex:
         return sign * replica_hash(file_id, index, number)
 
     def _merge(self, position: int) -> None:
-        """Join a small block to the one before it, so that a thinned index does not consist of blocks' overhead."""
+        """Merge a small block into the one before it, so that a sparse index wastes little memory on blocks."""
         if position and self._blocks[position - 1].size <= BLOCK_RECORDS // 2:
             lower, upper = self._blocks[position - 1 : position + 1]
             self._blocks[position - 1] = block_of(lower.records() + upper.records(), lower.total + upper.total)
@@ -239,7 +248,7 @@ def file_keys(blocks: Sequence[Block]) -> Iterator[tuple[int, int, int]]:
 
 
 def packed_outside(blocks: Sequence[Block], segments: Set[int]) -> dict[int, bytearray]:
-    """The records of the replicas that are packed in other segments than these, by segment."""
+    """The index records of packed replicas whose segment is not among ``segments``, grouped by segment."""
     found: dict[int, bytearray] = {}
     known = {0, *segments}
     for block in blocks:
@@ -251,7 +260,9 @@ def packed_outside(blocks: Sequence[Block], segments: Set[int]) -> dict[int, byt
 
 
 def _above(position: bytes) -> bytes:
-    """A key behind all of that position, and before those of the next; the lowest key for b""."""
+    """A search key that sorts after all generations at this position and before the next position. b"" gives the lowest
+    key.
+    """
     return position + b"\xff" * 8 if position else bytes(KEY.size)
 
 

@@ -1,4 +1,4 @@
-"""Locks, one for each generation of a chunk that somebody works on."""
+"""Locks that serialise the writes and removals of each generation of a chunk."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dfs.protocol.values import ChunkRef
 
 
 class RefLocks:
-    """A lock for each generation of a chunk; who waits gets it in the order of the requests.
+    """A lock for each generation of a chunk.  Waiters get it in the order of their requests.
 
     Every small put passes here, and hardly any meets another.  So a lock that nobody waits for is only an entry in a
     dict, without a Deferred.

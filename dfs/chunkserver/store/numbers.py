@@ -15,7 +15,8 @@ _log = Logger()
 
 
 class Numbers:
-    """Gives numbers, each backed by a durable reservation.  :meth:`open` comes first.
+    """Hands out change numbers for adds and removes of replicas, each reserved on disk before its use.  :meth:`open`
+    comes first.
 
     :param reserving: is awaited before each new reservation, with its number.
     """
@@ -29,7 +30,7 @@ class Numbers:
         self._floor = 0
 
     async def open(self, highest: int) -> None:
-        """Go on after every number that may ever have been given.  Raises DFSError.
+        """Read the reservation, and continue above every number that may ever have been used.  Raises DFSError.
 
         :param highest: the highest number of a replica in the folder.
         """
@@ -43,21 +44,25 @@ class Numbers:
 
     @property
     def as_of(self) -> int:
-        """The highest number with everything at or below it in the index."""
+        """The highest change number up to which all adds and removes are in the index."""
         return self._range.as_of
 
     @property
     def last(self) -> int:
-        """The highest number given, settled or not."""
+        """The highest change number handed out so far, even if its change is still in progress."""
         return self._range.last
 
     @property
     def is_behind(self) -> bool:
-        """Whether an inventory could not yet speak for all that metadata has recorded."""
+        """Whether changes are unsettled below the number that :meth:`raise_to` jumped to, so that an inventory would
+        not yet cover all that metadata has recorded.
+        """
         return self.as_of < self._floor
 
     async def raise_to(self, highest: int) -> None:
-        """Go on above a number that this folder gave before it was put back to an older copy.  Raises DFSError."""
+        """Continue above ``highest``, a number that this folder had used before it was restored from an older copy.
+        Raises DFSError.
+        """
         if highest > self.last:
             await self._extending.run(self._leap, highest)
 
@@ -71,7 +76,9 @@ class Numbers:
         self._floor = highest
 
     async def take(self) -> int:
-        """The next number, open until :meth:`settle`.  What it counts must not be durable before this returns."""
+        """Hand out the next change number, which is unsettled until :meth:`settle`.  Its add or remove must not become
+        durable before this returns.
+        """
         while self._range.left == 0:
             await self._extending.acquire()
             try:
@@ -83,7 +90,7 @@ class Numbers:
         return self._range.give()
 
     async def _extend(self) -> None:
-        """Reserve more, unless another did while we waited for the lock."""
+        """Reserve the next range of numbers, unless another caller did so while this one waited for the lock."""
         if self._range.left == 0:
             await self._reserve(self._range.reserved + RANGE)
 
@@ -93,5 +100,5 @@ class Numbers:
         self._range.reserved = wanted
 
     def settle(self, number: int) -> None:
-        """What the number counts is in the index, or will never be."""
+        """Mark a change number as settled: its add or remove is in the index, or will never be."""
         self._range.settle(number)

@@ -23,8 +23,9 @@ from dfs.protocol.values import ChunkRef
 async def get_batch(
     disk: StoreDisk, index: ReplicaIndex, damage: DamageCheck, refs: Sequence[ChunkRef], limit: int
 ) -> dict[ChunkRef, memoryview | DFSError]:
-    """Replicas that are listed, as :func:`read_batch` has them.  A bad one is set aside and reported as any other that
-    was read wrongly.  Raises DiskFailed."""
+    """Read those of these small replicas that are in the index, up to ``limit`` bytes in all.  Returns the bytes or an
+    error for each.  One that fails is rechecked, and quarantined and reported if it is damaged.  Raises DiskFailed.
+    """
 
     async def read(refs: Sequence[ChunkRef], limit: int) -> dict[ChunkRef, memoryview | DFSError]:
         wanted = [(ref, location) for ref in refs if (location := index.location(ref)) or index.get(ref)]
@@ -48,7 +49,7 @@ async def get_batch(
 def read_batch(
     disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, RecordLocation | None]], limit: int
 ) -> list[memoryview | DFSError]:
-    """Whole small replicas, each compared with its checksum; an error for each that cannot be had.  Blocks.
+    """Read and verify whole small replicas, and return the bytes or an error for each.  Blocks.
 
     :param wanted: with where each is packed, if it is.
     :param limit: bytes of all together; what is beyond is refused.
@@ -75,8 +76,11 @@ def read_batch(
 def _read_sound(
     disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, RecordLocation | None]]
 ) -> dict[int, memoryview]:
-    """The packed ones of one piece whose head and hash are right, by their place in ``wanted``.  Each segment is
-    opened once.  :func:`_read` reads the others: for a longer one the CRCs of its footer cost less than a hash."""
+    """The fast path of a batch: read the packed replicas of one piece, opening each segment once.  Returns those whose
+    header and hash are right, by their position in ``wanted``.
+
+    :func:`_read` reads the others: for a longer replica the CRCs of its footer cost less than a hash.
+    """
     sound: dict[int, memoryview] = {}
     files: dict[int, IDiskFile] = {}
     with suppress(DiskError, NewerRecord), ExitStack() as stack:

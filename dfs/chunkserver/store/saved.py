@@ -1,4 +1,4 @@
-"""Keeps the saved index (dfs.chunkserver.files.saved_index) recent, and never wrong.
+"""Checkpoints the replica index (dfs.chunkserver.files.saved_index), so that it is recent and never wrong.
 
 Invariant: whatever differs between the folder and an index that a start would believe has a durable marker
 (dfs.chunkserver.files.markers), or lies in a segment that the index does not call known.
@@ -48,7 +48,9 @@ _SAVE, _HEAD = (ChunkRef(FileId(0), at, Generation(0)) for at in (0, 1))  # lock
 
 @frozen
 class Resumed:
-    """What a start still has to look at.  ``refs``: files that the index does not list now and that may be there."""
+    """The checks that a start still has to make after loading the saved index.  ``refs`` are replica files that may
+    exist although the index does not list them.
+    """
 
     must_list: bool = True
     refs: frozenset[ChunkRef] = frozenset()
@@ -84,8 +86,9 @@ class SavedIndex:
     # ---- start
 
     async def load(self) -> Resumed:
-        """Fill the empty index, if a saved one can be believed, and enter the segments that need not be read into
-        their table.  Raises DFSError."""
+        """Load the saved index, if it is valid, into the empty index and the table of segments.  Returns what the start
+        still has to check.  Raises DFSError.
+        """
         index = self._index
         found: tuple[int, Marked | None, Loaded | None] = await self._disk.with_files(_resume, index)
         cleaned, marked, loaded = found
@@ -136,12 +139,16 @@ class SavedIndex:
                 del self._busy[name]
 
     async def before_removal(self, name: str) -> None:
-        """Leave a marker of :meth:`changing`, if there is room for it.  Raises DFSError."""
+        """Durably create the marker that :meth:`changing` gave.  On a full disk the removal goes on without it.  Raises
+        DFSError.
+        """
         if name and not self._markers[name]:
             self._markers[name] = await self._disk.with_files(_create_marker_if_space, name)
 
     async def before_reserving(self, wanted: int) -> None:
-        """A new reservation of numbers is about to be made.  Raises DFSError."""
+        """Announce a new reservation of change numbers in the saved index, which the reservation would otherwise
+        invalidate.  Raises DFSError.
+        """
         self._announced = wanted
         if self.is_marking:
             async with self._locks.hold(_HEAD):
@@ -163,7 +170,9 @@ class SavedIndex:
     # ---- saving
 
     async def save(self) -> None:
-        """Does nothing for few replicas, or if nothing has changed.  Raises DFSError."""
+        """Save the index's changes to disk.  Does nothing if there are few replicas, or if nothing has changed.  Raises
+        DFSError.
+        """
         disk = self._disk
         if disk.failure or not (self.is_marking or len(self._index) >= MIN_REPLICAS):
             return
@@ -283,7 +292,9 @@ def _fill(segments: SegmentTable, batch: Batch) -> None:
 
 
 def _resume(disk: IDisk, layout: Layout, index: ReplicaIndex) -> tuple[int, Marked | None, Loaded | None]:
-    """The count of temporary files that were removed, the markers if their folder exists, and the saved index."""
+    """Remove leftover temporary files, then read the markers and the saved index.  Returns the count of removed files,
+    the markers (None without their folder), and what was loaded.
+    """
     if not disk.exists(layout.changed):
         return 0, None, _load(disk, layout, index)
     return markers.clean(disk, layout), markers.read(disk, layout), _load(disk, layout, index)

@@ -1,4 +1,4 @@
-"""Chunks on the wire.
+"""Receives, forwards and sends chunks over the network.
 
 - :mod:`~dfs.chunkserver.transfer.put`: a chunk coming in, written here and forwarded while it comes;
 - :mod:`~dfs.chunkserver.transfer.put_batch`: the same for many small chunks in one stream;

@@ -1,4 +1,4 @@
-"""Forward a put to another server: the blocks as they come, its back-pressure, its answer."""
+"""Forwards a put to the next server of the write pipeline, with backpressure."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PUT_TIMEOUT = 60.0
 
 
 class Pool(Protocol):
-    """What is used of dfs.protocol.connecting.pool.BulkPool."""
+    """The part of dfs.protocol.connecting.pool.BulkPool that transfers use."""
 
     paths: Paths
 
@@ -39,7 +39,7 @@ class Pool(Protocol):
 
 @implementer(IPushProducer)
 class Forwarder:
-    """Forwards one stream.
+    """Forwards a put's stream to one child in the tree of its servers.
 
     :param targets: the child, and those below it.
     :param request: what is asked of it.
@@ -72,7 +72,8 @@ class Forwarder:
         self._cut = False  # the connection is of no use any more
 
     async def run(self, check: Callable[[object], Answer]) -> Answer:
-        """Connect, forward, wait for the answer.  Raises DFSError; the connection is given back either way.
+        """Connect to the child, forward the stream, and return its checked answer.  Raises DFSError; the connection is
+        given back either way.
 
         :param check: what the answer says; raises a DFSError where it is not about what was sent.
         """
@@ -92,7 +93,7 @@ class Forwarder:
         return written
 
     def _let_go(self, connection: IConnection) -> None:
-        """The put is over."""
+        """Release the connection after the put, or abort it if it is no longer usable."""
         put = self._put
         self._put = None
         if put is not None:
@@ -126,15 +127,16 @@ class Forwarder:
             self._put.end(length, sha256)
 
     def note_drip(self) -> None:
-        """Count it as progress if the child has taken any byte since the last call."""
+        """Reset the stall timer if the child has accepted any bytes since the last call, however few."""
         before = self._buffered
         self._buffered = 0 if self._put is None else self._put.buffered
         if self._buffered < before:
             self.since = self._clock.seconds()
 
     def give_up(self, error: DFSError, cut: bool = False) -> None:
-        """Tell the child to forget the stream.  A child that takes no bytes is cut off: it could not hear us,
-        and what is buffered for it would stay.  ``cut``: cut it off in any case."""
+        """Abort the forwarded stream.  The connection is closed too if ``cut`` is true, or if the child accepts no
+        bytes: it would not get the abort, and what is buffered for it would stay.
+        """
         if self._given_up is not None:
             return
         self._given_up = error
@@ -154,26 +156,28 @@ class Forwarder:
             put.end(*self._end)
 
     def pauseProducing(self) -> None:
-        """The transport is full."""
+        """Note that the child's transport is full, so that the incoming stream is paused."""
         if not self.paused:
             self.paused = True
             self.since = self._clock.seconds()
             self._changed()
 
     def resumeProducing(self) -> None:
-        """The transport has drained."""
+        """Note that the child's transport has drained, so that the incoming stream can go on."""
         self.since = self._clock.seconds()
         if self.paused:
             self.paused = False
             self._changed()
 
     def stopProducing(self) -> None:
-        """The connection is gone: the answer fails, and says so."""
+        """Abort the forwarded stream, because its connection is lost."""
         self.give_up(Cancelled("the connection is gone"))
 
 
 async def connected(pool: Pool, target: Target, work: Callable[[IConnection], Awaitable[Answer]]) -> Answer:
-    """Do something with a connection to another server.  The connection is used again, unless it broke or timed out."""
+    """Call ``work`` with a pooled connection to another chunk server.  The connection is used again, unless it broke or
+    timed out.
+    """
     connection = await pool.acquire(target.address, expect=target.name)
     try:
         answer = await work(connection)

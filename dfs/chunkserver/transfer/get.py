@@ -1,4 +1,4 @@
-"""Answer GetChunk: the head first, then whole pieces around the range.
+"""Serves reads (GetChunk): first the header, then the whole pieces that cover the range.
 
 A corrupt piece is never sent: the reader gets ReplicaCorrupt and asks another server; the store sets the replica aside
 and reports it to metadata.
@@ -42,7 +42,7 @@ They come from the disk and not from the system's cache, because a proof must se
 
 @contextmanager
 def _aborting(stream: IOutgoingStream) -> Iterator[None]:
-    """Tell the reader of any failure within."""
+    """A context that aborts the reader's stream with any error that is raised within it."""
     try:
         yield
     except DFSError as error:
@@ -53,7 +53,7 @@ def _aborting(stream: IOutgoingStream) -> Iterator[None]:
 
 
 class Gets:
-    """The reads in progress, and those that ended with bytes that their reader did not take yet."""
+    """Serves reads and limits their number.  A read counts until its reader has taken all its bytes."""
 
     def __init__(self, clock: IReactorTime, store: ChunkStore) -> None:
         self._clock = clock
@@ -70,8 +70,9 @@ class Gets:
         return len(self) - self._hosts[SERVERS]
 
     async def open(self, request: GetChunk, stream: IOutgoingStream, host: str) -> ChunkHead:
-        """The head; the blocks follow from the next turn of the reactor on.  ``host`` is the reader's address.
-        Raises ReplicaNotFound, ReplicaCorrupt, BadRequest, Busy, DiskFailed."""
+        """Open a replica for a read, and return its header.  The blocks follow from the next turn of the reactor on.
+        ``host`` is the reader's address.  Raises ReplicaNotFound, ReplicaCorrupt, BadRequest, Busy, DiskFailed.
+        """
         self._check_capacity(host)
         ref = ChunkRef(request.file_id, request.index, request.generation)
         self._hosts[host] += 1
@@ -94,8 +95,9 @@ class Gets:
         return ChunkHead(footer.length, footer.sha256)
 
     async def open_many(self, request: GetChunks, stream: IOutgoingStream, host: str) -> ChunksHead:
-        """The head of many small chunks; their bytes follow from the next turn of the reactor on.  It counts as one
-        read.  Raises Busy, DiskFailed."""
+        """Read a batch of small chunks, and return its header.  Their bytes follow from the next turn of the reactor
+        on.  It counts as one read.  Raises Busy, DiskFailed.
+        """
         self._check_capacity(host)
         self._hosts[host] += 1
         try:
@@ -114,7 +116,9 @@ class Gets:
         )
 
     def _send_batch(self, contents: list[memoryview], stream: IOutgoingStream, host: str) -> None:
-        """A batch fits into the transport's buffer, so it needs no flow control."""
+        """Send the bytes of a batch of small chunks, and end the stream.  A batch fits into the transport's buffer, so
+        it needs no flow control.
+        """
         with _aborting(stream):
             content = contents[0] if len(contents) == 1 else memoryview(b"".join(contents))
             for block in cut_blocks(content, 0):
@@ -130,7 +134,8 @@ class Gets:
             raise Busy(f"{MAX_GETS_PER_HOST} reads are in progress for {host}")
 
     def _ended(self, host: str, stream: IOutgoingStream, wait: float = 0.01) -> None:
-        """Give the place back once the reader took what was written for it, or is gone: until then we hold it."""
+        """Free a finished read's slot once its reader has taken the buffered bytes or is gone.  Until then this
+        polls."""
         if stream.buffered:
             self._clock.callLater(wait, self._ended, host, stream, min(2 * wait, 1.0))
         else:
@@ -144,7 +149,7 @@ class Gets:
     def _start(
         self, source: ReadHandle, start: int, end: int, sha256: bytes, stream: IOutgoingStream, host: str
     ) -> None:
-        """Send these bytes, then ``sha256`` with the end."""
+        """Start sending the range from ``start`` to ``end``.  The stream ends with ``sha256``."""
         self._running[source] = None
         running = self._run(source, start, end, sha256, stream, host)
         task = Deferred.fromCoroutine(running).addBoth(lambda _: self._ended(host, stream))

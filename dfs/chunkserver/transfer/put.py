@@ -1,4 +1,4 @@
-"""A put coming in: written here and forwarded to the children while it is received.
+"""The write pipeline: an incoming put is written to this disk and forwarded to its children while it arrives.
 
 A put carries one chunk (:class:`ChunkPayload`) or a batch of small ones (dfs.chunkserver.transfer.put_batch).
 
@@ -89,10 +89,13 @@ TICK_INTERVAL = 0.1
 
 @frozen
 class PutServices:
-    """What puts work with.  ``commit`` records a chunk with metadata and raises where it must not be
-    answered; ``add`` reports replicas that became durable later; ``finish_all`` commits many that are all of
-    their files: for each whether the file is finished, or the error with which it is answered.  ``all_hash``: a
-    forwarded chunk is hashed too."""
+    """The parts of the server that a put uses.
+
+    :ivar commit: records a chunk with metadata, and raises if the chunk must not be acknowledged.
+    :ivar add: reports replicas that became durable after the commit.
+    :ivar finish_all: commits files of a single chunk.  It returns for each whether the file is finished, or an error.
+    :ivar all_hash: a forwarded chunk is hashed too.
+    """
 
     runtime: Runtime
     node: str
@@ -105,7 +108,7 @@ class PutServices:
 
 
 class BlockQueue:
-    """Blocks that were received and wait for this disk.
+    """Buffers the received blocks of a put until they are written to this disk.
 
     :param taken: called when some were written.
     :param length: of all, if the sender told it.  The last blocks wait for the end, which is right behind them, so
@@ -142,13 +145,14 @@ class BlockQueue:
             wake.callback(None)
 
     def fail(self, error: DFSError) -> None:
-        """The next read raises this."""
+        """Make the next :meth:`read` raise this error."""
         self._failure = error
         self.kick()
 
     async def read(self) -> tuple[list[Block], bool]:
-        """The next blocks, and whether they are the last; those read before are written.  Raises what the put failed
-        with."""
+        """Wait for the next blocks to write, and return them with whether they are the last.  The call also signals
+        that the previous blocks are written.  Raises the put's error if it has failed.
+        """
         self.busy_since = None
         if self._writing:
             self.waiting -= self._writing
@@ -170,13 +174,13 @@ class BlockQueue:
         return bool(self._blocks) and not (self.has_all and self.waiting <= WRITE_BATCH_BYTES)
 
     def close(self) -> None:
-        """Nobody reads any more."""
+        """Drop the remaining blocks, because the disk's side has finished."""
         self.busy_since = None
         self._blocks.clear()
 
 
 class Payload(Protocol):
-    """What a put carries.
+    """The interface of a put's content, which is one chunk or a batch: how to store, forward and commit it.
 
     :ivar count: of chunks.
     :ivar length: bytes of all, if they are known.
@@ -193,26 +197,29 @@ class Payload(Protocol):
     def request(self) -> PutChunk | PutChunks: ...
 
     async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> Sequence[HeldReplica | DFSError]:
-        """Write our own replicas: for each chunk the replica, which is durable, or why there is none.  Raises DFSError
+        """Write this server's replicas, and return for each chunk its durable replica or an error.  Raises DFSError
         where the whole put fails; then nothing of it is left here.
 
         :param forward_end: to be called once the children may make their replicas durable.
         """
 
     def forwarded(self, position: int) -> PutChunk | PutChunks:
-        """The request for the child at that position."""
+        """Build the request to forward to the child at this position among the targets."""
 
     def stored_by(self, name: str, answer: object, end: tuple[int, bytes] | None) -> list[tuple[DurableReplica, ...]]:
-        """The replicas of each chunk that a child's answer tells of.  Raises DFSError for an answer to something else.
+        """Extract from a child's answer the durable replicas of each chunk.  Raises DFSError for an answer to something
+        else.
 
         :param end: length and SHA-256 of what was sent.
         """
 
     def commit_of(self, at: int, replicas: Sequence[DurableReplica]) -> ChunkCommit:
-        """What metadata is told of replicas of a chunk."""
+        """Build the commit that reports these replicas of the put's chunk number ``at`` to metadata."""
 
     async def commit(self, own: Sequence[HeldReplica | DFSError], quorum: Quorum) -> object:
-        """Commit what has its quorum, if we are the primary: the answer to the sender.  Raises DFSError."""
+        """Build the answer to the sender.  The primary first commits the chunks that have reached their quorum.  Raises
+        DFSError.
+        """
 
 
 class ChunkPayload:
@@ -300,7 +307,9 @@ class ChunkPayload:
 
 
 def described(request: PutChunk) -> Description | None:
-    """What the replica is to say of its file.  Only a copy brings along when the chunk was stored first."""
+    """The description of the file for the replica's footer, or None if the request has none.  Only a copy keeps the
+    request's time of writing.
+    """
     if not isinstance(request, PutLabelled):
         return None
     copied = request.grant.kind == GrantKind.COPY
@@ -350,7 +359,7 @@ class Put:
         return self._payload.is_clients
 
     def writes(self, file_id: int, index: int) -> bool:
-        """Whether it is a put of just this chunk, or of a shard of it."""
+        """Whether this put writes the given chunk, or a shard of it.  A batch never counts."""
         request = self._payload.request
         if not isinstance(request, PutChunk):
             return False
@@ -363,12 +372,12 @@ class Put:
 
     @property
     def received(self) -> int:
-        """Bytes of the whole, once all are here."""
+        """The put's total bytes, or 0 until all have arrived."""
         return 0 if self._blocks.end is None else self._blocks.end[0]
 
     @property
     def hangs(self) -> bool:
-        """Whether the put is over but a thread of it still hangs in the disk."""
+        """Whether the put has timed out, and its thread still waits for the disk."""
         return self._disk_hangs and not self._idle
 
     # ---- the stream -------------------------------------------------------------------------------
@@ -395,11 +404,12 @@ class Put:
             child.end(*self._blocks.end)
 
     def stream_failed(self, error: DFSError) -> None:
-        """The sender aborted or is gone: nothing half is left here or at the children."""
+        """Fail the put, because the sender aborted or is gone.  Nothing partial is left here or at the children."""
         self.fail(error)
 
     def _flow(self) -> None:
-        """Pause or resume the incoming stream."""
+        """Apply backpressure: pause the incoming stream while the disk or a child is behind, and resume it
+        afterwards."""
         wanted = self._blocks.waiting > (LOW_WATERMARK if self._paused else HIGH_WATERMARK) and not self._blocks.has_all
         for group, child in self._children.items():
             wanted = wanted or (child.paused and self._quorum.pending(group))
@@ -459,7 +469,7 @@ class Put:
         self._review()
 
     def _review(self) -> None:
-        """Something changed: fail, finish, or go on waiting."""
+        """Check the quorum after a change: fail the put, commit it, or go on waiting."""
         if self._failure is not None or self._decided:
             return
         failure = self._quorum.failure(0) if self._quorum.hopeless else None
@@ -472,7 +482,7 @@ class Put:
             self._enough_since = self._clock.seconds()
 
     async def _conclude(self, own: Sequence[HeldReplica | DFSError]) -> None:
-        """Commit, then answer."""
+        """Commit the put if this server is its primary, then answer the sender."""
         try:
             answer = await self._payload.commit(own, self._quorum)
         except DFSError as error:
@@ -489,7 +499,7 @@ class Put:
     # ---- the end ----------------------------------------------------------------------------------
 
     def fail(self, error: DFSError) -> None:
-        """Give up: nothing half is left here or at the children, the sender is told.  Ignored once answered."""
+        """Abort the put here and at the children, and send the error to the sender.  Ignored once answered."""
         if self._failure is not None or self._answered:
             return
         self._failure = error
@@ -501,7 +511,7 @@ class Put:
         self.answer.errback(error)
 
     def _tick(self) -> None:
-        """Drop any peer that has made no progress for too long, or far less than the others."""
+        """Enforce the put's timeouts: fail it if the sender or this disk has stalled, and drop children that lag."""
         self._timer = self._clock.callLater(TICK_INTERVAL, self._tick)
         now = self._clock.seconds()
 
@@ -555,7 +565,9 @@ class Put:
         self._close()
 
     def _close(self) -> None:
-        """Fire ``finished`` once the answer is out and nobody runs, or nobody but a thread that hangs."""
+        """Fire ``finished`` once the put is answered and its tasks have ended, except for a thread that hangs in the
+        disk.
+        """
         if self._timer is not None and self._answered and (self._idle or self._disk_hangs):
             self._timer.cancel()
             self._timer = None

@@ -38,12 +38,12 @@ from dfs.protocol.values import ChunkRef, Description, Label
 
 
 def refusal_of(error: DFSError) -> Refusal:
-    """The error as one part's outcome."""
+    """Convert an error into the Refusal that reports it for one chunk of a batch."""
     return Refusal(error.code, error.message[:500], error.hint[:250])
 
 
 def split(chunks: Sequence[SmallChunk], received: Sequence[memoryview]) -> list[list[memoryview]]:
-    """The bytes of each chunk, as views of what was received."""
+    """Split the received bytes of a batch into its chunks, without copying.  Returns a list of views for each chunk."""
     views = iter(received)
     rest = memoryview(b"")
     contents = []
@@ -67,13 +67,15 @@ def compare_hashes(medium: Sequence[SmallPut]) -> None:
 
 
 def description_of(request: PutChunks, chunk: SmallChunk, size: int) -> Description:
-    """What the copies of a file of this size say of it."""
+    """Build the description of a file of this size, for the footer of its only chunk."""
     return Description(Label(chunk.name, size, request.chunk_size, request.replication), True, 0)
 
 
 @record
 class NewReplica:
-    """How one part of a batch is stored.  ``is_spare``: readers will ask another replica first."""
+    """The name and description under which one chunk of a batch is stored.  ``is_spare``: readers will ask another
+    replica first.
+    """
 
     ref: ChunkRef
     description: Description
@@ -81,13 +83,13 @@ class NewReplica:
 
 
 class BatchPayload:
-    """Many small or medium chunks."""
+    """The payload of a put that carries a batch of small or medium chunks."""
 
     is_clients = True
     is_bounded = True
 
     def __init__(self, services: PutServices, request: PutChunks, is_hashed: bool = False) -> None:
-        """The request's tree, grants and limits were checked by the caller.
+        """Prepare to receive a batch.  The request's tree, grants and limits were checked by the caller.
 
         :param is_hashed: the sender's word for the SHA-256 is enough, as that of a chunk server of this cluster is.
         """

@@ -1,4 +1,4 @@
-"""Shards that a writer has coded itself: one, or a batch with one shard of each of several files.
+"""Receives shards that a client has erasure-coded itself: one, or a batch with one shard of each of several files.
 
 A shard is stored like a chunk with a single target.  The chunk cannot be committed here, because no server sees all of
 its shards.  So the answer carries a receipt, which the writer shows to metadata.
@@ -36,7 +36,8 @@ from dfs.protocol.values import ChunkRef
 
 
 class ShardPayload(ChunkPayload):
-    """The caller has checked the grant's signature.  Raises BadRequest, Forbidden, DiskFailed.
+    """The payload of a put that carries one shard.  It is answered with a signed receipt instead of a commit.  The
+    caller has checked the grant's signature.  Raises BadRequest, Forbidden, DiskFailed.
 
     :param sign: signs a receipt with the cluster's key.
     :param is_local: the writer is on this machine.
@@ -60,8 +61,9 @@ class ShardPayload(ChunkPayload):
 
 
 class ShardBatchPayload(BatchPayload):
-    """The caller has checked the grants and the lengths.  Raises BadRequest.  The parameters are those of
-    ShardPayload."""
+    """The payload of a put that carries one shard of each of several files, and is answered with receipts.  The caller
+    has checked the grants and the lengths.  Raises BadRequest.  The parameters are those of ShardPayload.
+    """
 
     def __init__(
         self, services: PutServices, request: PutShards, sign: Callable[[Receipt], bytes], is_local: bool
@@ -95,7 +97,9 @@ class ShardBatchPayload(BatchPayload):
 
 
 def _checked_label(request: PutShard) -> ShardLabel:
-    """A rebuild believes the label, so it must agree with the grant and with the shard's length."""
+    """Decode a shard's label, and check it against the grant and the shard's length.  A rebuild of lost metadata relies
+    on the label.
+    """
     label = ShardLabel.decode(request.description)
     if label is None or label.description is None:
         raise BadRequest("a shard needs a label that describes its chunk")

@@ -1,4 +1,4 @@
-"""Send a replica: read on a thread, verified, written as fast as the receiver takes it.
+"""Sends a replica: it is read ahead and verified on a thread, and written as fast as the receiver takes it.
 
 Reads (GetChunk) and copies (repair) both use it.  At most two reads of 1 MiB are in
 memory: the one being written and the next one, besides the transport's own buffer.  A receiver that does not drain
@@ -26,7 +26,7 @@ DRAIN_TIMEOUT = 60.0
 
 
 class Source(Protocol):
-    """Gives verified blocks; dfs.chunkserver.store.handles.ReadHandle does."""
+    """Something to read verified blocks from, such as dfs.chunkserver.store.handles.ReadHandle."""
 
     async def read(self, offset: int, length: int, digest: Digest | None = None) -> list[Block]: ...
 
@@ -76,7 +76,7 @@ class Sender:
                 self._left = self._ahead.addErrback(lambda failure: failure.trap(DFSError))
 
     async def _read(self) -> list[Block]:
-        """The next blocks, and begin to read those after them."""
+        """Return the next blocks, and start the read-ahead of those after them."""
         if self._ahead is None:
             self._read_ahead()
         ahead = self._ahead
@@ -109,16 +109,16 @@ class Sender:
         self._kick()
 
     def pauseProducing(self) -> None:
-        """The transport is full."""
+        """Pause sending, because the transport's buffer is full."""
         self._paused = True
 
     def resumeProducing(self) -> None:
-        """The transport has drained."""
+        """Resume sending, because the transport's buffer has drained."""
         self._paused = False
         self._kick()
 
     def stopProducing(self) -> None:
-        """The receiver is gone, or wants no more."""
+        """Stop sending, because the receiver is gone or wants no more."""
         self._stopped = True
         self._kick()
 
@@ -132,7 +132,7 @@ class Sender:
 def copy_request(
     ref: ChunkRef, length: int, sha256: bytes, targets: Targets, grant: Grant, description: Description | None
 ) -> PutChunk:
-    """The put by which one server gives a replica to others."""
+    """Build the put request with which this server copies a replica to other servers."""
     fields = ref.file_id, ref.index, ref.generation, length, max(1, length), targets, 0, len(targets), False, grant
     return PutChunk(*fields) if description is None else PutLabelled(*fields, description, is_fast(sha256))
 

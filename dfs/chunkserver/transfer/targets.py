@@ -1,4 +1,4 @@
-"""The tree of a put's targets, and whether its quorum has the chunk: pure decisions of the write path.
+"""Decides who forwards a put to whom, and whether its write quorum is met.  Pure.
 
 ``targets[0]`` is the primary; each other target names by ``parent`` the position of who
 forwards to it.  Everyone gets the whole tree, which the grant covers, and its own position
@@ -33,7 +33,9 @@ def check_tree(targets: Sequence[Target], position: int, quorum: int) -> None:
 
 
 def subtrees(targets: Sequence[Target], position: int) -> list[tuple[int, ...]]:
-    """Positions by direct child of the node at ``position``: the child first, then everything below it."""
+    """Group the targets below the node at ``position`` by its direct children.  Each group lists positions, the child's
+    first.
+    """
     groups: dict[int, list[int]] = {}
     home: dict[int, int] = {}  # position -> the child that it is below
     for at, target in enumerate(targets):
@@ -54,7 +56,7 @@ def child_quorum(quorum: int, total: int, size: int) -> int:
 
 
 class Quorum:
-    """Which targets have the chunks of a put, which may still get them, which will not.
+    """Tracks which targets of a put have stored its chunks, and whether the write quorum is met or can still be.
 
     :param needed: targets that have to have a chunk.
     :param groups: targets by group; group 0 is the receiver alone.
@@ -72,7 +74,7 @@ class Quorum:
         self._expected = sum(map(len, groups))  # targets that may still answer
 
     def settle(self, group: int, replicas: Sequence[Iterable[DurableReplica]]) -> None:
-        """The group answered: these of its nodes have each chunk, the others do not."""
+        """Record a group's answer: for each chunk, the replicas that the group's nodes have stored."""
         if group in self._pending:
             self._pending.remove(group)
             self._expected -= len(self._groups[group])
@@ -92,33 +94,33 @@ class Quorum:
         self.settle(group, [()] * len(self._durable))
 
     def refuse(self, chunks: Iterable[int]) -> None:
-        """These chunks will not be acknowledged, whoever has them."""
+        """Exclude these chunks from the quorum, because they will not be acknowledged anyway."""
         refused = set(chunks)
         if refused:
             self._open = [durable for at, durable in enumerate(self._durable) if at not in refused]
 
     def pending(self, group: int) -> bool:
-        """Whether the group may still answer."""
+        """Whether this group of targets has neither answered nor failed yet."""
         return group in self._pending
 
     def may_lose(self, group: int) -> bool:
-        """Whether the quorum could be met without the group: it is dropped only then."""
+        """Whether the quorum could still be met without this group of targets.  Only then may it be dropped."""
         more = self._expected - len(self._groups[group])
         return min(map(len, self._open), default=self._needed) + more >= self._needed
 
     @property
     def enough(self) -> bool:
-        """The quorum has every chunk that is not refused."""
+        """Whether every chunk that was not refused has as many durable replicas as the quorum needs."""
         return min(map(len, self._open), default=self._needed) >= self._needed
 
     @property
     def hopeless(self) -> bool:
-        """The quorum cannot be met any more, for any chunk."""
+        """Whether no chunk of the put can reach its quorum any more."""
         return max(map(len, self._open), default=self._needed) + self._expected < self._needed
 
     @property
     def complete(self) -> bool:
-        """Nobody is waited for."""
+        """Whether every group of targets has answered or failed."""
         return not self._pending
 
     def replicas(self, chunk: int) -> tuple[DurableReplica, ...]:
@@ -126,7 +128,7 @@ class Quorum:
         return tuple(self._durable[chunk].values())
 
     def failure(self, chunk: int) -> QuorumFailed | None:
-        """Why a chunk cannot be acknowledged; None where the quorum has it."""
+        """The error for a chunk that lacks its quorum of replicas, or None if it has it."""
         count = len(self._durable[chunk])
         lost = tuple(self.lost)
         if count >= self._needed:

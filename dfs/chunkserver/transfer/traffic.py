@@ -1,4 +1,4 @@
-"""The rate of client transfers, by which metadata sets the pace of copies.  Pure."""
+"""Measures the rate of client transfers, by which metadata throttles repair copies.  Pure."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ RATE_WINDOW_SECONDS = 2.0
 
 
 class ClientTraffic:
-    """Bytes of client transfers that ended, as a rate.
+    """Counts transferred bytes, and computes the rate of the clients' finished transfers.
 
     :ivar received, sent: bytes since the start; they include transfers between servers.
     """
@@ -30,7 +30,7 @@ class ClientTraffic:
             self._bytes += length
 
     def rate(self, now: float) -> int:
-        """Bytes/s over the last window that is full."""
+        """The clients' bytes per second, over the last complete window of measurement."""
         if self._since is None:
             self._since = now
             self._bytes = 0

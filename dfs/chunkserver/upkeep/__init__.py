@@ -1,4 +1,4 @@
-"""What the server does by itself, in the background.
+"""The chunk server's background work: scrubbing, review of the quarantine, and compaction.
 
 - :mod:`~dfs.chunkserver.upkeep.scrub`: read every replica now and then, to find damage early;
 - :mod:`~dfs.chunkserver.upkeep.quarantine`: serve again or delete what was set aside, as metadata decides;

@@ -1,4 +1,4 @@
-"""Free the space that removals have left in segments: the replicas move to another segment, then it is deleted.
+"""Garbage collection of segments: the live replicas of a wasteful segment are moved, and then it is deleted.
 
 A removal punches a hole, so little is left: the first page of each record, and all of it on a file system without
 holes.  A segment is compacted when half of it is wasted, or when it holds little.  On a disk that runs short a
@@ -60,7 +60,7 @@ MAX_CANDIDATES = 64
 
 
 def batches(heads: Sequence[RecordHead]) -> Iterator[list[RecordHead]]:
-    """The records in order, as many together as are moved at once."""
+    """Split records, in order, into batches of at most BATCH_RECORDS records and BATCH_BYTES bytes."""
     batch: list[RecordHead] = []
     length = 0
     for head in heads:
@@ -75,7 +75,7 @@ def batches(heads: Sequence[RecordHead]) -> Iterator[list[RecordHead]]:
 
 
 class Compactor:
-    """Compacts the segments of a store.
+    """Reclaims the space of removed replicas: it moves the live records out of wasteful segments, and deletes those.
 
     :param interval: seconds between two rounds.
     :ivar moved: records that got another place, since the start.
@@ -105,7 +105,9 @@ class Compactor:
 
     @property
     def _is_short(self) -> bool:
-        """Later than for the quarantine, because a byte that is freed may now cost fifteen that are written."""
+        """Whether free space is so low that even slightly wasteful segments are compacted.  This begins later than for
+        the quarantine, because freeing a byte may then cost fifteen written ones.
+        """
         disk = self._store.disk
         watermarks = disk.free_space.watermarks
         return disk.is_below(min(watermarks.quarantine, watermarks.trash + 2 * watermarks.step))
@@ -116,8 +118,9 @@ class Compactor:
         return disk.is_below(disk.free_space.watermarks.uploads + 16 * disk.free_space.watermarks.step)
 
     def reclaim_space(self) -> None:
-        """The disk is short of space, so what was removed does not wait for the next round.  It takes more than
-        the rounds' part of the time only when uploads are about to be refused."""
+        """Start compacting now, without waiting for the next round, if the disk is short of space.  It exceeds its
+        usual share of the time only when uploads are about to be refused.
+        """
         if self.is_freeing and (self._is_full or self._seconds() >= self._rests_until):
             self._rounds.extra(self._reclaim_space)
 
@@ -165,7 +168,7 @@ class Compactor:
         return number
 
     async def _close_if_wasteful(self) -> None:
-        """Close the segment that is written, so that it can be compacted."""
+        """Close the open segment if much of it is wasted, so that it can be compacted."""
         usage = self._store.packed.usage
         current = self._store.packed.current
         is_wasteful = usage.rank(current) >= (SPARSE if self._is_short else EMPTY)
@@ -177,7 +180,7 @@ class Compactor:
         return NOT_DUE + 1 if self._is_short else SHORT
 
     def _choose(self) -> int:
-        """The segment of the highest rank for which something can be done, or 0."""
+        """Pick the most wasteful segment that can be compacted or have holes punched.  Returns its number, or 0."""
         packing = self._store.packed
         candidates = islice(packing.usage.ranked(self._lowest_rank), MAX_CANDIDATES)
         return next((number for number in candidates if packing.may_punch(number) or self._is_due(number)), 0)
@@ -192,7 +195,8 @@ class Compactor:
         return packing.usage[number].live <= scratch and not self._is_alone(number)
 
     def _is_alone(self, number: int) -> bool:
-        """Whether this is the only short segment, which would just get another number."""
+        """Whether this is the only short segment, so that compacting it would merge nothing and only change its
+        number."""
         packing = self._store.packed
         if packing.current or packing.usage.rank(number) != SHORT:
             return False
@@ -235,7 +239,9 @@ class Compactor:
             await self._store.damage.recheck(head.ref, why)
 
     async def _moved(self, head: RecordHead) -> str:
-        """What is wrong with the bytes of a record that had to stay; "" if nothing is."""
+        """Copy a record to the open segment, verify the copy, and remove the old record.  Returns "", or what is wrong
+        with the record if it had to stay.
+        """
         store = self._store
         packing = self._store.packed
         ref = head.ref
@@ -282,8 +288,9 @@ class Compactor:
 
 
 def read_body(disk: IDisk, layout: Layout, ref: ChunkRef, location: RecordLocation) -> bytes:
-    """Chunk and footer of a record, compared with its checksums; blocking.  Raises ReplicaCorrupt, Unreadable,
-    NotFound, DiskError."""
+    """Verify a packed replica, and return its chunk and footer.  Blocks.  Raises ReplicaCorrupt, Unreadable, NotFound,
+    DiskError.
+    """
     reader.verify(disk, layout, ref, location)
     record = segment_reader.open_record(disk, layout, ref, location)
     try:

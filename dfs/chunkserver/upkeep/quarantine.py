@@ -115,7 +115,8 @@ class QuarantineReview:
         await self._rounds.stop()
 
     async def round(self) -> None:
-        """Look at what is due, ask, and do as metadata says.  Raises DFSError."""
+        """Ask metadata about the quarantined replicas that are due, and keep, restore or delete each.  Raises
+        DFSError."""
         now_ms = self._store.quarantine.time_ms()
         if not now_ms:
             return
@@ -131,7 +132,9 @@ class QuarantineReview:
             now_ms = self._store.quarantine.time_ms() or now_ms  # else what expires meanwhile is due again and again
 
     def review_unfinished(self) -> None:
-        """Look at the replicas of unfinished uploads now, because a fork has opened or another branch may lead."""
+        """Review the quarantined replicas of unfinished uploads now, because a fork has opened or another branch may
+        lead.
+        """
         if self._unfinished():
             self._rounds.extra(self._review_unfinished)
 
@@ -154,11 +157,13 @@ class QuarantineReview:
 
     @property
     def is_freeing(self) -> bool:
-        """Whether the disk is short of space, and some entries have not been offered for that yet."""
+        """Whether the disk is short of space, and the quarantine has entries that were not yet offered for early
+        deletion.
+        """
         return len(self._store.quarantine) > len(self._staying) and self._store.disk.is_short
 
     def reclaim_space(self) -> None:
-        """The disk is short of space."""
+        """Offer quarantined replicas for early deletion, because the disk is short of space."""
         if self.is_freeing or (self._staying and self._runtime.reactor.seconds() >= self._ask_at):
             self._rounds.extra(self._end_early)
 
@@ -202,7 +207,9 @@ class QuarantineReview:
                 await self._tried(entry, self._obey(entry, ref, offer, verdict, order))
 
     async def _tried(self, entry: Entry, step: Awaitable[None]) -> None:
-        """An error of one entry (no room for a copy, an unreadable sector) does not stop the others."""
+        """Await one entry's step, and only log its error, so that a full disk or a bad sector does not stop the other
+        entries.
+        """
         try:
             await step
         except DFSError as error:
@@ -218,7 +225,7 @@ class QuarantineReview:
         return entry.at_ms > 0 and now_ms - entry.at_ms >= self._period * 1000
 
     async def _stamp(self, now_ms: int) -> None:
-        """Entries of unknown time begin to age, and those of a time that metadata's clock has not reached."""
+        """Set the arrival time to now for entries that have none, or one in the future, so that they begin to age."""
         store = self._store
         unknown = [
             entry for entry in store.quarantine.all() if not entry.at_ms or entry.at_ms > now_ms + MAX_CLOCK_SKEW_MS
@@ -229,8 +236,9 @@ class QuarantineReview:
             store.quarantine.add(stamped)
 
     async def _recover_unreadable(self) -> list[tuple[Entry, ChunkRef]]:
-        """Replicas that the disk did not read and reads now: BATCH_ENTRIES of each kind at most, entries from now
-        on."""
+        """Retry unreadable replicas, and quarantine those that can be read now: up to BATCH_ENTRIES files and as many
+        records.  Returns their entries.
+        """
         unread = self._store.unreadable
         packing = self._store.packed
         files = await self._read_again([partial(unread.retry, path) for path in unread.paths])
@@ -279,7 +287,8 @@ class QuarantineReview:
         heappush(self._schedule, (time, next(self._order), count, entry))
 
     def _next_review_delay(self, entry: Entry, count: int, now_ms: int) -> float:
-        """Seconds: twice as long each time, but not past the moment when its time is over."""
+        """The seconds until an entry's next review.  The delay doubles each time, but does not pass the entry's
+        expiry."""
         left = (entry.at_ms - now_ms) / 1000 + self._period
         later = self._interval * min(MAX_BACKOFF_INTERVALS, 1 << count)
         return min(later, left) if left > 0 else later
@@ -293,7 +302,7 @@ class QuarantineReview:
         return SetAside(ref.file_id, ref.index, ref.generation, length, sha256, is_whole, expired, was_trimmed)
 
     async def _footer_if_intact(self, entry: Entry, ref: ChunkRef, read: Callable[..., Footer]) -> Footer | None:
-        """The footer where the file is whole, by itself, as far as ``read`` looks."""
+        """Check a quarantined file with ``read``, and return its footer, or None if the check fails."""
         store = self._store
         try:
             footer: Footer = await store.disk.with_files(read, ref, self._path(entry))
@@ -329,11 +338,11 @@ class QuarantineReview:
         return f"{self._store.disk.layout.quarantine}/{entry.name}"
 
     def _permit(self, order: Order) -> ErasurePermit:
-        """Raises Forbidden unless the order may be obeyed now."""
+        """Get the permit to erase a replica under this order.  Raises Forbidden if the order may not be obeyed now."""
         return gate.permit(self._store.fork_evidence.proof(order))
 
     async def _erase(self, entry: Entry, permit: ErasurePermit) -> None:
-        """Delete the file for good.  Raises DFSError."""
+        """Permanently delete a file from the quarantine.  Raises DFSError."""
         disk = self._store.disk
         disk.check_writable()
         await disk.run(erase_file, disk.files, self._path(entry), permit)
@@ -380,8 +389,10 @@ class QuarantineReview:
         return await writing.finish((), length, sha256)
 
     async def restore(self, ref: ChunkRef, sha256: bytes) -> HeldReplica:
-        """Serve a replica again that was trimmed, or is to be: under a new number, so that an order to trim the old one
-        reaches nothing.  Raises ReplicaNotFound, ReplicaCorrupt, NoSpace, DiskFailed."""
+        """Restore a trimmed replica from the quarantine, or renumber one that is still listed.  It gets a new change
+        number, so that a pending order to trim the old one has no effect.  Raises ReplicaNotFound, ReplicaCorrupt,
+        NoSpace, DiskFailed.
+        """
         listed = self._store.index.get(ref)
         if listed is not None:
             await self._store.trim(ref, listed.number, "surplus")
@@ -393,8 +404,8 @@ class QuarantineReview:
     async def garbage(
         self, file_id: FileId, index: int, bound: Generation, order: Order, keeps_whole: bool = False
     ) -> None:
-        """The file has ended: what is set aside of its chunk goes, or was left where it is, generations of ``bound``'s
-        history up to it.  Raises DFSError.
+        """Erase the quarantined and unreadable replicas of a deleted file's chunk, for the generations of ``bound``'s
+        history up to ``bound``.  Raises DFSError.
 
         :param keeps_whole: what was whole when it was set aside stays until its time is over.
         """

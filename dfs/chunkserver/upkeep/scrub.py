@@ -1,4 +1,4 @@
-"""The scrub: every replica is read and verified in the background, so that rot is found while others are whole.
+"""Scrubbing: every replica is verified in the background, so that bit rot is found while other replicas are intact.
 
 One replica at a time, a megabyte at a time.  A bad replica takes the way of every other that was read wrongly
 (dfs.chunkserver.store.damage): looked at again, set aside, reported.
@@ -89,8 +89,10 @@ PERIOD_SHARE = 0.9
 
 @frozen
 class ScrubPass:
-    """``top``: adds above it belong to the next pass.  ``after``: the position up to which all is verified, LAST when
-    the pass is done.  ``elapsed`` in seconds, ``done`` in bytes.  ``saved_ms``: the wall time of its last save."""
+    """The progress of one pass of the scrub over all replicas.  ``top``: adds above it belong to the next pass.
+    ``after``: the position up to which all is verified, LAST when the pass is done.  ``elapsed`` in seconds, ``done``
+    in bytes.  ``saved_ms``: the wall time of its last save.
+    """
 
     number: int
     top: int
@@ -100,15 +102,18 @@ class ScrubPass:
     saved_ms: int = 0
 
     def resumed(self, now_ms: int) -> ScrubPass:
-        """The rest after a pass is never saved, so the wall clock tells how long it has lasted."""
+        """This state as of a restart.  The pause after a finished pass is never saved, so it is added from the wall
+        clock.
+        """
         if self.after != LAST or not self.saved_ms:
             return self
         return evolve(self, elapsed=self.elapsed + max(0, now_ms - self.saved_ms) / 1000)
 
 
 def seek_cost(location: RecordLocation | None, former: RecordLocation | None) -> int:
-    """What it costs to reach a replica from the packed one that was read before, in bytes.  A file takes one seek for
-    its inode and one for its bytes."""
+    """The cost of seeking to a replica from the one read before, as the bytes that the disk could read meanwhile.  A
+    file takes one seek for its inode and one for its bytes.
+    """
     if location is None:
         return 2 * SEEK_COST
     is_near = (
@@ -118,20 +123,22 @@ def seek_cost(location: RecordLocation | None, former: RecordLocation | None) ->
 
 
 def rate(remaining: int, elapsed: float, period: float, busy: bool) -> float:
-    """Bytes/s for ``remaining`` bytes of a pass that has gone on for ``elapsed`` seconds; above 0."""
+    """The speed to scrub at, in bytes per second and above 0: enough to read ``remaining`` bytes in the rest of the
+    period, but at most MAX_RATE.  A disk that is not ``busy`` gets at least IDLE_RATE.
+    """
     needed = max(1.0, remaining / max(1.0, period * PERIOD_SHARE - elapsed))
     return min(float(MAX_RATE), needed if busy else max(needed, float(IDLE_RATE)))
 
 
 def encode_slot(state: ScrubPass) -> bytes:
-    """One slot's 512 bytes."""
+    """Encode the scrub's progress as one 512-byte slot of its file."""
     elapsed_ms = round(state.elapsed * 1000)
     body = _SLOT.pack(VERSION, MAGIC, state.number, state.top, state.after, elapsed_ms, state.done, state.saved_ms)
     return (body + crc32c(body).to_bytes(4, "big")).ljust(SLOT, b"\0")
 
 
 def decode_slot(content: bytes) -> ScrubPass | None:
-    """The pass in a slot, or None if it is no valid slot."""
+    """Decode the scrub's progress from one slot of its file, or return None if the slot is invalid."""
     layout = {bytes([1]) + MAGIC: _SLOT_1, bytes([VERSION]) + MAGIC: _SLOT}.get(content[:4])
     if layout is None or len(content) < SLOT:
         return None
@@ -146,7 +153,9 @@ def decode_slot(content: bytes) -> ScrubPass | None:
 
 
 def load(disk: IDisk, path: str) -> tuple[ScrubPass | None, int]:
-    """The newer pass on disk, None where there is none, and the slot to write next; blocking.  Raises DiskError."""
+    """Read the scrub's saved progress (None if there is none), and the number of the slot to write next.  Blocks.
+    Raises DiskError.
+    """
     try:
         file = disk.open(path, writable=False)
     except NotFound:
@@ -161,7 +170,7 @@ def load(disk: IDisk, path: str) -> tuple[ScrubPass | None, int]:
 
 
 def save(disk: IDisk, path: str, state: ScrubPass, slot: int) -> None:
-    """Write a slot; blocking.  Raises DiskError."""
+    """Write the scrub's progress to one slot of its file.  Blocks.  Raises DiskError."""
     file = disk.open(path, create=True)
     try:
         file.pwrite([encode_slot(state)], slot * SLOT)
@@ -197,12 +206,12 @@ class Scrubber:
 
     @property
     def progress(self) -> tuple[int, int]:
-        """Bytes verified in this pass, and about how many it will be in all."""
+        """The bytes verified in this pass, and an estimate of the pass's total."""
         done = 0 if self.state is None else self.state.done
         return done, done + self._remaining
 
     def start(self) -> None:
-        """Go on where the process before stopped."""
+        """Start scrubbing, from the position that the previous process saved."""
         self._running = True
         self._task = Deferred.fromCoroutine(self._run())
 
@@ -270,7 +279,7 @@ class Scrubber:
             await self._wait(0.0)
 
     def _estimate(self) -> None:
-        """What is left of the pass, without a look at the replicas."""
+        """Estimate the bytes and seeks that are left in this pass, from the totals of the index."""
         assert self.state is not None
         index = self._store.index
         share = index.count_above(self.state.after) / max(1, len(index))
@@ -281,7 +290,7 @@ class Scrubber:
         return max(0, int(self._wall_time() * 1000))
 
     def _count(self) -> ScrubPass:
-        """Add the time since the last call to the pass."""
+        """Add the time since the last call to the pass's elapsed time, and return the updated state."""
         assert self.state is not None
         now = self._clock.seconds()
         self.state = evolve(self.state, elapsed=self.state.elapsed + now - self._counted)
@@ -322,7 +331,8 @@ class Scrubber:
             await self._store.damage.recheck(ref, "the bytes on disk do not match the hash in the footer")
 
     async def _pay(self, length: int) -> None:
-        """Wait as long as ``length`` bytes take at the present pace, which may change meanwhile."""
+        """Rate-limit the scrub: wait as long as ``length`` bytes take at the current speed, which may change
+        meanwhile."""
         debt = float(length)
         while debt > 0 and self._running:
             speed = rate(self._remaining + self._seeks, self._count().elapsed, self._period, self._busy())
