@@ -1,4 +1,4 @@
-"""The one interface to the operating system's files.
+"""Access to the operating system's files.  All disk I/O of the servers goes through this package.
 
 - :mod:`dfs.disk.interfaces`: what a disk promises (and what it does not);
 - :mod:`dfs.disk.errors`: the only exceptions that come out of it;

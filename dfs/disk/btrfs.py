@@ -1,4 +1,4 @@
-"""Let btrfs write the files of a folder in place, as ``chattr +C`` does (doc/adr/disk-space.md).
+"""Turns off btrfs's copy-on-write for a folder's files, as ``chattr +C`` does (doc/adr/disk-space.md).
 
 btrfs keeps no checksums of such files.  So it is left alone where it has a second copy, because it needs the checksums
 to tell which copy is sound.  Everything here blocks.
@@ -37,7 +37,7 @@ def keeps_one_copy(descriptor: int) -> bool:
 
 
 def _kinds_of_block_groups(descriptor: int) -> list[int]:
-    """The flags of each kind.  Empty on another file system."""
+    """The type flags of each kind of block group that this btrfs has.  Empty on another file system."""
     try:
         answer = fcntl.ioctl(descriptor, SPACE_INFO, _HEADER.pack(SLOTS, 0) + bytes(SLOTS * _GROUP.size))
     except OSError:  # other file systems do not know the request, and say so with many different numbers
@@ -47,7 +47,9 @@ def _kinds_of_block_groups(descriptor: int) -> list[int]:
 
 
 def stop_copying(descriptor: int) -> None:
-    """Files and folders that are made in this open folder from now on are written in place.  Raises OSError."""
+    """Turn off copy-on-write for the files and folders that are created in this open folder from now on.  Raises
+    OSError.
+    """
     (flags,) = _FLAGS.unpack(fcntl.ioctl(descriptor, GET_FLAGS, bytes(_FLAGS.size)))
     if not flags & NO_COW:
         fcntl.ioctl(descriptor, SET_FLAGS, _FLAGS.pack(flags | NO_COW))

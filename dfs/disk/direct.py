@@ -1,4 +1,4 @@
-"""A disk whose files can be told to write past the kernel's page cache (O_DIRECT).
+"""Direct I/O: a disk whose files can bypass the kernel's page cache when writing (O_DIRECT).
 
 Chunk servers sync a streamed chunk at once, and seldom read it soon.  Copying it into fresh pages of the cache was most
 of their CPU time, and pushed out what is read often.  Ordinary reads still use the cache.
@@ -31,7 +31,7 @@ Write = Callable[[Sequence[Piece], int], int]
 
 
 def _is_aligned(view: memoryview) -> bool:
-    """Whether it has a whole page, and begins at the start of one."""
+    """Whether the buffer is at least a page long, and its address is page-aligned."""
     buffer = (ctypes.c_void_p * 16)()  # room for a Py_buffer, whose first field is the address
     ctypes.pythonapi.PyObject_GetBuffer(ctypes.py_object(view), buffer, 0)
     address: int = buffer[0] or 0
@@ -40,7 +40,9 @@ def _is_aligned(view: memoryview) -> bool:
 
 
 def _fillings(buffer: memoryview, pieces: Sequence[Piece]) -> Iterator[memoryview]:
-    """The whole pages of the pieces, one filling of the buffer after the other."""
+    """Copy the pieces into the aligned ``buffer``, and yield its whole pages each time it is full, and at the end.  A
+    single aligned piece is not copied.
+    """
     if len(pieces) == 1 and _is_aligned(whole := memoryview(pieces[0])):
         yield whole[: len(whole) - len(whole) % PAGE]
         return
@@ -59,7 +61,8 @@ def _fillings(buffer: memoryview, pieces: Sequence[Piece]) -> Iterator[memoryvie
 
 
 class PageWriter:
-    """Cuts the writes of one file system into whole pages and a rest.  The simulated disks use it too.
+    """Splits each write into whole pages, which use direct I/O, and a remainder, which does not.  The simulated disks
+    use it too.
 
     :param min_direct_bytes: bytes from which a write is direct.
     :ivar is_refused: the file system does not take O_DIRECT, or not for pages.
@@ -71,7 +74,9 @@ class PageWriter:
         self._buffers: deque[memoryview] = deque(maxlen=MAX_IDLE_BUFFERS)  # those that no write uses now
 
     def write(self, pieces: Sequence[Piece], offset: int, direct: Write, ordinary: Write) -> int:
-        """As IDiskFile.pwrite.  ``direct`` gets one aligned piece, and may write less of it."""
+        """Write the pieces at ``offset`` as IDiskFile.pwrite does: whole pages with ``direct``, and the rest with
+        ``ordinary``.  ``direct`` gets one aligned piece, and may write less of it.
+        """
         if self.is_refused or offset % PAGE or sum(map(len, pieces)) < self._min_direct_bytes:
             return ordinary(pieces, offset)
         buffer = self._take_buffer()
@@ -99,7 +104,7 @@ class PageWriter:
 
 
 class DirectFile(RealFile):
-    """Made by :meth:`DirectDisk.open` only."""
+    """An open file that can write with O_DIRECT.  Made by :meth:`DirectDisk.open` only."""
 
     def __init__(self, path: str, descriptor: int, pages: PageWriter, files: OpenFiles | None) -> None:
         super().__init__(path, descriptor, files)

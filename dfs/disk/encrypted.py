@@ -1,4 +1,5 @@
-"""A disk whose files are encrypted with AES-256-XTS.  doc/adr/encryption-at-rest.md gives the reasons.
+"""Encryption at rest: a disk whose files are encrypted with AES-256-XTS.  doc/adr/encryption-at-rest.md gives the
+reasons.
 
 A file on the disk below, big endian::
 
@@ -60,7 +61,9 @@ Piece = bytes | memoryview | bytearray
 
 
 class _Scratch(threading.local):
-    """Each thread's buffer for ciphertext.  The page faults of new memory would cost more than the cipher."""
+    """A reusable buffer for ciphertext, one for each thread.  The page faults of new memory would cost more than the
+    cipher.
+    """
 
     def __init__(self) -> None:
         self.buffer = memoryview(mmap.mmap(-1, BATCH + UNIT + BLOCK, mmap.MAP_PRIVATE))  # untouched pages cost nothing
@@ -101,13 +104,16 @@ def _units(pieces: Iterable[Piece], offset: int) -> Iterator[tuple[int, Piece]]:
 
 
 def _cipher(key: algorithms.AES, offset: int) -> Cipher[modes.XTS]:
-    """For the unit that has this offset.  The library always begins at the start of a unit, so a range that begins
-    later needs zeros in front, whose result is dropped."""
+    """The XTS cipher for the data unit that contains this offset.  The library always begins at the start of a unit, so
+    a range that begins later needs zeros in front, whose result is dropped.
+    """
     return Cipher(key, modes.XTS((offset // UNIT).to_bytes(16, "little")))
 
 
 def _encrypted(key: algorithms.AES, pieces: Iterable[Piece], offset: int) -> Iterator[memoryview]:
-    """Encrypt whole blocks.  The result comes in batches, and each is overwritten by the next."""
+    """Encrypt pieces that consist of whole cipher blocks, and yield the ciphertext in batches.  Each batch is
+    overwritten by the next.
+    """
     buffer = _scratch.buffer
     first = offset % UNIT
     used = 0
@@ -123,9 +129,10 @@ def _encrypted(key: algorithms.AES, pieces: Iterable[Piece], offset: int) -> Ite
 
 
 def _decrypted(key: algorithms.AES, blocks: memoryview, offset: int, length: int) -> bytes:
-    """The ``length`` bytes at ``offset``, from the whole blocks that hold them.
+    """Decrypt the ``length`` bytes at ``offset``, given the whole cipher blocks that contain them.
 
-    The cipher writes straight into the result: a BytesIO hands out its own buffer as bytes, without a copy."""
+    The cipher writes straight into the result: a BytesIO hands out its own buffer as bytes, without a copy.
+    """
     result = io.BytesIO(bytes(length + 2 * BLOCK))  # the library wants a block to spare
     used = 0
     with result.getbuffer() as buffer:
@@ -143,7 +150,8 @@ def _decrypted(key: algorithms.AES, blocks: memoryview, offset: int, length: int
 
 @implementer(IDiskFile)
 class EncryptedFile:
-    """An open file.  Made by :meth:`EncryptedDisk.open` only."""
+    """An open file that encrypts what is written and decrypts what is read.  Made by :meth:`EncryptedDisk.open`
+    only."""
 
     def __init__(self, file: IDiskFile, folder_key: bytes, entropy: Callable[[int], bytes]) -> None:
         self.path = file.path
@@ -155,7 +163,7 @@ class EncryptedFile:
 
     @property
     def below(self) -> IDiskFile:
-        """The file with the encrypted bytes."""
+        """The underlying file, which holds the ciphertext."""
         return self._file
 
     def _header(self, salt: bytes) -> bytes:
@@ -210,7 +218,9 @@ class EncryptedFile:
         return length
 
     def _write(self, pieces: Iterable[Piece], offset: int, end: int) -> None:
-        """Write the range with the gap before it and the rest of its first and last block, and a header if needed."""
+        """Encrypt and write a range, along with any gap before it, the rest of its first and last block, and a header
+        if the file has none.
+        """
         size = self.size()
         key = self.stored_key()
         if key is None and size:  # a new header ends the old bytes for good, so ask the disk itself once more
@@ -266,7 +276,9 @@ class EncryptedFile:
         self._file.begin_writeback(length, START + offset)
 
     def distrust_cache(self) -> None:
-        """The header is read again too, so that a proof finds damage to it."""
+        """Make further reads bypass the page cache.  The header is read again too, so that a verification finds damage
+        to it.
+        """
         self._file.distrust_cache()
         self._key = None
 

@@ -1,4 +1,4 @@
-"""What can go wrong at the one door to the operating system's files.
+"""The exceptions that disk operations raise.
 
 Every provider of :class:`dfs.disk.interfaces.IDisk` raises these and nothing
 else; ``errno`` keeps the system's own number for the log.
@@ -28,7 +28,7 @@ class NotFound(DiskError):
 
 
 class Exists(DiskError):
-    """Something of that name exists already (exclusive creation)."""
+    """A file or folder of that name exists already."""
 
 
 class DiskFull(DiskError):

@@ -1,4 +1,4 @@
-"""The mark that a failed sync leaves in a folder: what the kernel shows of it may not be on the disk.
+"""Marks a folder after a failed fsync, so that no server starts on it until the machine has rebooted.
 
 After a failed fsync the kernel may call its dirty pages clean, so that a later fsync succeeds though nothing was
 written (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).  A process that started again on
@@ -43,7 +43,7 @@ def leave_mark(disk: IDisk, folder: str) -> None:
 
 @contextmanager
 def marked(disk: IDisk, folder: str) -> Iterator[None]:
-    """Code that syncs in ``folder``: if a sync fails, the mark is left there, and the error is raised on."""
+    """A context that marks ``folder`` if a sync fails within it, and re-raises the error."""
     try:
         yield
     except SyncFailed:
@@ -52,8 +52,9 @@ def marked(disk: IDisk, folder: str) -> Iterator[None]:
 
 
 def reason_to_refuse(disk: IDisk, folder: str) -> str | None:
-    """Why no server may start on this folder, in a sentence; None where one may.  Marks of earlier starts of the
-    machine are removed."""
+    """Return a message if a sync has failed in this folder since the machine booted, so that no server may start on it;
+    else None.  Marks of earlier boots are removed.
+    """
     now = disk.boot_id() or UNKNOWN
     for name in disk.list_folder(folder):
         if not name.startswith(STEM):

@@ -1,4 +1,4 @@
-"""Which kind of file system a folder is on, and whether that keeps what was synced (doc/adr/file-systems.md).
+"""Finds the kind of file system that a folder is on, and whether it keeps what was synced (doc/adr/file-systems.md).
 
 A server acknowledges a file after it has synced the file and its folder.  Some file systems report success for such a
 sync and do nothing, and no call shows that.  So the kinds are told apart by their names in the mount table.
@@ -35,7 +35,7 @@ class Mount(NamedTuple):
 
 
 class Durability(enum.Enum):
-    """What is known of a file system that may not keep a synced file."""
+    """The kinds of risk that a file system loses a file although it was synced."""
 
     UNSAFE = "unsafe"  # it does not, and no setting changes that
     UNKNOWN = "unknown"  # it depends on what dfs cannot see, or the kind is not known
@@ -44,7 +44,10 @@ class Durability(enum.Enum):
 
 @frozen
 class Risk:
-    """:ivar description: completes "The folder is on ...", with what may happen there."""
+    """The reason why a file system may lose synced files.
+
+    :ivar description: completes "The folder is on ...", with what may happen there.
+    """
 
     durability: Durability
     description: str
@@ -91,7 +94,7 @@ _RISKS = (
 
 
 def risk_of(mount: Mount) -> Risk | None:
-    """Why a file that was synced there may be lost, or None if it is safe."""
+    """The reason why this mount may lose a file that was synced, or None if it is safe."""
     for kinds, durability, description in _RISKS:
         if mount.kind in kinds:
             return Risk(durability, description.format(kind=mount.kind))
@@ -118,7 +121,7 @@ def warn_of_file_system(path: str) -> None:
 
 
 def read_mount_table() -> str:
-    """Blocks.  Raises OSError."""
+    """Read the kernel's mount table as text.  Blocks.  Raises OSError."""
     with open("/proc/self/mountinfo", "rb") as file:
         return os.fsdecode(file.read())
 
@@ -132,7 +135,9 @@ def mounts_in(table: str) -> Iterator[Mount]:
 
 
 def mount_of(table: str, path: str) -> Mount:
-    """The mount that holds a real path, or would if it were made.  Of several the last one hides the others."""
+    """Find the mount that holds a path without symbolic links, or would hold it if it existed.  A later mount hides
+    earlier ones.
+    """
     found = Mount("/")
     for mount in mounts_in(table):
         if is_within(path, mount.point) and (mount.point != "/" or found.point == "/"):
@@ -146,5 +151,5 @@ def is_within(path: str, folder: str) -> bool:
 
 
 def unescaped(text: str) -> str:
-    """A field of the mount table or of /etc/fstab."""
+    """Decode the octal escapes in a field of the mount table or of /etc/fstab."""
     return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), text)

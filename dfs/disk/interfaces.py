@@ -1,4 +1,4 @@
-"""The one interface to the operating system's files.
+"""The interfaces through which all code reaches the operating system's files.
 
 All calls block: they run on a thread of :class:`dfs.runtime.interfaces.IThreads`,
 never on the reactor thread.  Paths are absolute ``str``.  Offsets and lengths
@@ -18,8 +18,11 @@ from zope.interface import Attribute, Interface
 
 @frozen
 class Space:
-    """Bytes of the file system that holds a path; ``free`` is what we may use: 0 without inodes, for then it takes no
-    new file.  ``for_root`` is what the file system keeps for root besides, if this process is root."""
+    """The size and free space of a file system, in bytes.
+
+    :ivar free: what this process may use.  It is 0 if no inodes are left, because no new file fits then.
+    :ivar for_root: what the file system reserves for root in addition, if this process is root.
+    """
 
     total: int
     free: int
@@ -28,18 +31,25 @@ class Space:
 
     @property
     def writable(self) -> int:
-        """The bytes that can be written in an emergency."""
+        """The bytes that can be written in an emergency: the free ones, and those reserved for root."""
         return self.free + self.for_root
 
 
 @frozen
 class FileStat:
-    """``length`` in bytes, ``modified`` as wall time in seconds (for display and
-    for noticing a changed local file; never for decisions between nodes).  ``is_stream``: a pipe, socket or device,
-    which has no bytes at an offset and may keep whoever opens it waiting.  ``modified_ns`` is exact; ``mode`` are the
-    permission bits; both are 0 where the disk has none.  ``device`` and ``inode`` together tell one folder from
-    another.  ``links`` counts the names of a file.  ``allocated`` are the bytes that it takes on the disk: fewer than
-    its length if it has holes, more if space is reserved for it."""
+    """The attributes of a file or folder.
+
+    :ivar length: in bytes.
+    :ivar modified: wall time in seconds.  It is for display and for noticing a changed local file, never for decisions
+        between nodes.
+    :ivar is_stream: it is a pipe, socket or device, which has no bytes at an offset and may block whoever opens it.
+    :ivar modified_ns: the exact time, or 0 if the disk has none.
+    :ivar mode: the permission bits, or 0 if the disk has none.
+    :ivar device, inode: together they tell one folder from another.
+    :ivar links: the count of the file's names.
+    :ivar allocated: the bytes that it takes on the disk: fewer than its length if it has holes, more if space is
+        reserved for it.
+    """
 
     length: int
     modified: float
@@ -55,15 +65,16 @@ class FileStat:
 
 class IDiskFile(Interface):
     """An open file.  ``pread`` and ``pwrite`` of ranges that do not overlap may run on several threads at once; of all
-    else, and of anything beside ``truncate`` or ``close``, there is one at a time."""
+    else, and of anything beside ``truncate`` or ``close``, there is one at a time.
+    """
 
     path = Attribute("The absolute path it was opened with, a str.")
 
     def size() -> int:
-        """Length in bytes now."""
+        """The file's current length in bytes."""
 
     def pread(length: int, offset: int) -> bytes:
-        """At most ``length`` bytes from ``offset``; short only at the end of the file."""
+        """Read at most ``length`` bytes from ``offset``.  The result is shorter only at the end of the file."""
 
     def pwrite(pieces: Sequence[bytes | memoryview | bytearray], offset: int) -> int:
         """Write all pieces one after the other from ``offset``; return the bytes written.
@@ -76,7 +87,7 @@ class IDiskFile(Interface):
         """Reserve space up to ``length`` without changing the size; raise DiskFull at once if there is none."""
 
     def truncate(length: int) -> None:
-        """Cut or extend with zeros.  Not durable before :meth:`sync`."""
+        """Set the file's length, by cutting it or extending it with zeros.  Not durable before :meth:`sync`."""
 
     def punch_hole(length: int, offset: int) -> bool:
         """Give the space of whole pages within the file back to the file system.  The length stays, and the range
@@ -87,23 +98,26 @@ class IDiskFile(Interface):
         """
 
     def sync() -> None:
-        """fdatasync: when it returns, bytes and length are durable (the *name* is not:
-        see :meth:`IDisk.sync_folder`).  Raises SyncFailed, which is final for this file."""
+        """Make the file's bytes and length durable (fdatasync).  Its *name* needs :meth:`IDisk.sync_folder`.  Raises
+        SyncFailed, which is final for this file.
+        """
 
     def bypass_cache(bypasses: bool = True) -> None:
-        """A hint: what is written from now on will not be read soon, so it need not stay in the system's memory.
-        False takes the hint back."""
+        """Hint that further writes will not be read soon, and need not stay in the page cache.  False takes the hint
+        back.
+        """
 
     def begin_writeback(length: int, offset: int) -> None:
         """Have the system begin to write a range to the disk, so that the next :meth:`sync` finds less to do.  Promises
         nothing and raises nothing: an error that it meets fails that :meth:`sync`."""
 
     def distrust_cache() -> None:
-        """From now on :meth:`pread` of this open file reads the disk, and not the system's copy in memory.  Whatever
-        proves that bytes are stored calls this first.  A disk has a memory of its own, which this does not reach."""
+        """Make further reads of this open file bypass the page cache.  Call this before verifying that bytes are
+        stored.  It does not bypass the drive's own cache.
+        """
 
     def close() -> None:
-        """Release the file; idempotent.  Syncs nothing."""
+        """Close the file.  Idempotent.  Syncs nothing."""
 
 
 class IDiskLock(Interface):
@@ -126,10 +140,10 @@ class IDisk(Interface):
         """The attributes of a file or folder.  Raises NotFound."""
 
     def exists(path: str) -> bool:
-        """True for a file or a folder."""
+        """Whether a file or a folder exists at this path."""
 
     def list_folder(path: str) -> list[str]:
-        """Names (not paths) in sorted order."""
+        """The names (not paths) in a folder, sorted."""
 
     def make_folders(*paths: str, private: bool = True) -> None:
         """Make the folders and their missing parents, and sync each parent that changed, once.  Fine if one exists:
@@ -140,7 +154,7 @@ class IDisk(Interface):
         """Atomically replace ``target``.  Durable after ``sync_folder`` of the parent(s)."""
 
     def restore(path: str, modified_ns: int, mode: int) -> None:
-        """Give a file the time of its last change and the permissions that it had elsewhere; 0 leaves them alone."""
+        """Set a file's modification time and permissions.  A value of 0 leaves that one unchanged."""
 
     def unlink(path: str) -> None:
         """Remove a file's name.  Raises NotFound.  Durable after ``sync_folder``."""
@@ -180,7 +194,9 @@ class ISharedSync(Interface):
         """
 
     def sync_folders_together(paths: Sequence[str]) -> bool:
-        """Like :meth:`sync_together`, in place of :meth:`IDisk.sync_folder`.  Raises DiskError."""
+        """Sync several folders of one file system at once.  After False the caller must call :meth:`IDisk.sync_folder`
+        for each.  Raises DiskError.
+        """
 
 
 class ISharedMemory(Interface):
@@ -191,18 +207,22 @@ class ISharedMemory(Interface):
     view = Attribute("All of it, as a writable memoryview.  Only pages that were written take memory.")
 
     def close() -> None:
-        """Nobody finds it any more.  It ends with the last view of it, in whichever process."""
+        """Withdraw the memory's address, so that no further process can map it.  It is freed with its last view, in any
+        process.
+        """
 
 
 class IMachine(Interface):
-    """What the processes of one machine can share (doc/adr/short-circuit.md).  A disk can be adapted to it, or cannot.
-    No call waits for a disk, so all may be made on the reactor thread."""
+    """The resources that processes on one machine share for short-circuit I/O (doc/adr/short-circuit.md).  Only some
+    disks can be adapted to this interface.  A disk can be adapted to it, or cannot.  No call waits for a disk, so all
+    may be made on the reactor thread.
+    """
 
     def share_memory(length: int) -> ISharedMemory:
         """Create a region of shared memory.  Raises DiskError."""
 
     def map_memory(address: str) -> memoryview:
-        """A read-only view of shared memory.  The address may come from anybody.  Raises DiskError."""
+        """Map another process's shared memory, read-only.  The address may come from anybody.  Raises DiskError."""
 
     def disk_of(server: str) -> IDisk:
-        """The file system in which the paths of this chunk server lie."""
+        """The disk through which the files of this local chunk server can be opened."""

@@ -49,7 +49,7 @@ class WrongKey(Exception):
 
 
 def key_id(key: bytes) -> bytes:
-    """Names a key without giving it away."""
+    """Derive a key's short id, which identifies it without revealing it."""
     return hmac.digest(key, b"dfs disk key id", "sha256")[:ID]
 
 
@@ -58,7 +58,7 @@ def is_sealed(content: bytes) -> bool:
 
 
 def sealed_with(sealed: bytes) -> bytes:
-    """The id of the key that sealed it."""
+    """The id of the disk key that a sealed secret was encrypted with."""
     return sealed[len(HEAD) : len(HEAD) + ID]
 
 
@@ -67,7 +67,7 @@ def _cipher(key: bytes, head: bytes) -> AESGCM:
 
 
 def _narrowed(content: bytes) -> bytes:
-    """ASCII that an editor may have saved again with a byte-order mark, or as UTF-16."""
+    """Recover plain ASCII from a key file that an editor may have saved with a byte-order mark, or as UTF-16."""
     for mark in (codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE):
         content = content.removeprefix(mark)
     return content.replace(b"\0", b"") if b"\0" in content[:2] else content
@@ -75,7 +75,7 @@ def _narrowed(content: bytes) -> bytes:
 
 @frozen
 class DiskKeys:
-    """The keys of the file at ``path``, the current one first."""
+    """The keys in the disk key file at ``path``: the current one first, then former ones."""
 
     path: str
     keys: tuple[bytes, ...] = field(repr=False)
@@ -97,16 +97,16 @@ class DiskKeys:
         return cls(path, tuple(bytes.fromhex(line.decode()) for line in lines))
 
     def text(self) -> bytes:
-        """The content of the file."""
+        """Encode the keys as the content of a disk key file."""
         return "".join(f"{key.hex()}\n" for key in self.keys).encode()
 
     @property
     def current(self) -> bytes:
-        """The id of the key that seals."""
+        """The id of the current key, with which new secrets are sealed."""
         return key_id(self.keys[0])
 
     def is_current(self, sealed: bytes) -> bool:
-        """False if the secret should be sealed again, because a former key sealed it."""
+        """Whether a secret was sealed with the current key.  If not, it should be sealed again."""
         return sealed_with(sealed) == self.current
 
     def seal(self, purpose: bytes, secret: bytes, entropy: Callable[[int], bytes]) -> bytes:

@@ -22,7 +22,9 @@ PAGE = 4096
 
 @define(eq=False)
 class _Content:
-    """A file that was made or changed.  Its first ``kept`` bytes are those of ``source``, but for the ``pages``."""
+    """The in-memory content of a file that was created or changed in the overlay.  Its first ``kept`` bytes are those
+    of ``source``, but for the ``pages``.
+    """
 
     source: str = ""
     kept: int = 0
@@ -32,7 +34,9 @@ class _Content:
 
 @implementer(IDiskFile, IDiskLock)
 class OverlayFile:
-    """Made by :class:`OverlayDisk` only."""
+    """An open file whose changes stay in memory.  It also serves as a lock that does nothing.  Made by
+    :class:`OverlayDisk` only.
+    """
 
     def __init__(self, below: IDisk, path: str, content: _Content) -> None:
         self.path = path
@@ -78,7 +82,7 @@ class OverlayFile:
         return False
 
     def allocate(self, length: int) -> None:
-        """Do nothing, like the methods below."""
+        """Do nothing, because an overlay in memory reserves no disk space."""
 
     def sync(self) -> None: ...
 
@@ -95,7 +99,9 @@ class OverlayFile:
 
 @implementer(IDisk)
 class OverlayDisk:
-    """A file that is open only for reading does not show a later first change to it.  Folders cannot be renamed."""
+    """A disk that reads another one, and keeps all changes in memory.  A file that is open only for reading does not
+    show a later first change to it.  Folders cannot be renamed.
+    """
 
     def __init__(self, below: IDisk) -> None:
         self._below = below
@@ -104,7 +110,7 @@ class OverlayDisk:
         self._removed: set[str] = set()  # these paths of the disk below are hidden, with all that is in them
 
     def _shown(self, path: str) -> str:
-        """The path, if the disk below may be asked for it.  Raises NotFound."""
+        """Return the path, unless the overlay has removed it or one of its parents.  Raises NotFound."""
         step = path
         while step and self._removed:
             if step in self._removed:
@@ -177,15 +183,15 @@ class OverlayDisk:
         return self._below.space(path)
 
     def boot_id(self) -> str:
-        """Not the machine's, because a sync that has failed since its start keeps no reader away."""
+        """Return a fixed id instead of the machine's, so that the mark of a failed sync does not keep a reader out."""
         return "overlay"
 
     def lock(self, path: str, private: bool = True) -> IDiskLock:
-        """It keeps nobody off."""
+        """Return a lock that excludes nobody, because the disk below must not be changed."""
         return OverlayFile(self._below, path, _Content())
 
     def restore(self, path: str, modified_ns: int, mode: int) -> None:
-        """Do nothing, like the methods below."""
+        """Do nothing, because the overlay keeps no times or permissions."""
 
     def sync_folder(self, path: str) -> None: ...
 

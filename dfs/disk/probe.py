@@ -1,4 +1,4 @@
-"""Whether the disk of a server's data folder still works, found out without waiting for a client.
+"""A failure detector for disks: it tests a server's data folder periodically, without waiting for a client.
 
 A probe checks that the path still leads to the folder that the server opened.  Then it writes a page to the file
 ``probe``, syncs it, drops it from the kernel's cache and reads it back.
@@ -43,7 +43,9 @@ PROCESS_ERRORS = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOMEM))
 
 
 class DiskState(enum.IntEnum):
-    """READ_ONLY: the disk refuses writes and still reads.  FAILED: it fails reads too, is gone, or hangs."""
+    """The health of a disk.  READ_ONLY: the disk refuses writes and still reads.  FAILED: it fails reads too, is gone,
+    or hangs.
+    """
 
     SOUND = 1
     READ_ONLY = 2
@@ -52,7 +54,7 @@ class DiskState(enum.IntEnum):
 
 @frozen
 class Condition:
-    """What is known about a disk.
+    """The state of a disk, with the reason if it is not sound.
 
     :ivar reason: why it is not sound, in a few words.
     :ivar is_gone: the path does not lead to the folder that was opened.
@@ -70,7 +72,8 @@ SOUND = Condition(DiskState.SOUND)
 
 
 class Probe:
-    """Probes one folder.  Everything here blocks, also the constructor, which raises DiskError.
+    """Tests whether a folder's disk can still be written and read.  Everything here blocks, also the constructor, which
+    raises DiskError.
 
     :param lock: the name of the lock file that this process holds in the folder.
     :param reference_files: names of files in the folder.  The first is always there, and no other folder has it.
@@ -88,14 +91,16 @@ class Probe:
         self._count = 0
 
     def run(self) -> Condition | None:
-        """The condition of the disk; None if this process could not find out."""
+        """Probe the disk, and return its condition, or None if an error of this process prevented the test."""
         try:
             return self.gone() or self._exercise()
         except DiskError as error:
             return None if error.errno in PROCESS_ERRORS else Condition(DiskState.FAILED, error.reason)
 
     def gone(self) -> Condition | None:
-        """The failure if the path no longer leads to the folder that was opened; otherwise None.  Raises DiskError."""
+        """Check that the path still leads to the folder that was opened.  Returns a failed Condition if not, else None.
+        Raises DiskError.
+        """
         try:
             found = self._disk.stat(self.folder)
             self._disk.stat(f"{self.folder}/{self._reference_files[0]}")
@@ -145,8 +150,7 @@ class Probe:
                 raise DiskError(path, "it returns other bytes than were written", errno.EIO)
 
     def _read_a_reference_file(self) -> None:
-        """
-        Read one of the witness files, bypassing the cache.  Raises the first witness's DiskError if the disk reads
+        """Read one of the reference files, bypassing the cache.  Raises the first one's DiskError if the disk reads
         none.
         """
         errors = []
@@ -162,7 +166,7 @@ class Probe:
 
 
 class DiskWatch:
-    """Runs one probe at a time and notices one that does not return.  Used on the reactor thread.
+    """Probes a disk periodically, one probe at a time, and detects a probe that hangs.  Used on the reactor thread.
 
     A hang is counted in ticks and not in seconds, so a process that was suspended does not blame its disk.
 
@@ -210,7 +214,9 @@ class DiskWatch:
             self._found(self._hangs, waiting)
 
     def check(self) -> Deferred[Condition]:
-        """The condition according to a probe that begins after this call, or as soon as the disk is known to hang."""
+        """Probe the disk now.  Fires with the result of a probe that begins after this call, or once the disk is known
+        to hang.
+        """
         checked: Deferred[Condition] = Deferred()
         self._next.append(checked)
         if self._ticks is None:
@@ -250,5 +256,5 @@ class DiskWatch:
 
 
 def describe(condition: Condition) -> str:
-    """What follows "the disk" in a sentence about one that is not sound."""
+    """Describe a disk that is not sound, in words that follow "the disk" in a message."""
     return f"{'has failed' if condition.state is DiskState.FAILED else 'takes no more writes'}: {condition.reason}"

@@ -34,7 +34,7 @@ _closed: WeakSet[mmap.mmap] = WeakSet()
 
 
 def memory_file(name: str) -> int:
-    """The descriptor of a new file that lies on no disk.  Raises OSError."""
+    """Create an anonymous file in memory (memfd), and return its descriptor.  Raises OSError."""
     descriptor: int = _libc.memfd_create(name.encode(), MFD_CLOEXEC | MFD_ALLOW_SEALING)
     if descriptor < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
@@ -43,7 +43,7 @@ def memory_file(name: str) -> int:
 
 @implementer(ISharedMemory)
 class SharedMemory:
-    """Raises OSError."""
+    """A region of memory that other processes of the same user can map by its ``address``.  Raises OSError."""
 
     def __init__(self, length: int) -> None:
         if _closed:  # the frames of a failed upload may be all that keeps a former one mapped
@@ -66,15 +66,20 @@ class SharedMemory:
 
 
 def view_of(address: str) -> memoryview:
-    """Another process's shared memory.  It stays mapped while any view of it is in use.  Raises OSError."""
+    """Map another process's shared memory by its address, read-only.  It stays mapped while any view of it is in use.
+    Raises OSError.
+    """
     if (mapping := _mapped.get(address)) is None:
         mapping = _mapped[address] = _map(address)
     return memoryview(mapping)
 
 
 def _map(address: str) -> mmap.mmap:
-    """The file is held without being opened until it is known to be that memory, and this user's.  Otherwise a client
-    could have any file read that some process has open, or one that hangs."""
+    """Map the shared memory at this address, after checking that it is such memory and belongs to this user.
+
+    The file is held with O_PATH, unopened, until that is known.  Otherwise a client could have any file read that some
+    process has open, or one that hangs.
+    """
     if (found := _ADDRESS.fullmatch(address)) is None:
         raise OSError(errno.EINVAL, "its address is malformed")
     if os.lstat(found[1]).st_uid != os.geteuid():

@@ -1,4 +1,4 @@
-"""Small files that are replaced as a whole, and the second copy of those that a folder cannot do without.
+"""Replaces small files atomically, and keeps a second copy of those that a folder cannot do without.
 
 A file that is kept twice has the same bytes in NAME and NAME.copy, and a checksum of its own.  NAME counts whenever
 it is sound: a release that knows no copy changes only that one.  The copy is renamed into place first, so after a crash
@@ -25,12 +25,12 @@ IsSound = Callable[[bytes], bool]
 
 
 def both(name: str) -> tuple[str, str]:
-    """The names or paths of a file that is kept twice."""
+    """The names or paths of the two copies of a file that is kept twice."""
     return name, f"{name}.copy"
 
 
 def exists(disk: IDisk, path: str) -> bool:
-    """Whether either copy does."""
+    """Whether either copy of a file that is kept twice exists."""
     return any(map(disk.exists, both(path)))
 
 
@@ -40,7 +40,9 @@ def read_file(disk: IDisk, path: str) -> bytes:
 
 
 def read_either(disk: IDisk, path: str, is_sound: IsSound) -> bytes:
-    """The first sound copy, or else a damaged one, so that the caller's decoder says what is wrong with it."""
+    """Read a file that is kept twice, and return the first valid copy.  If neither is valid a damaged one is returned,
+    so that the caller's decoder says what is wrong.
+    """
     damaged = []
     errors = []
     for each in both(path):
@@ -58,8 +60,9 @@ def read_either(disk: IDisk, path: str, is_sound: IsSound) -> bytes:
 
 
 def write_draft(disk: IDisk, path: str, content: bytes) -> None:
-    """Write NAME.new durably, but for its name.  If there is no room, no new draft is left.  An earlier one may be
-    the sign that a folder is half made."""
+    """Write and sync NAME.new, which :func:`publish` then renames.  On a full disk a new draft is removed again.  An
+    earlier one stays, because it may be the sign that a folder is half made.
+    """
     is_new = not disk.exists(f"{path}.new")
     try:
         with closing(disk.open(f"{path}.new", create=True)) as file:
@@ -87,14 +90,14 @@ def write_both(disk: IDisk, path: str, content: bytes, has_draft: bool = False) 
 
 
 def publish(disk: IDisk, path: str) -> None:
-    """Give the draft its name, durably."""
+    """Durably rename the draft NAME.new to NAME."""
     disk.rename(f"{path}.new", path)
     disk.sync_folder(path.rpartition("/")[0])
 
 
 def mend(disk: IDisk, path: str, content: bytes, is_secret: bool = False) -> None:
-    """Write each copy anew that is missing, unreadable or has other bytes.  A full or read-only disk still serves what
-    it holds, so only SyncFailed is raised.
+    """Rewrite each of a file's two copies that is missing, unreadable or differs from ``content``.  A full or read-only
+    disk still serves what it holds, so only SyncFailed is raised.
 
     :param is_secret: what is replaced is erased.
     """
@@ -118,7 +121,8 @@ def mend(disk: IDisk, path: str, content: bytes, is_secret: bool = False) -> Non
 
 @contextmanager
 def erasing(disk: IDisk, *paths: str) -> Iterator[None]:
-    """Afterwards overwrite the files that have these names now, so that they do not linger in the disk's free space.
+    """A context in which these files are replaced or deleted.  At its end their old content is overwritten with zeros,
+    so that it does not linger in the disk's free space.
 
     A file that has another name too, such as a hard link in a backup, is left as it is.  So is one that can be removed
     but not written, because it is read-only or belongs to root.

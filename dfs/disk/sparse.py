@@ -1,4 +1,4 @@
-"""Writing that leaves blocks of zeros as holes."""
+"""Writes sparse files: blocks of zeros are left as holes."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ ZEROS = bytes(BLOCK)
 
 
 def write_sparse(file: IDiskFile, pieces: Sequence[memoryview], offset: int) -> None:
-    """As ``file.pwrite``, but a block of zeros is left out where the file has nothing else there.  So the file may stay
-    shorter: the caller sets its length, or writes behind it.  Blocks; raises DiskError.
+    """Write like ``file.pwrite``, but skip blocks of zeros where the file reads as zeros already.  The file may thus
+    stay shorter, so the caller sets its length or writes behind it.  Blocks.  Raises DiskError.
 
-    Other bytes cost a look at the beginning of each block."""
+    Other data costs only a check of the beginning of each block.
+    """
     run: list[memoryview] = []
     start = offset
     for piece in pieces:

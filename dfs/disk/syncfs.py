@@ -1,4 +1,4 @@
-"""One syncfs(2) in the place of an fdatasync for each of many files, where that is as safe.
+"""Syncs many files with one syncfs(2) instead of an fdatasync for each, where that is as safe.
 
 It is used on ext4 and XFS from Linux 5.17 on.  Earlier kernels hide the errors of the file system's own sync, and
 other file systems, FUSE above all, may take the call and do nothing.
@@ -26,7 +26,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def is_safe(descriptor: int) -> bool:
-    """Whether syncfs does for this file what fdatasync does."""
+    """Whether syncfs makes this file as durable as fdatasync would, given the kernel and the file system."""
     release = tuple(map(int, re.findall(r"[0-9]+", os.uname().release)[:2]))
     if sys.platform != "linux" or release < FIRST_KERNEL or not hasattr(_libc, "syncfs"):
         return False
@@ -35,7 +35,7 @@ def is_safe(descriptor: int) -> bool:
 
 
 def is_quick() -> bool:
-    """Whether the kernel is known to hold few bytes that it has not begun to write, on all disks together."""
+    """Whether syncfs would be quick, because the kernel has at most MAX_DIRTY unwritten bytes on all disks together."""
     try:
         with open(MEMINFO, "rb") as file:
             found = re.search(rb"^Dirty: +([0-9]+) kB", file.read(), re.MULTILINE)
@@ -45,8 +45,9 @@ def is_quick() -> bool:
 
 
 def sync(descriptor: int) -> bool:
-    """Make all files of this one's file system durable.  False if that cannot be promised, so that each has to be
-    synced.  Raises OSError, but not for errors from before this file was opened: see :func:`is_written`."""
+    """Sync the whole file system of an open file.  False if that cannot be promised, so that each has to be synced.
+    Raises OSError, but not for errors from before this file was opened: see :func:`is_written`.
+    """
     if not is_safe(descriptor) or not is_quick():
         return False
     if _libc.syncfs(descriptor) == 0:

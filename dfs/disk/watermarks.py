@@ -1,4 +1,4 @@
-"""The one plan for the space of a disk: what gives way, and in which order, while it fills (doc/adr/disk-space.md).
+"""The free-space watermarks of a disk: what gives way, and in which order, as it fills (doc/adr/disk-space.md).
 
 Pure.  A mark is a number of free bytes.  Chunk servers, metadata members and the leader all take theirs from
 :func:`watermarks_of`, so a member that shares a disk with a chunk server always keeps its part.
@@ -28,7 +28,9 @@ LAST_PART = 4 * MIB
 
 
 class Fullness(enum.IntEnum):
-    """The lowest mark that a disk has passed.  Each value includes those before it."""
+    """How full a disk is, by the lowest watermark that its free space has fallen below.  Each value includes those
+    before it.
+    """
 
     ROOMY = 0
     NEARLY_FULL = 1  # the owner is warned
@@ -40,7 +42,7 @@ class Fullness(enum.IntEnum):
 
 @frozen
 class Watermarks:
-    """The marks of one disk, from the highest to the lowest.
+    """The amounts of free space at which a disk's behaviour changes, from the highest to the lowest.
 
     :ivar warning: the owner is warned.
     :ivar quarantine: replicas in the quarantine are deleted early, and segments are compacted sooner.
@@ -65,17 +67,17 @@ class Watermarks:
 
     @property
     def log_reserve(self) -> int:
-        """The part of the reserve that lies behind the end of the log."""
+        """The part of the metadata member's reserve that is preallocated behind the end of the Raft log."""
         return LAST_PART + self.step
 
     @property
     def tables_reserve(self) -> int:
-        """The part that lies behind the end of the tables."""
+        """The part of the metadata member's reserve that is preallocated behind the end of the tables."""
         return LAST_PART + self.step + self.log
 
     @property
     def ballast(self) -> int:
-        """The rest, a file that is given back to the file system."""
+        """The rest of the metadata member's reserve: the size of a file that is given up when the disk is full."""
         return self.member - self.log_reserve - self.tables_reserve
 
     def fullness(self, free: int) -> Fullness:
@@ -83,13 +85,15 @@ class Watermarks:
         return Fullness(sum(free < mark for mark in watermarks))
 
     def backlog(self, free: int, tables: int) -> int:
-        """How long the log may be for a member that is away.  It gives way before anything else does, and a log that is
-        longer than the tables is slower than their snapshot."""
+        """How many bytes of Raft log may be kept for a member that is away.  It gives way before anything else does,
+        and a log that is longer than the tables is slower than their snapshot.
+        """
         return max(0, min(MAX_BACKLOG, tables, (free - self.warning) // 2))
 
     def scratch(self, free: int) -> int:
-        """How many of the free bytes may be used for a moment by work that then gives back more.  Such work is the way
-        out of a full disk, so it may borrow from the member."""
+        """How many of the free bytes may be used temporarily by work that then frees more, such as compaction.  Such
+        work is the way out of a full disk, so it may borrow from the member.
+        """
         return max(free - self.log, free // 2)
 
 
@@ -98,9 +102,10 @@ WatermarksOf = Callable[[int, int], Watermarks]
 
 @lru_cache(256)
 def watermarks_of(total: int, tables: int = 0) -> Watermarks:
-    """The marks of a file system of ``total`` bytes, in a cluster whose metadata tables take ``tables`` bytes.
+    """The watermarks of a file system of ``total`` bytes, in a cluster whose metadata tables take ``tables`` bytes.
 
-    They are the same whether or not the disk has a member now, because it may get one at any time."""
+    They are the same whether or not the disk has a member now, because it may get one at any time.
+    """
     step = _between(4 * MIB, total // 64, 64 * MIB)
     member = LOG_WATERMARK + 2 * LOG_SEGMENT + 3 * step + min(2 * tables, total // 4)  # tables grow, and are rewritten
     healing = member + step

@@ -1,4 +1,4 @@
-"""The one gate for erasing: acknowledged bytes, a member's folder and a disk's key go only with a proof.
+"""The safety check before any erasure: acknowledged bytes, a member's folder and a disk's key go only with a proof.
 
 ::
 

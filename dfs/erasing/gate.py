@@ -12,19 +12,20 @@ from dfs.protocol.errors import Forbidden
 
 @frozen
 class ErasurePermit:
-    """Allows one erasure, now.  Only this module makes one."""
+    """Shows that the rule has allowed one erasure, now.  Functions that erase require one.  Only this module makes
+    one."""
 
     verdict: Verdict
 
 
 def try_permit(proof: Proof) -> ErasurePermit | None:
-    """A permit, or None if the proof does not hold."""
+    """Return a permit to erase, or None if the proof does not allow it."""
     verdict = rule.decide(proof)
     return ErasurePermit(verdict) if verdict.is_allowed else None
 
 
 def permit(proof: Proof) -> ErasurePermit:
-    """A permit.  Raises Forbidden, with the reason, if the proof does not hold."""
+    """Return a permit to erase.  Raises Forbidden, with the reason, if the proof does not hold."""
     verdict = rule.decide(proof)
     if not verdict.is_allowed:
         raise Forbidden(f"nothing is erased, because {verdict.value}")

@@ -11,7 +11,7 @@ from dfs.protocol.values import ChunkRef
 
 
 class Cause(enum.Enum):
-    """Why a leader wants a piece gone."""
+    """The reason why a leader orders a replica or shard to be removed."""
 
     FILE_ENDED = enum.auto()
     REPLACED = enum.auto()  # by pieces that were read and verified
@@ -21,7 +21,7 @@ class Cause(enum.Enum):
 
 @frozen
 class Order:
-    """A leader's order to remove a piece.
+    """A leader's order to remove a replica or shard.
 
     :ivar issuer: the position of that leader when it gave the order.
     """
@@ -32,7 +32,8 @@ class Order:
 
 @frozen
 class OrderedPiece:
-    """A chunk folder is about to obey an order.  All but the order is as of that moment.
+    """The facts that decide whether a chunk server may obey an order to erase a replica or shard.  All but the order is
+    as of that moment.
 
     :ivar served: the position of the leader that the folder has heard last.
     :ivar is_forked: that leader has an open fork.
@@ -47,7 +48,7 @@ class OrderedPiece:
 
 @frozen
 class DuplicatePiece:
-    """A chunk folder is about to delete one of two places that hold the same piece.
+    """The facts that decide whether a chunk server may delete one of its two copies of the same replica or shard.
 
     :ivar kept: what the other place was found to hold, durably.  None if it holds nothing that can be named.
     """
@@ -58,7 +59,7 @@ class DuplicatePiece:
 
 @frozen
 class EmptySegment:
-    """A chunk folder is about to delete a segment file that it has just scanned.
+    """The facts that decide whether a chunk server may delete a segment file that it has just scanned.
 
     :ivar is_whole: the scan could account for every byte.
     :ivar replica_count: the records that are not marked as removed.
@@ -70,7 +71,7 @@ class EmptySegment:
 
 @frozen
 class RemovedRecords:
-    """A chunk folder is about to punch holes over the records that a scan has found marked as removed.
+    """The facts that decide whether a chunk server may punch holes over a segment's removed records.
 
     :ivar is_whole: the scan could account for every byte of the segment.
     :ivar are_marks_durable: the segment was synced before the scan, and no record was marked meanwhile.
@@ -82,14 +83,14 @@ class RemovedRecords:
 
 @frozen
 class LeaderStep:
-    """A leader is about to propose a command or to send an order that is not known to be harmless."""
+    """The facts that decide whether a leader may propose a command or send an order that might erase something."""
 
     is_forked: bool
 
 
 @frozen
 class MemberFolder:
-    """A machine is about to delete the folder of a metadata member that does not run.
+    """The facts that decide whether the folder of a stopped metadata member may be deleted.
 
     :ivar has_entries: the member has ever received a log entry or a snapshot.
     :ivar has_applied_removal: it has applied the entry that removed it from its group.
@@ -107,7 +108,7 @@ class MemberFolder:
 
 @frozen
 class DiscardedFolder:
-    """The owner has told a machine to delete the folder of a former member, which is set aside.
+    """The facts that decide whether the set-aside folder of a former member may be deleted, as the owner has asked.
 
     :ivar acknowledged: its lineage as far as a client may have been told of it.  None if that cannot be read.
     :ivar served: the lineage of the leader.
@@ -123,7 +124,7 @@ class DiscardedFolder:
 
 @frozen
 class DiskKey:
-    """A machine is about to delete the cluster's key from a disk, which shuts that disk out for good.
+    """The facts that decide whether the cluster's key may be deleted from a disk, which shuts that disk out for good.
 
     :ivar is_refused_as_removed: the cluster has refused the disk's chunk server as removed.  A leader does that only
         if it contains the folder's position, and the folder has no replica that it does not know.

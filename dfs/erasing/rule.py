@@ -148,7 +148,9 @@ def _decide_member_folder(proof: MemberFolder) -> Verdict:
 
 
 def _decide_discarded_folder(proof: DiscardedFolder) -> Verdict:
-    """Only the owner can give up a folder that cannot be read, or whose log ends in changes that nobody was told of."""
+    """Decide on the owner's request to delete a former member's folder.  Only the owner can give up a folder that
+    cannot be read, or whose log ends in changes that nobody was told of.
+    """
     if proof.is_forked:
         return Verdict.DISCARD_HELD_IN_FORK
     has_own_changes = proof.acknowledged is not None and _lacks(proof.served, proof.acknowledged)
@@ -169,5 +171,7 @@ def _decide_disk_key(proof: DiskKey) -> Verdict:
 
 
 def _lacks(served: Lineage, other: Lineage) -> bool:
-    """Whether the other state has changes that the served one has not.  Mostly they are the very same value."""
+    """Whether the lineage ``other`` has changes that ``served`` lacks.  Usually both are the same object, which is
+    checked first.
+    """
     return other is not served and not contains(served, other)

@@ -1,4 +1,4 @@
-"""The calls that delete a file of pieces or a part of one, a member's folder or a disk's key.
+"""The only calls that erase: they delete stored replicas, punch holes, or remove a member's folder or a disk's key.
 
 An import contract in pyproject.toml names who may use this module, and dfs.erasing.test.test_callers keeps such calls
 out of all others.  Everything here blocks and raises DiskError.  Only a hole may need free space.

@@ -1,4 +1,4 @@
-"""The state machine's executor: committed entries in, answers out, one call at a time.
+"""Applies committed entries to the state machine, one call at a time, and passes its answers back.
 
 The core hands out at most two batches that are not yet applied, so this queue is
 bounded.  A failure of the state machine is final for the node.
@@ -40,7 +40,7 @@ class Applier:
         self.stopped = False
 
     def apply(self, entries: tuple[Entry, ...]) -> None:
-        """Have a batch applied after all earlier ones, as one transaction."""
+        """Queue a batch of committed entries, to be applied as one transaction after all earlier ones."""
         commands = [
             Command(entry.index, entry.term, entry.payload)
             for entry in entries
@@ -53,12 +53,12 @@ class Applier:
         )
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
-        """Another call on the state machine's executor, after what was asked before."""
+        """Call ``function`` on the state machine's executor, after the calls that are queued already."""
         return self._executor.run(function, *arguments)
 
     @property
     def is_idle(self) -> bool:
-        """Whether no call on the state machine's executor waits or runs."""
+        """Whether the state machine's executor has no queued or running call."""
         return not self._executor.depth
 
     def _answered(self, answers: list[bytes], entries: tuple[Entry, ...], commands: list[Command]) -> None:

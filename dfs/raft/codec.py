@@ -1,4 +1,4 @@
-"""Messages and log entries as bytes, big endian throughout.
+"""Encodes and decodes Raft's messages and log entries, big endian throughout.
 
 An entry (the same bytes on disk and to peers)::
 
@@ -92,11 +92,11 @@ _CODECS: dict[int, Codec[Any]] = {
 
 
 class CodecError(ValueError):
-    """These bytes are not a message or an entry of ours: close the connection, or treat the disk as corrupt."""
+    """The bytes are not a valid message or entry.  The caller closes the connection, or treats the disk as corrupt."""
 
 
 def encode_entry(index: int, term: int, kind: EntryKind, payload: bytes, previous: int) -> Entry:
-    """Make an entry; its bytes are made here and nowhere else.  ValueError where the payload is over 1 MiB."""
+    """Build a log entry with its encoding and checksum.  Raises ValueError if the payload is over 1 MiB."""
     if len(payload) > MAX_PAYLOAD:
         raise ValueError(f"a payload of {len(payload)} bytes is over the limit of {MAX_PAYLOAD}")
     head = _ENTRY_BODY.pack(VERSION, kind, index, term, previous, len(payload))
@@ -105,8 +105,9 @@ def encode_entry(index: int, term: int, kind: EntryKind, payload: bytes, previou
 
 
 def decode_entry(buffer: bytes, offset: int = 0) -> Entry:
-    """The entry that starts at ``offset``, its checksum verified; its length is ``len(entry.encoded)``.
-    CodecError where it is cut, changed or of another version."""
+    """Decode and verify the entry that starts at ``offset``.  Its length is ``len(entry.encoded)``.  Raises CodecError
+    if it is truncated, damaged or of another version.
+    """
     end = offset + ENTRY_HEADER_LENGTH
     if len(buffer) < end:
         raise CodecError("an entry is cut short in its header")
@@ -122,7 +123,9 @@ def decode_entry(buffer: bytes, offset: int = 0) -> Entry:
 
 
 def encode_message(message: Message) -> bytes:
-    """One frame's payload: at most MAX_MESSAGE bytes if the entries obey the core's limits."""
+    """Encode a message as the payload of one frame.  That is at most MAX_MESSAGE bytes if its entries obey the core's
+    limits.
+    """
     if isinstance(message, AppendRequest):
         m = message
         head = _APPEND_REQUEST.pack(3, m.term, m.previous_index, m.previous_term, m.commit, m.round, len(m.entries))
@@ -139,7 +142,7 @@ def encode_message(message: Message) -> bytes:
 
 
 def decode_message(payload: bytes) -> Message:
-    """The inverse of :func:`encode_message`; CodecError for anything else."""
+    """Decode a message that :func:`encode_message` made.  Raises CodecError for any other bytes."""
     if len(payload) < _BODY_START + 1 or len(payload) > MAX_MESSAGE:
         raise CodecError(f"a message of {len(payload)} bytes")
     version, checksum = _HEAD.unpack_from(payload)

@@ -1,4 +1,4 @@
-"""When the state machine is synced and how much of the log goes after it.
+"""Log compaction: decides when the state machine is synced (a checkpoint), and how much of the log is then discarded.
 
 Of what is durable in the state machine, the log keeps:
 
@@ -34,13 +34,13 @@ IDLE_TIME = 1.0
 
 
 class IBackupLog(Protocol):
-    """What the log keeps, so that a lost state machine can be made anew from its backup."""
+    """Tells the compactor how much log to keep, so that a lost state machine can be rebuilt from its backup."""
 
     def index(self) -> int:
         """The last entry that the newest backup covers; 0 without one.  Called on the executor of the state machine."""
 
     def max_length(self) -> int:
-        """How many bytes of log may stay for it now."""
+        """How many bytes of log may be kept for the backup now."""
 
     def due_length(self) -> int:
         """After how many bytes of log a new backup is wanted.  If that is more than may stay, a log that has outrun
@@ -93,19 +93,21 @@ class Compactor:
         self._applied_at = self._seconds()
 
     def installed(self, index: int) -> None:
-        """A snapshot was installed: it is durable, and so will be the log that begins after it."""
+        """Record that a snapshot at ``index`` was installed, so that the state machine is durable and the log begins
+        there.
+        """
         self._durable_index = max(self._durable_index, index)
         self._boundary = max(self._boundary, index)
 
     @property
     def reach(self) -> tuple[int, int]:
-        """See RaftNode.reach."""
+        """Two log indexes that tell how far back the log serves backups; see RaftNode.reach."""
         if self.backup is None:
             return 0, 0
         return self._boundary, self._stale_index if self._stale_index > self._boundary else 0
 
     def tick(self) -> None:
-        """Sync, compact or mark if it is time."""
+        """Sync the state machine and compact the log, or write a commit marker, if that is due."""
         now = self._seconds()
         if self._core.commit_index != self._seen_commit:
             self._seen_commit = self._core.commit_index
@@ -122,7 +124,7 @@ class Compactor:
             self._begin(has_free_space=True)  # another program fills the disk of an idle member
 
     def disk_full(self) -> None:
-        """The log has no room: sync the state machine, and compact all that may go."""
+        """Free space for a log whose disk is full: sync the state machine, and discard all entries that may go."""
         if not self._busy:
             self._begin(has_free_space=False)
 
@@ -149,7 +151,9 @@ class Compactor:
             self._busy = False
 
     async def _last_unneeded(self) -> int:
-        """Apart from transfers in progress."""
+        """The last entry that can be discarded, given what lagging members, the backup and a parked transfer need.
+        Transfers in progress are not considered.
+        """
         config = self._config
         backup = self.backup
         backed_up: int = await self._applier.run(backup.index) if backup and not self._executor.stopped else 0
@@ -183,7 +187,9 @@ class Compactor:
         when(done, lambda _: None, self._ended)
 
     def _ended(self, failure: Failure) -> None:
-        """A full disk is not final here: no commit marker is written until there is room."""
+        """Handle a failed compaction or commit marker.  A full disk is not fatal, and the marker is written once there
+        is space.
+        """
         if failure.check(NoSpace) is not None:
             self._marked = self._storage.commit_index
         elif not self._executor.stopped:

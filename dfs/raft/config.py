@@ -1,4 +1,4 @@
-"""How a member is set up; the defaults are for production, tests and simulation make them small."""
+"""The settings of a Raft member.  The defaults are for production; tests and simulation make them small."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ FEATURE_LEVEL = 1
 
 @frozen
 class NodeConfig:
-    """One member.
+    """The settings of one Raft member.
 
     :ivar node: its name; one of ``members`` unless it joins.
     :ivar members: every founder's name and address; the same on each of them.  Once a cluster was founded they only
@@ -74,20 +74,20 @@ class NodeConfig:
 
     @property
     def election_timeout(self) -> float:
-        """Seconds: the shortest election time-out."""
+        """The shortest election time-out, in seconds."""
         return self.election_ticks * self.tick
 
     def founding(self) -> Configuration:
-        """What entry 1 says if this member founds the cluster."""
+        """The configuration for log entry 1, if this member founds (bootstraps) the cluster."""
         cluster = self.cluster_id or derived_cluster_id(self.members)
         return Configuration(tuple(sorted(self.members)), cluster=cluster, level=FEATURE_LEVEL)
 
     def founding_payload(self) -> bytes:
-        """The payload of entry 1; b"" for one that joins: it learns who belongs from the others."""
+        """The payload of log entry 1, or b"" for a member that joins and learns the membership from the others."""
         return b"" if self.join else encode_configuration(self.founding())
 
     def core_config(self) -> Config:
-        """The core's share of the settings."""
+        """The settings that the Raft core needs."""
         return Config(
             me=self.node,
             election_ticks=self.election_ticks,
@@ -99,7 +99,9 @@ class NodeConfig:
 
 
 def derived_cluster_id(members: Mapping[str, str]) -> bytes:
-    """16 bytes that every founder derives from the same member list: SHA-256 over length-prefixed sorted pairs."""
+    """Derive the 16-byte cluster id from the member list, the same on every founder: SHA-256 over its sorted,
+    length-prefixed pairs.
+    """
     digest = hashlib.sha256(b"dfs cluster id 1")
     for name, address in sorted(members.items()):
         for text in (name.encode(), address.encode()):

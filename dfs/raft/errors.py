@@ -1,4 +1,4 @@
-"""What a proposal or a read can end with, and what stops a node.
+"""The errors that end a proposal or a read, or stop a node.
 
 *Refused* errors (NotLeader, Busy, Stopped) mean that nothing was appended: the
 caller may try again elsewhere.  OutcomeUnknown means that the entry may yet be
@@ -33,7 +33,7 @@ class OutcomeUnknown(RaftError):
 
 
 class ChangeRefused(RaftError):
-    """A change of the membership was not begun; nothing was appended.  The text is a sentence for an operator."""
+    """A membership change was refused, and nothing was appended.  The message is meant for an operator."""
 
 
 class ChangeInProgress(ChangeRefused):
@@ -57,11 +57,11 @@ class NameUsedBefore(ChangeRefused):
 
 
 class TooManyMembers(ChangeRefused):
-    """The configuration has no room for another name."""
+    """The configuration cannot hold another member."""
 
 
 class TransferFailed(RaftError):
-    """Leadership did not go to the member asked for; this node, or another one, leads."""
+    """A leadership transfer did not reach its target.  This node or another one leads."""
 
 
 class StorageFailed(RaftError):

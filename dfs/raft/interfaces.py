@@ -1,4 +1,4 @@
-"""What Raft asks of the world, and what it gives.
+"""The interfaces that an application implements to use Raft, and the values that it gets back.
 
 Raft knows nothing of files, chunks or frames.  It owns its messages, their
 encoding and its log; whoever embeds it carries opaque bytes between members
@@ -31,7 +31,7 @@ class Command:
 
 @frozen
 class MemberProgress:
-    """What a leader knows of another member.
+    """The leader's view of another member's replication, for status reports.
 
     :ivar match: the last entry that it is known to hold durably.
     :ivar alive: it answered within an election time-out.
@@ -48,7 +48,7 @@ class MemberProgress:
 
 @frozen
 class RaftStatus:
-    """A member's view, for `dfs status`: it is answered at once, also during an election.
+    """One member's view of the group, for `dfs status`.  It is available at once, even during an election.
 
     :ivar members: the voters of the active configuration.
     :ivar learners: its learners.
@@ -84,40 +84,43 @@ class IRaftTransport(Interface):
         ``member`` is not known."""
 
     def members_changed(members: Mapping[str, str]) -> None:
-        """Who is to be reached from now on, this node among them, each with its contact; "" where none is known.
+        """Set the members to reach from now on, by name, with their contacts ("" if unknown).  This node is among them.
         Called on the reactor thread during ``RaftNode.start``, before anything is sent, and whenever it changes: a
-        configuration takes effect when it is appended (and may be taken back), and one that is being removed stays
-        here until it was told or a few election time-outs went by."""
+        configuration takes effect when it is appended (and may be taken back), and one that is being removed stays here
+        until it was told or a few election time-outs went by.
+        """
 
 
 class ISnapshotSource(Interface):
-    """A state machine's snapshot being read."""
+    """A snapshot of the state machine that is open for reading."""
 
     mark = Attribute("SnapshotMark: exactly what was applied when it was opened.")
 
     def read(limit: int) -> bytes:
-        """The next at most ``limit`` bytes of the stream; b"" at the end (the stream carries its own checks)."""
+        """Read up to ``limit`` more bytes of the snapshot, or b"" at its end.  The stream carries its own checksums."""
 
     def close() -> None:
         """Release the snapshot.  Idempotent."""
 
 
 class ISnapshotSink(Interface):
-    """A state machine's replacement being received, beside the one in use."""
+    """Receives a snapshot that will replace the state machine, which stays in use meanwhile."""
 
     def write(piece: bytes) -> None:
-        """Append a piece."""
+        """Append the next piece of the snapshot."""
 
     def commit() -> SnapshotMark:
-        """Verify everything, then atomically become the state; the former state is gone only after that
-        is durable.  Raises ValueError where a check fails: the former state stays."""
+        """Verify the snapshot, and atomically make it the state.  The former state is removed only after that is
+        durable.  Raises ValueError where a check fails: the former state stays.
+        """
 
     def abort() -> None:
-        """Throw the pieces away; idempotent."""
+        """Discard the pieces received so far.  Idempotent."""
 
 
 class IStateMachine(Interface):
-    """The replicated state.  Every method blocks and is called on one executor, one call at a time.
+    """The application's state, which Raft replicates.  Every method blocks and is called on one executor, one call at a
+    time.
 
     ``apply`` is deterministic: no clock, no chance, no hash order, no locale.
     """
@@ -125,27 +128,31 @@ class IStateMachine(Interface):
     reserved = Attribute("How many bytes it can write on a disk without free space.  Any thread may read this.")
 
     def is_slight(payload: bytes) -> bool:
-        """Whether a start may need this command, and it writes next to nothing.  Any thread may call this."""
+        """Whether this command may use the last free bytes of the disk: a start may need it, and it writes next to
+        nothing.  Any thread may call this.
+        """
 
     def applied() -> SnapshotMark:
-        """The last entry in the state (index 0, term 0 when new), read from the store's own records,
-        which change in the same transaction as the tables."""
+        """The index and term of the last applied entry, or (0, 0) if there is none.  They are stored in the same
+        transaction as the tables.
+        """
 
     def durable_index() -> int:
         """The applied index that a crash cannot undo: the log may be compacted up to it."""
 
     def apply(commands: Sequence[Command]) -> list[bytes]:
-        """Apply in order, as one transaction or several that each carry their applied index; one answer a command.
-        Raises only when the store failed (fatal)."""
+        """Apply the commands in order, and return one answer for each.  They form one transaction, or several that each
+        store their applied index.  Raises only when the store failed (fatal).
+        """
 
     def sync() -> int:
         """Make the state durable; return the new durable index."""
 
     def open_snapshot() -> ISnapshotSource:
-        """A consistent stream of the state as it is now; at most one at a time."""
+        """Open a consistent snapshot of the current state for reading.  At most one is open at a time."""
 
     def receive_snapshot() -> ISnapshotSink:
-        """Begin to receive a replacement; a former unfinished one is thrown away."""
+        """Begin to receive a snapshot that will replace the state.  An unfinished earlier one is discarded."""
 
     def close() -> None:
-        """Sync and release."""
+        """Sync the state, and close it."""

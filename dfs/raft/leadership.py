@@ -1,4 +1,5 @@
-"""When to tell that this member leads: after the no-op of its own term was applied here."""
+"""Notifies observers when this member gains or loses the leadership.  It leads once the no-op of its term is
+applied."""
 
 from __future__ import annotations
 
@@ -12,13 +13,13 @@ _log = Logger()
 
 
 class LeadershipObserver(Protocol):
-    """See RaftNode.watch_leadership."""
+    """An object that is notified when the member gains or loses the leadership; see RaftNode.watch_leadership."""
 
     def leadership_changed(self, leads: bool, term: int) -> None: ...
 
 
 class Leadership:
-    """Observers are called with (leads, term); each change once."""
+    """Notifies observers, once for each change, that this member has gained or lost the leadership."""
 
     def __init__(self) -> None:
         self._observers: list[LeadershipObserver] = []
@@ -30,13 +31,14 @@ class Leadership:
         self._observers.append(cast(LeadershipObserver, observer))
 
     def stands(self, soft_state: SoftState) -> None:
-        """Role, term or leader changed."""
+        """Record a new role, term or leader, and notify the observers if that ends this member's leadership."""
         self._soft_state = soft_state
         if self._announced is not None and (soft_state.role is not Role.LEADER or soft_state.term != self._announced):
             self.ended()
 
     def applied(self, term: int) -> None:
-        """An entry of ``term`` was applied; a leader's first of its own term is its no-op."""
+        """Announce the leadership if this is the first applied entry of this leader's own ``term``, which is its
+        no-op."""
         state = self._soft_state
         if state is None or state.role is not Role.LEADER or term != state.term or self._announced == term:
             return

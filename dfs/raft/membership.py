@@ -1,4 +1,4 @@
-"""Who belongs to the group: the payload of a configuration entry, and the changes that make the next one.
+"""The membership of the Raft group: configurations, their encoding in log entries, and the changes between them.
 
 The log's first entry is the founders' configuration; each later one differs from the one before by one member, so
 any majority of one and any majority of the next have a member in common (Raft thesis 4.1).  Names that were
@@ -52,7 +52,7 @@ _REMOVED = struct.Struct(">H")
 
 @frozen
 class Configuration:
-    """Who belongs to the group.  Learners receive entries but neither vote nor count.
+    """The members of the Raft group.  Learners receive entries but neither vote nor count.
 
     :ivar contacts: (name, contact) of the members whose contact is known here; opaque to Raft, host:port in use.
     :ivar removed: the names that were members once and never will be again.
@@ -78,13 +78,13 @@ class Configuration:
         return self.voters + self.learners
 
     def contact(self, name: str) -> str:
-        """Where a member is reached; "" where the configuration does not say."""
+        """A member's address, or "" if the configuration has none for it."""
         return dict(self.contacts).get(name, "")
 
 
 @frozen
 class AddLearner:
-    """Let ``name`` in as a learner.  Done already if it is a member under this contact."""
+    """A change that adds ``name`` as a learner.  It does nothing if that is already a member with this contact."""
 
     name: str
     contact: str
@@ -92,14 +92,14 @@ class AddLearner:
 
 @frozen
 class Promote:
-    """Make a learner that has caught up a voter.  Done already if it votes."""
+    """A change that makes a caught-up learner a voter.  It does nothing if that member votes already."""
 
     name: str
 
 
 @frozen
 class Remove:
-    """Take a voter or a learner out, for ever.  Done already if it was removed."""
+    """A change that permanently removes a voter or a learner.  It does nothing if that member was removed already."""
 
     name: str
 
@@ -108,7 +108,7 @@ Change = AddLearner | Promote | Remove
 
 
 def with_learner(configuration: Configuration, name: str, contact: str) -> Configuration:
-    """The next configuration, with one learner more."""
+    """A copy of the configuration with one more learner."""
     contacts = {**dict(configuration.contacts), name: contact}
     return evolve(
         configuration, learners=_sorted(configuration.learners, name), contacts=tuple(sorted(contacts.items()))
@@ -116,13 +116,13 @@ def with_learner(configuration: Configuration, name: str, contact: str) -> Confi
 
 
 def with_promoted(configuration: Configuration, name: str) -> Configuration:
-    """The next configuration, in which a learner votes."""
+    """A copy of the configuration in which this learner is a voter."""
     learners = tuple(learner for learner in configuration.learners if learner != name)
     return evolve(configuration, voters=_sorted(configuration.voters, name), learners=learners)
 
 
 def without(configuration: Configuration, name: str) -> Configuration:
-    """The next configuration, with one member less and its name used up."""
+    """A copy of the configuration without this member, whose name is recorded so that it is never used again."""
     return evolve(
         configuration,
         voters=tuple(voter for voter in configuration.voters if voter != name),
@@ -149,8 +149,12 @@ def fits(configuration: Configuration) -> bool:
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """The payload of a configuration entry; members in sorted order, so that the order of flags does not matter.
-    ValueError where there are too many, none, doubles, names or contacts over 255 bytes, or all is too long."""
+    """Encode a configuration as the payload of its log entry.  Members are sorted, so the order of flags does not
+    matter.
+
+    Raises ValueError for no voters, too many members, duplicate names, names or contacts over 255 bytes, or a payload
+    that is too long.
+    """
     c = configuration
     named = c.members + c.removed
     if not c.voters or len(set(named)) != len(named) or not all(named):
@@ -183,7 +187,7 @@ def _changed(c: Configuration) -> list[bytes]:
 
 
 def decode_configuration(payload: bytes) -> Configuration:
-    """The inverse; CodecError for anything else."""
+    """Decode the payload of a configuration entry.  Raises CodecError if it is invalid."""
     if not _HEAD.size <= len(payload) <= MAX_CONFIGURATION or payload[0] not in (VERSION, CHANGED_VERSION):
         raise CodecError("not a configuration of version 1 or 2")
     version, cluster, level = _HEAD.unpack_from(payload)
@@ -216,7 +220,9 @@ def _decode_changed(reader: _Reader, cluster: bytes, level: int) -> Configuratio
 
 
 class _Reader:
-    """Reads counts and names one after the other; CodecError where the bytes end or do not fit."""
+    """Reads the counts and names of an encoded configuration in order.  Raises CodecError if they are truncated or
+    invalid.
+    """
 
     def __init__(self, payload: bytes, offset: int) -> None:
         self._payload = payload

@@ -1,4 +1,4 @@
-"""What members of a consensus group say to one another, as values.
+"""The messages that Raft members exchange, and log entries, as values.
 
 The encoding is in :mod:`dfs.raft.codec`.  Every message carries the sender's term; who sent it is known from
 the connection and is passed beside it.  A pre-vote carries the term that its sender *would* campaign in.
@@ -17,7 +17,7 @@ from dfs.codec.record import record
 
 
 class EntryKind(enum.IntEnum):
-    """What an entry of the log holds."""
+    """The kind of content of a log entry."""
 
     NOOP = 0  # a leader's first entry of its term (thesis 6.4); its payload is empty
     COMMAND = 1  # for the state machine
@@ -41,7 +41,7 @@ class Entry:
 
     @property
     def payload(self) -> bytes:
-        """What was proposed: a copy."""
+        """A copy of the bytes that were proposed, without the entry's header."""
         return self.encoded[ENTRY_HEADER_LENGTH:]
 
 
@@ -65,7 +65,9 @@ class VoteRequest:
 
 @frozen
 class VoteReply:
-    """A granted pre-vote answers in the term asked for; everything else in the voter's own term."""
+    """A voter's answer to a VoteRequest.  A granted pre-vote answers in the term asked for; everything else in the
+    voter's own term.
+    """
 
     term: U64
     granted: Bit
@@ -74,7 +76,8 @@ class VoteReply:
 
 @record
 class AppendRequest:
-    """Entries after (previous_index, previous_term); with none it is a heartbeat or a probe.
+    """The leader's request to append entries after (previous_index, previous_term).  Without entries it is a heartbeat
+    or a probe.
 
     :ivar commit: the leader's commit index; the follower takes at most what this message verified.
     :ivar round: echoed in the reply: it confirms leadership as of the sending of that round.
@@ -90,7 +93,7 @@ class AppendRequest:
 
 @record
 class AppendReply:
-    """Whether the follower holds what the request assumed.
+    """A follower's answer to an AppendRequest: whether its log matched, and how far.
 
     :ivar wants_snapshot: the follower's tables were lost: it holds the entries and cannot apply them.
     :ivar index: accepted: the last index verified *and durable*; refused: the previous index refused.
@@ -109,7 +112,7 @@ class AppendReply:
 
 @frozen
 class SnapshotPiece:
-    """A piece of the state as of (index, mark_term), at most 1 MiB.
+    """A piece of the snapshot that ends at entry (index, mark_term).  It has at most 1 MiB.
 
     :ivar configuration: the payload of the configuration as of (index, mark_term), in the piece at offset 0 only.
     """
@@ -124,7 +127,7 @@ class SnapshotPiece:
 
 
 class SnapshotProgress(enum.IntEnum):
-    """How a follower answers a piece."""
+    """The state of a snapshot transfer, as a follower reports it in its reply to a piece."""
 
     WANTED = 0  # go on at ``offset``
     INSTALLED = 1  # verified, switched to and durable
@@ -160,7 +163,9 @@ class ReadRequest:
 
 @frozen
 class ReadReply:
-    """A quorum confirmed, in a round begun after the request came, that ``index`` covers all that was committed."""
+    """The leader's answer to a ReadRequest.  A quorum confirmed, in a round begun after the request came, that
+    ``index`` covers all that was committed.
+    """
 
     term: U64
     epoch: U64
@@ -170,7 +175,7 @@ class ReadReply:
 
 @frozen
 class RemovedNotice:
-    """The receiver was removed from the group; the sender knows that to be committed."""
+    """Tells a member that it was removed from the group.  The sender knows that the removal is committed."""
 
     term: U64
 

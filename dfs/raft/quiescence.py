@@ -24,7 +24,7 @@ CHECK_INTERVAL = 1.0
 
 @frozen
 class LocalMember:
-    """A member, as the others in its process see it.
+    """A Raft member as other members in the same process see it, without messages.
 
     :ivar followed: tells the leader that it follows, and the term.
     """
@@ -56,11 +56,12 @@ class Quiescence:
 
     @property
     def is_idle(self) -> bool:
-        """Whether this member has long had nothing but heartbeats."""
+        """Whether this member has had no work but heartbeats for QUIESCE_AFTER seconds."""
         return not self._has_stopped and self._reactor.seconds() - self._worked_at >= QUIESCE_AFTER
 
     def begin(self, others: Sequence[Quiescence]) -> bool:
-        """The leader lets the group quiesce, if all of it is idle.  Returns whether it is.
+        """Stop the ticks of the whole group if all its members are idle, and return whether they are.  Only the leader
+        calls this.
 
         :param others: all other members.  They must follow this one.
         """
@@ -72,7 +73,7 @@ class Quiescence:
         return True
 
     def wake(self) -> None:
-        """This member has work, so the whole group ticks again."""
+        """Note that this member has work, and restart the ticks of the whole group if they had stopped."""
         self._worked_at = self._reactor.seconds()
         if self.is_quiescent:
             group = self._group
@@ -80,7 +81,7 @@ class Quiescence:
             self._resume_others(group)
 
     def stop(self) -> None:
-        """This member ends.  The others count its silence from now on."""
+        """Wake the group because this member is stopping.  The others count its silence from now on."""
         self._has_stopped = True
         self.wake()
 
@@ -113,7 +114,9 @@ class Quiescence:
                 each._reactor.callFromThread(each._resume)
 
     def _check(self, intervals: int) -> None:
-        """A member whose reactor was dropped has said nothing.  Normally its closed connections wake the others."""
+        """Run the periodic upkeep while quiescent, and wake the group if a member's reactor has silently stopped.
+        Normally that member's closed connections wake the others.
+        """
         self._checked_at = self._reactor.seconds()
         if not all(each._is_running for each in self._group):
             self.wake()

@@ -30,7 +30,7 @@ MAX_PENDING_BYTES = 4 << 20
 
 
 class ReceiverCore(Protocol):
-    """What a transfer asks of the core."""
+    """The part of RaftCore that a SnapshotReceiver uses."""
 
     @property
     def term(self) -> int: ...
@@ -62,7 +62,7 @@ class _Reception:
 
 
 class SnapshotReceiver:
-    """See the module.  Used on the reactor thread.
+    """Receives a snapshot from the leader, and installs it in the state machine.  Used on the reactor thread.
 
     :param note: makes durable which configuration the snapshot at a mark brings, after all that was submitted to the
         log before; called before the state machine switches to it.
@@ -131,7 +131,7 @@ class SnapshotReceiver:
             self._abandon(reception)
 
     def stop(self) -> None:
-        """Throw away what came so far."""
+        """Stop receiving, and discard an incomplete snapshot."""
         self.stopped = True
         if self._reception is not None and not self._reception.complete:
             self._abandon(self._reception)
@@ -210,14 +210,15 @@ class SnapshotReceiver:
         self._end_refused(reception, failure)
 
     def _end_refused(self, reception: _Reception, failure: Failure) -> None:
-        """The former state stays."""
+        """Refuse a snapshot that cannot be installed, and keep the former state."""
         _log.error("the snapshot from {sender} cannot be used: {why}", sender=reception.sender, why=failure.value)
         self._core.install_failed()
         self._abandon(reception)
         self._answer(reception.sender, reception.mark, 0, SnapshotProgress.REFUSED)
 
     def _broken(self, failure: Failure, reception: _Reception) -> None:
-        """A piece could not be written (a full disk, say): the state in use is untouched, so only the transfer ends."""
+        """Refuse a snapshot of which a piece could not be written, as on a full disk.  The state in use is
+        untouched."""
         if reception is not self._reception:
             return
         _log.error("a piece of a snapshot cannot be written: {why}", why=failure.getErrorMessage())

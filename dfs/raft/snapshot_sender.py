@@ -42,7 +42,7 @@ MAX_BACKOFF_TIMEOUTS = 128
 
 
 class SenderCore(Protocol):
-    """What a transfer asks of the core."""
+    """The part of RaftCore that a SnapshotSender uses."""
 
     @property
     def term(self) -> int: ...
@@ -81,7 +81,7 @@ class _Transfer:
 
 
 class SnapshotSender:
-    """Sends snapshots, on the reactor thread; ``send`` takes a member and a piece."""
+    """Sends snapshots to followers, one at a time.  Used on the reactor thread; ``send`` takes a member and a piece."""
 
     def __init__(
         self,
@@ -114,12 +114,14 @@ class SnapshotSender:
 
     @property
     def parked_index(self) -> int | None:
-        """The last entry in the snapshot of a parked transfer.  The core does not know of it."""
+        """The last entry in the snapshot of an interrupted transfer that is kept to be resumed, or None.  The core does
+        not know of it.
+        """
         return None if self._parked is None else self._parked.mark.index
 
     @property
     def troubles(self) -> dict[str, str]:
-        """Why members could not be given a snapshot twice or more in a row."""
+        """The reason, by member, why sending it a snapshot has failed twice or more in a row."""
         timed_out = {
             member: "it does not accept the snapshot: check its disk"
             for member, times in self._timed_out.items()
@@ -132,7 +134,9 @@ class SnapshotSender:
         }
 
     def wanted(self, member: str, index: int) -> None:
-        """The core wants ``member`` to have a snapshot of at least ``index``."""
+        """Begin or resume sending ``member`` a snapshot of at least ``index``.  If that is not possible now, the core
+        is told that it failed.
+        """
         self._end_former_term()
         if self._transfer is not None:
             if self._transfer.member != member:
@@ -152,7 +156,7 @@ class SnapshotSender:
         )
 
     def answered(self, member: str, reply: SnapshotReply) -> None:
-        """The follower's answer to a piece."""
+        """Handle a follower's reply to a piece: send more, or end the transfer."""
         transfer = self._transfer
         if transfer is None or (transfer.member, transfer.mark.index) != (member, reply.index):
             return
@@ -177,7 +181,7 @@ class SnapshotSender:
                 self._fill(transfer)
 
     def tick(self, ticks: int) -> None:
-        """Time went by: send again what was not answered, give up what does not progress."""
+        """Advance the timers: resend unanswered pieces, and suspend a transfer that makes no progress."""
         self._ticks += ticks
         if self._transfer is None and self._parked is None:
             return
@@ -203,24 +207,24 @@ class SnapshotSender:
                 self._send_piece(transfer, *piece)
 
     def deposed(self) -> None:
-        """This member leads no more: park the transfer without a word to the core."""
+        """Suspend the transfer because this member no longer leads.  The core is not notified."""
         self._backoffs.clear()
         self._timed_out.clear()
         if self._transfer is not None:
             self._park(self._transfer)
 
     def stop(self) -> None:
-        """End the transfer for good, without a word to the core."""
+        """End the transfer for good, without notifying the core."""
         self.deposed()
         self._drop_parked()
 
     def _end_former_term(self) -> None:
-        """The core of a later term has to ask for the transfer again."""
+        """Suspend a transfer that began in an earlier term, until the core asks for it again."""
         if self._transfer is not None and self._transfer.term != self._core.term:
             self.deposed()
 
     def _park(self, transfer: _Transfer) -> None:
-        """Keep what there is for a while."""
+        """Suspend a transfer, and keep its snapshot and its window for a while, so that it can be resumed."""
         self._drop_parked()
         self._transfer = None
         if transfer.source is not None:
@@ -228,7 +232,7 @@ class SnapshotSender:
             transfer.stuck_ticks = 0
 
     def _resumed(self, member: str, index: int) -> bool:
-        """Go on with the parked transfer if it is for this member and still brings enough."""
+        """Resume the suspended transfer if it is for this member and reaches ``index``.  Returns whether it did."""
         transfer = self._parked
         if transfer is None or transfer.member != member or transfer.mark.index < index:
             return False
@@ -266,7 +270,7 @@ class SnapshotSender:
         self._fill(transfer)
 
     def _fill(self, transfer: _Transfer) -> None:
-        """Read the next piece if there is room in the window."""
+        """Read the snapshot's next piece, unless the window of unacknowledged pieces is full."""
         if transfer.reading or transfer.at_end or transfer.source is None:
             return
         if len(transfer.window) >= self._window_pieces:

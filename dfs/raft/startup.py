@@ -1,4 +1,4 @@
-"""From a folder to what the core begins with: open or found, check whose it is, reconcile with the state machine.
+"""Opens or bootstraps a member's folder, checks its identity, and reconciles its log with the state machine.
 
 After a crash the state machine may be behind the log, and then replays it.  It may also be ahead of the log, if a
 snapshot was installed and the log was not yet restarted.  The snapshot is recorded before the switch, so a state
@@ -32,7 +32,7 @@ _log = Logger()
 
 @frozen
 class OpenedMember:
-    """What was found; ``durable_index`` is the state machine's.
+    """A member's state as it was found on disk at the start.  ``durable_index`` is that of the state machine.
 
     :ivar base: the configuration as of the log's boundary.
     :ivar installed: the one that the snapshot brought which the state machine is at, where the log does not reach.
@@ -73,8 +73,9 @@ async def open_member(
     log_executor: ISerialExecutor,
     apply_executor: ISerialExecutor,
 ) -> OpenedMember:
-    """Open the folder, founding it if it is new.  Raises WrongCluster, StorageCorrupt, StorageFailed, Locked; then
-    nothing stays open."""
+    """Open a member's folder, or create its log if it is new.  Raises WrongCluster, StorageCorrupt, StorageFailed or
+    Locked, and then leaves nothing open.
+    """
     applied: SnapshotMark = await apply_executor.run(machine.applied)
     if applied.index and not await log_executor.run(disk.exists, f"{folder}/{IDENTITY_NAME}"):
         raise StorageCorrupt(
@@ -125,13 +126,17 @@ def _opened(storage: LogStorage, view: LogView, applied: SnapshotMark, durable: 
 
 
 def _base(storage: LogStorage) -> Configuration:
-    """The configuration as of the boundary: kept with it, or the founders', or nobody for one that has just joined."""
+    """The configuration at the start of the log: the one stored there, else the founders', else an empty one for a
+    member that has just joined.
+    """
     payload = storage.configuration or storage.identity.configuration
     return decode_configuration(payload) if payload else Configuration((), cluster=storage.identity.cluster_id)
 
 
 def _installed(storage: LogStorage, view: LogView, applied: SnapshotMark) -> Configuration | None:
-    """What a snapshot brought if the state machine is at its mark and the log does not hold that."""
+    """The configuration of an installed snapshot that the log does not cover yet, as after a crash.  None if the log
+    covers the state machine.
+    """
     if applied.index <= view.boundary.index or _term(view, applied.index) == applied.term:
         return None
     payload = storage.brought_by(applied)

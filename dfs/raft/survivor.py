@@ -1,4 +1,4 @@
-"""Makes one member the only voter, after a majority of the members was lost for good.
+"""Disaster recovery: makes one member the only voter, after a majority of the members was lost for good.
 
 This steps outside Raft: entries that were committed without the survivor are gone. Two things keep the lost members
 from doing harm if they return after all:
@@ -37,7 +37,8 @@ def epoch_of(term: int) -> int:
 
 
 def next_epoch(known: int, chance: float) -> int:
-    """The epoch of a recovery.  Chance keeps two survivors apart that know nothing of each other.
+    """Choose the epoch for a recovery, above the ``known`` one.  It is random, so that two survivors that know nothing
+    of each other get different ones.
 
     :param chance: from 0 to 1.
     """
@@ -46,8 +47,9 @@ def next_epoch(known: int, chance: float) -> int:
 
 @frozen
 class LogEnd:
-    """How far a member's log goes, who the members are by its end, and the latest epoch that it has seen.  ``base``
-    is the last entry that was compacted away."""
+    """The end of a member's log: its last term and index, the configuration there, and the latest epoch that it has
+    seen.  ``base`` is the last entry that was compacted away.
+    """
 
     term: int
     index: int
@@ -61,7 +63,7 @@ def has_log(disk: IDisk, folder: str) -> bool:
 
 
 def open_log(disk: IDisk, folder: str) -> LogStorage:
-    """The storage of a stopped member.  Raises StorageCorrupt if the folder has none."""
+    """Open the storage of a stopped member.  Raises StorageCorrupt if the folder has none."""
     if not has_log(disk, folder):
         raise StorageCorrupt(f"{folder} holds no log")
     return open_storage(disk, folder, identities.Identity("", b"", b"", b""))
@@ -86,7 +88,7 @@ def knows_its_removal(storage: LogStorage) -> bool:
 
 
 def log_end(disk: IDisk, folder: str) -> LogEnd:
-    """The end of a stopped member's log.  Raises RaftError, DiskError."""
+    """Read where a stopped member's log ends, and who the members are there.  Raises RaftError, DiskError."""
     with closing(open_log(disk, folder)) as storage:
         return end_of(storage)
 
@@ -120,7 +122,7 @@ def can_replay(disk: IDisk, folder: str, mark: SnapshotMark) -> bool:
 
 
 def entries_after(storage: LogStorage, index: int) -> Iterator[Entry]:
-    """The rest of the log, which must begin at ``index`` or before.  Raises RaftError, DiskError."""
+    """Yield the log's entries after ``index``, which must not be below its base.  Raises RaftError, DiskError."""
     while index < storage.last_index:
         entries = storage.read(index + 1, storage.last_index, READ_BYTES)
         yield from entries

@@ -1,4 +1,4 @@
-"""Who waits for what: proposals, reads, changes of the membership, transfers of leadership.
+"""Tracks the callers that wait for proposals, reads, membership changes and leadership transfers.
 
 Each Deferred fires exactly once.
 """
@@ -32,7 +32,7 @@ from dfs.raft.membership import Configuration
 
 
 def refusal_error(refusal: Refusal, leader: str | None) -> RaftError:
-    """The error of a refused proposal or read: nothing was appended."""
+    """The exception for a proposal or read that the core refused."""
     if refusal is Refusal.BUSY:
         return Busy("too many changes are waiting; try again soon")
     return NotLeader(leader)
@@ -47,7 +47,7 @@ class _Proposal:
 
 
 class Proposals:
-    """Proposals from ``add`` to their answer.  ``queued`` ones are not in the log yet.
+    """Tracks proposals from :meth:`add` until they are answered.  Queued ones are not in the log yet.
 
     A caller that cancels gives up the answer, not the command.
     """
@@ -71,7 +71,7 @@ class Proposals:
         return waiter.answer
 
     def propose(self, propose: Callable[[list[bytes]], Proposed]) -> None:
-        """Give all that are queued to the core at once."""
+        """Pass all queued proposals to the core in one batch, and fail those that it refuses."""
         if not self._queued:
             return
         queued = self._queued
@@ -89,7 +89,9 @@ class Proposals:
             _fail(waiter, refusal_error(proposed.refusal, proposed.leader))
 
     def applied(self, index: int, term: int, answer: bytes) -> None:
-        """The entry at ``index`` was applied; if another than the one proposed here, that one's end is unknown."""
+        """Answer the proposal at ``index``, which was applied.  If the entry is of another term, it fails with
+        OutcomeUnknown.
+        """
         waiter = self._appended.pop(index, None)
         if waiter is None or waiter.done:
             return
@@ -100,13 +102,13 @@ class Proposals:
         waiter.answer.callback(answer)
 
     def unknown(self, first: int, last: int, reason: str) -> None:
-        """Entries ``first`` to ``last`` will not be followed any further here."""
+        """Fail the proposals at entries ``first`` to ``last`` with OutcomeUnknown."""
         indexes = [index for index in self._appended if first <= index <= last]
         for index in sorted(indexes):
             _fail(self._appended.pop(index), OutcomeUnknown(reason))
 
     def stop(self) -> None:
-        """Queued ones are refused, appended ones are unknown."""
+        """Fail all proposals: queued ones with Stopped, and appended ones with OutcomeUnknown."""
         queued = self._queued
         self._queued = []
         self._queued_length = 0
@@ -123,7 +125,7 @@ def _fail(waiter: _Proposal, error: RaftError) -> None:
 
 
 class Reads:
-    """Reads from their request over the quorum's confirmation to the state machine's catching up.
+    """Tracks linearizable reads until a quorum has confirmed them and the state machine has caught up.
 
     :param timeout_ticks: ticks that a confirmed read waits on a member that does not lead.
     """
@@ -153,14 +155,16 @@ class Reads:
             self.applied(applied)
 
     def applied(self, index: int) -> None:
-        """The state machine is at ``index``."""
+        """Answer the confirmed reads that waited for the state machine to reach ``index``."""
         while self._confirmed and self._confirmed[0][0] <= index:
             answer = heappop(self._confirmed)[-1]
             if not answer.called:
                 answer.callback(index)
 
     def tick(self, ticks: int, leads: bool, leader: str | None) -> None:
-        """Time went by: a follower may never get what a read waits for, so the read ends; a leader has it all."""
+        """Time out the confirmed reads on a follower, which may never get the entries that they wait for.  A leader has
+        them all.
+        """
         self._now += ticks
         if leads or not self._confirmed:
             return
@@ -210,7 +214,7 @@ class _Change:
 
 @define(eq=False)
 class Changes:
-    """Changes that were appended, here or before, until their entry is committed; each fires once."""
+    """Tracks the callers that wait for a membership change to be committed.  Each is answered once."""
 
     _waiting: list[_Change] = field(factory=list)
 
@@ -221,7 +225,7 @@ class Changes:
         return waiter.answer
 
     def applied(self, index: int, term: int) -> None:
-        """The entry at ``index``, of ``term``, is committed and applied."""
+        """Answer those who wait for the membership change at ``index``, which was applied with this ``term``."""
         for waiter in self._take(index, index):
             if waiter.taken.term == term:
                 waiter.answer.callback(waiter.taken.configuration)
@@ -229,7 +233,7 @@ class Changes:
                 waiter.answer.errback(OutcomeUnknown("another leader has replaced the entry"))
 
     def unknown(self, first: int, last: int, reason: str) -> None:
-        """Entries ``first`` to ``last`` will not be followed any further here."""
+        """Fail those who wait for changes at entries ``first`` to ``last`` with OutcomeUnknown."""
         for waiter in self._take(first, last):
             waiter.answer.errback(OutcomeUnknown(reason))
 
@@ -252,7 +256,7 @@ class Changes:
 
 @define(eq=False)
 class Removal:
-    """Whether this member knows that it was removed, and who waits to be told."""
+    """Records whether this member knows that it was removed, and notifies those who wait for that."""
 
     known: bool = False
     _waiting: list[Deferred[None]] = field(factory=list)

@@ -1,4 +1,4 @@
-"""Which configuration counts, and how the next one is begun (thesis 4.1, 4.2).
+"""Membership changes: which configuration is active, and when the next one may begin (thesis 4.1, 4.2).
 
 A configuration is active from the moment its entry is appended, committed or not, and ceases to be with the entry's
 truncation.  ``State.configurations`` holds, in the order of the log, the latest at or below the boundary and
@@ -39,7 +39,8 @@ LEAVING_TIMEOUTS = 10
 
 
 def acceptable(s: State, entry: Entry) -> bool:
-    """Whether an entry of a peer may be stored: one of kind CONFIGURATION must be one, of this cluster."""
+    """Whether an entry from the leader may be stored.  A CONFIGURATION entry must decode, and belong to this
+    cluster."""
     if entry.kind is not EntryKind.CONFIGURATION:
         return True
     try:
@@ -49,14 +50,14 @@ def acceptable(s: State, entry: Entry) -> bool:
 
 
 def appended(s: State, entry: Entry) -> None:
-    """An entry was appended: a configuration counts from now on."""
+    """Activate the configuration in a newly appended entry, if it has one."""
     if entry.kind is EntryKind.CONFIGURATION:
         s.configurations.append(Adopted(entry.index, entry.payload, decode_configuration(entry.payload)))
         _activate(s)
 
 
 def truncated(s: State, index: int) -> None:
-    """Entries from ``index`` on are gone, and with them what they changed."""
+    """Undo the configurations in entries from ``index`` on, after the log was truncated there."""
     if s.configurations[-1].index < index:
         return
     while s.configurations[-1].index >= index:
@@ -68,7 +69,7 @@ def truncated(s: State, index: int) -> None:
 
 
 def begun_anew(s: State, index: int, payload: bytes) -> None:
-    """The log begins after a snapshot at ``index``, which brought the configuration as of then."""
+    """Replace all configurations with the one of a snapshot at ``index``, after which the log begins again."""
     s.configurations = [Adopted(index, payload, decode_configuration(payload))]
     _activate(s)
 
@@ -102,7 +103,7 @@ def _activate(s: State) -> None:
 
 
 def _follow_up(s: State) -> None:
-    """Make the leader's records of members agree with the active configuration."""
+    """Update the leader's progress records to match the active configuration."""
     configuration = s.configuration
     index = s.configurations[-1].index
     for member in configuration.members:
@@ -117,8 +118,7 @@ def _follow_up(s: State) -> None:
 
 
 def lead(s: State) -> None:
-    """Begin a new leader's records: of all members, and of those whom an uncommitted entry of a former leader
-    removes."""
+    """Create a new leader's progress records: for all members, and for those whose removal is not committed yet."""
     s.progress = {}
     if not settled(s) and len(s.configurations) > 1:
         for member in s.configurations[-2].configuration.members:
@@ -128,7 +128,7 @@ def lead(s: State) -> None:
 
 
 def tick_leaving(s: State) -> None:
-    """Forget removed members that were told so, or could not be told for long enough."""
+    """Forget removed members once they have learned of their removal, or the time for telling them is over."""
     for member, progress in list(s.progress.items()):
         if not progress.leaving_index:
             continue
@@ -153,8 +153,9 @@ def alive(s: State, member: str) -> bool:
 
 
 def caught_up(s: State, member: str) -> bool:
-    """Whether a member answers, has its tables, is fed from the log, and holds all that was committed a heartbeat ago:
-    so its promotion makes no commit wait for a long catching up, and it could lead."""
+    """Whether a member is alive, has its tables, is replicated to from the log, and holds all that was committed a
+    heartbeat ago.  Promoting it then delays no commit, and it could lead.
+    """
     progress = s.progress.get(member)
     return (
         progress is not None
@@ -166,7 +167,7 @@ def caught_up(s: State, member: str) -> bool:
 
 
 def refuses(s: State) -> tuple[Refusal, str] | None:
-    """Why a leader cannot begin any change now."""
+    """The refusal and message if the leader cannot begin any membership change now, else None."""
     if not settled(s):
         return Refusal.CHANGE_IN_PROGRESS, "the previous change is not finished yet: try again soon"
     if not read_index.own_term_committed(s):
@@ -177,7 +178,9 @@ def refuses(s: State) -> tuple[Refusal, str] | None:
 
 
 def next_configuration(s: State, change: Change, known: Mapping[str, str]) -> Configuration | tuple[Refusal, str]:
-    """The configuration that a change asks for, or why it is refused; the active one where nothing would change."""
+    """The configuration that a change would lead to, or a refusal with its message.  It is the active one if nothing
+    would change.
+    """
     configuration = s.configuration
     name = change.name
     if isinstance(change, AddLearner):
@@ -228,8 +231,11 @@ def _let_in(
 
 
 def _live(s: State, configuration: Configuration) -> Configuration | tuple[Refusal, str]:
-    """R56: as many voters answer as a majority needs, and one of them could lead: those that lost their tables would
-    commit the change, and nobody could send tables to them, nor to one that lacks what they have compacted."""
+    """Return the configuration if it would be available, else a refusal (R56).
+
+    A majority of its voters must be alive, and one of them able to lead.  Voters that lost their tables would commit
+    the change, but nobody could then send tables to them, nor to one that lacks what they have compacted.
+    """
     living = [voter for voter in configuration.voters if alive(s, voter)]
     if not configuration.voters or len(living) < configuration.quorum:
         return (
@@ -246,7 +252,9 @@ def _live(s: State, configuration: Configuration) -> Configuration | tuple[Refus
 
 
 def taken(s: State, change: Change, known: Mapping[str, str]) -> ChangeTaken | bytes:
-    """Decide on a change: an answer, or the payload of the entry to append."""
+    """Decide on a membership change.  Returns the payload of the entry to append, or the final answer if none is needed
+    or allowed.
+    """
     if not s.serves:
         return _refused(s, (Refusal.NOT_LEADER, "this member is not the leader"))
     wanted = next_configuration(s, change, known)

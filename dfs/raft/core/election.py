@@ -1,4 +1,4 @@
-"""Elections: pre-vote, votes, stickiness, and when to campaign (thesis 3.4, 3.6.1, 4.2.3, 9.6).
+"""Leader election and failover: pre-vote, votes, stickiness, and when to campaign (thesis 3.4, 3.6.1, 4.2.3, 9.6).
 
 Pre-vote, check-quorum and stickiness are always on: each of them alone lets a badly connected member either
 unseat leaders for ever or keep a deposed one.
@@ -22,15 +22,16 @@ EARLY_CAMPAIGNS = 3
 
 
 def started(s: State) -> None:
-    """The member has just started, perhaps with all the others.  So it pre-campaigns without waiting for an election
-    time-out, in the order of the voters.  If there is a leader, those who hear it ignore that."""
+    """Shorten the first election timer of a member that has just started, perhaps with all the others.  Voters
+    pre-campaign in their order.  If there is a leader, those who hear it ignore that.
+    """
     if s.is_voter:
         s.early_campaigns = EARLY_CAMPAIGNS
         s.timeout = min(s.timeout, 1 + RANK_TICKS * s.configuration.voters.index(s.me))
 
 
 def tick_unled(s: State) -> None:
-    """One tick of a member that does not lead."""
+    """Advance a non-leader's election timer by one tick, and campaign if it has run out."""
     s.elapsed += 1
     s.heard_ticks += 1
     read_index.tick_forwarded(s)
@@ -39,7 +40,7 @@ def tick_unled(s: State) -> None:
 
 
 def campaign(s: State) -> None:
-    """Ask around whether an election would be won; nothing durable changes."""
+    """Begin a pre-vote: ask the voters whether this member would win an election.  Nothing durable changes."""
     if not s.may_campaign or s.disk_slow:
         s.draw_timeout()
         return
@@ -74,7 +75,8 @@ def elect(s: State, transfer: bool = False) -> None:
 
 
 def timeout_now_received(s: State, sender: str, message: TimeoutNow) -> None:
-    """The leader of this term asks this member to take over: only a voter does, and only one that may lead."""
+    """Begin an election at once because the leader is transferring leadership, if this member is a voter that may
+    lead."""
     follows = s.role is Role.FOLLOWER and s.leader == sender and message.term == s.term
     if follows and s.is_voter and s.may_campaign and not s.disk_slow:
         s.trace(f"takes over from {sender}")
@@ -88,14 +90,15 @@ def _ask(s: State, request: VoteRequest) -> None:
 
 
 def own_vote_durable(s: State) -> None:
-    """Term and vote were synced; if they are the candidate's own it may count itself."""
+    """Count a candidate's vote for itself, now that its term and vote are synced."""
     if s.role is Role.CANDIDATE and (s.durable_hard.term, s.durable_hard.vote) == (s.term, s.me):
         s.votes[s.me] = True
         _tally(s)
 
 
 def asked(s: State, sender: str, request: VoteRequest) -> None:
-    """A vote or pre-vote is asked for, in any term at all, by a member of the local configuration or not."""
+    """Answer a request for a vote or pre-vote.  It may be of any term, and come from outside the local
+    configuration."""
     if sender in s.configuration.removed and config_change.settled(s):
         s.send(sender, RemovedNotice(s.term))  # it can win nothing any more
         return
@@ -123,8 +126,8 @@ def asked(s: State, sender: str, request: VoteRequest) -> None:
 
 
 def voted(s: State, sender: str, reply: VoteReply) -> None:
-    """An answer in the term campaigned for, or would be campaigned in.  Each voter counts once, for this phase and
-    term only."""
+    """Count a reply to this member's vote or pre-vote request.  Each voter counts once, for this phase and term
+    only."""
     phase = Role.PRE_CANDIDATE if reply.pre else Role.CANDIDATE
     term = s.term + 1 if reply.pre and reply.granted else s.term
     if s.role is phase and reply.term == term and sender in s.configuration.voters:
@@ -147,8 +150,9 @@ def _tally(s: State) -> None:
 
 
 def leader_refused(s: State, member: str) -> None:
-    """The leader's process is seen to be gone: the first of the others pre-campaigns at once, each next one a
-    little later."""
+    """Campaign early, because the connection to the leader was refused.  The first of the other voters pre-campaigns at
+    once, and each next one a little later.
+    """
     if s.role is not Role.FOLLOWER or s.leader != member or not s.is_voter:
         return
     s.leader = None
@@ -162,10 +166,12 @@ def leader_refused(s: State, member: str) -> None:
 
 
 def stalled(s: State, ticks: int) -> None:
-    """The local loop stood still for ``ticks``.  That is not silence of the others, whose messages may wait in the
-    sockets.  So on a busy machine every time-out stretches to as many turns of the loop as it has ticks.
+    """Adjust the timers after the local event loop stood still for ``ticks``.  That is not silence of the others, whose
+    messages may wait in the sockets.  So on a busy machine every time-out stretches to as many turns of the loop as it
+    has ticks.
 
-    Only the first stalls after a message put a campaign off, or a loop that is always late would never begin one."""
+    Only the first stalls after a message put a campaign off, or a loop that is always late would never begin one.
+    """
     if s.role is Role.LEADER:
         s.heartbeat_elapsed = s.config.heartbeat_ticks  # the others have waited meanwhile
     elif s.heard_ticks < s.timeout:
@@ -174,15 +180,17 @@ def stalled(s: State, ticks: int) -> None:
 
 
 def disk_slow(s: State, slow: bool) -> None:
-    """A sync is out for longer than an election time-out: do not campaign.  A leader stays for now, because all disks
-    stall at times, and an election costs more than a stall (see replication.tick_leader)."""
+    """Record whether a sync has taken longer than an election time-out.  A member does not campaign meanwhile.  A
+    leader stays for now, because all disks stall at times, and an election costs more than a stall (see
+    replication.tick_leader).
+    """
     s.disk_slow = slow
     if slow and s.role in (Role.PRE_CANDIDATE, Role.CANDIDATE):
         s.step_down("the disk is slow")
 
 
 def removed(s: State, sender: str) -> None:
-    """Another member says that this one was removed: it takes no further part."""
+    """Accept another member's notice that this one was removed, so that it takes no further part."""
     if s.role is not Role.LEADER and not s.was_notified_of_removal:
         s.trace(f"is told by {sender} that it was removed")
         s.was_notified_of_removal = s.membership_changed = True

@@ -1,4 +1,4 @@
-"""Handing leadership over (thesis 3.10).
+"""Transfers leadership to another member (thesis 3.10).
 
 The leader accepts no proposals during a transfer.  Once the target has the whole log, it is told to campaign at once,
 and its vote requests carry a flag that overrides sticky votes.  If the target does not answer, or an election time-out
@@ -55,13 +55,15 @@ def begin(s: State, to: str | None) -> TransferTaken:
 
 
 def best(s: State) -> str | None:
-    """The voter that holds most of those that have caught up, the first by name of equals; None where none has."""
+    """Choose the best successor: the caught-up voter with the longest log, and among equals the first by name.  None if
+    no voter has caught up.
+    """
     able = [member for member in sorted(s.progress) if s.progress[member].voter and config_change.caught_up(s, member)]
     return max(able, key=lambda member: s.progress[member].match, default=None)
 
 
 def acknowledged(s: State, member: str) -> None:
-    """Called when ``member`` has acknowledged something."""
+    """Continue a leadership transfer after ``member`` has acknowledged entries, if it is the target."""
     if member == s.transferee:
         send_timeout_now(s)
 
@@ -99,7 +101,7 @@ def _last_resort(s: State) -> None:
 
 
 def end(s: State) -> None:
-    """The transfer has ended and this member still leads: refuse new transfers for a while."""
+    """Give up a leadership transfer, and refuse new ones for a while."""
     s.trace(f"gives up handing over to {s.transferee}")
     s.transferee = None
     s.transfer_elapsed = -REST_TIMEOUTS * s.config.election_ticks

@@ -82,7 +82,7 @@ class Log:
 
     @property
     def first_index(self) -> int:
-        """The first entry that is still there, if any is."""
+        """The index of the first entry that has not been compacted away."""
         return self.boundary.index + 1
 
     def term(self, index: int) -> int | None:
@@ -94,8 +94,9 @@ class Log:
         return self._terms[bisect_right(self._firsts, index) - 1]
 
     def agreement(self, index: int, term: int) -> int:
-        """The last index at most ``index`` whose term is at most ``term``: where two logs may begin to agree.
-        Below the boundary nothing is known and ``index`` itself is returned."""
+        """The last index up to ``index`` whose term is at most ``term``.  That is the latest point at which two logs
+        may agree.  Below the boundary nothing is known and ``index`` itself is returned.
+        """
         index = min(index, self.last_index)
         if index <= self.boundary.index:
             return index
@@ -153,8 +154,9 @@ class Log:
         self.durable = min(self.durable, index - 1)
 
     def reset(self, mark: SnapshotMark) -> None:
-        """Begin anew after ``mark``.  Until the disk has followed, nothing at or below it is lost: the state
-        machine has it."""
+        """Discard the log, and begin it again after the snapshot at ``mark``.  Until the disk has followed, nothing at
+        or below it is lost: the state machine has it.
+        """
         self.boundary = self.reset_to = mark
         self._firsts = [mark.index]
         self._terms = [mark.term]
@@ -166,7 +168,7 @@ class Log:
         self.truncate_from = None
 
     def compact(self, mark: SnapshotMark) -> None:
-        """Entries up to ``mark`` are gone from the disk."""
+        """Drop the entries up to ``mark``, which compaction has removed from the disk."""
         if mark.index <= self.boundary.index:
             return
         if mark.index > self.durable or self.term(mark.index) != mark.term:
@@ -178,7 +180,7 @@ class Log:
         self._evict_below(mark.index + 1)
 
     def take_unhanded(self) -> tuple[Entry, ...]:
-        """The entries that storage was not given yet; it is given them now."""
+        """Return the entries that were not yet handed to storage, and count them as handed."""
         if self.handed == self.last_index:
             return ()
         entries = tuple(self._cache[self.handed + 1 - self._cache_first :])
@@ -186,15 +188,16 @@ class Log:
         return entries
 
     def mark_durable(self, index: int) -> None:
-        """The disk has everything up to ``index``."""
+        """Record that the entries up to ``index`` are durable, so that the cache may evict them."""
         if index > self.durable:
             self.durable = index
             if self._cache_bytes > self._cache_limit:
                 self._shrink()
 
     def cached(self, first: int, last: int, limit: int) -> tuple[Entry, ...] | None:
-        """Entries first..last, at least one and then while they fit ``limit`` bytes; None where ``first`` is not
-        in memory."""
+        """The entries from ``first`` to ``last`` from the cache: at least one, then as many as fit into ``limit``
+        bytes.  None if ``first`` is not cached.
+        """
         start = first - self._cache_first
         if start < 0 or first > last:
             return None if first <= last else ()

@@ -1,4 +1,4 @@
-"""What a leader knows of one follower (thesis 3.5, 10.2.1).
+"""Tracks the replication to one follower, on the leader (thesis 3.5, 10.2.1).
 
 PROBE: where the logs agree is not known; one append at a time.  REPLICATE: appends are pipelined within a window.
 SNAPSHOT: what it needs was compacted; a transfer brings it, and no entry is sent before that.
@@ -24,7 +24,7 @@ class Mode(enum.StrEnum):
 
 
 class Progress:
-    """See the module.
+    """The leader's record of one follower: how far its log matches, and what is in flight to it.
 
     :ivar heard: it answered at least once in this term.
     :ivar is_late: it needed a snapshot and has not caught up since: the log is kept for it.
@@ -85,7 +85,7 @@ class Progress:
         )  # fmt: skip
 
     def probe(self, next_index: int | None = None) -> None:
-        """Forget what is in flight and ask again from ``next_index``, or from just after the match."""
+        """Switch to probing: forget the appends in flight, and continue at ``next_index`` or just after the match."""
         self.mode = Mode.PROBE
         self.next = max(self.match + 1, next_index or 0)
         self._land_all()
@@ -95,18 +95,18 @@ class Progress:
             self.snapshot_index = None
 
     def replicate(self) -> None:
-        """The logs agree at ``match``: pipeline from there."""
+        """Switch to pipelined replication, now that the logs are known to agree at ``match``."""
         self.probe()
         self.mode = Mode.REPLICATE
 
     def snapshot(self) -> None:
-        """Wait for a transfer."""
+        """Stop sending entries to this follower until it has received a snapshot."""
         self.probe()
         self.mode = Mode.SNAPSHOT
         self.is_late = True
 
     def sent(self, last: int, length: int) -> None:
-        """An append up to ``last`` left."""
+        """Record that an append of ``length`` bytes, up to entry ``last``, was sent."""
         if self.mode is Mode.REPLICATE:
             self.flights.append((last, length))
             self.flight_bytes += length
@@ -137,7 +137,7 @@ class Progress:
         return self.oldest != 0 and self.oldest == former
 
     def window_is_open(self, messages: int, length: int) -> bool:
-        """Whether the window takes another append."""
+        """Whether another append may be sent, given these limits on the messages and bytes in flight."""
         return len(self.flights) < messages and self.flight_bytes < length
 
     def _land_all(self) -> None:

@@ -21,7 +21,9 @@ from dfs.raft.messages import ReadReply, ReadRequest
 
 
 def ask(s: State, number: int) -> Refusal | None:
-    """Begin a read under an id that the caller never uses again."""
+    """Begin a linearizable read, under an id that the caller never uses again.  Returns a Refusal, or None if it was
+    accepted.
+    """
     if not s.serves:
         return _forward(s, number)
     if len(s.waiting_reads) + sum(len(ids) for _, _, ids in s.round_reads) >= s.config.waiting_reads:
@@ -40,7 +42,7 @@ def _forward(s: State, number: int) -> Refusal | None:
 
 
 def send_forwarded(s: State) -> None:
-    """Ask the leader for all that wait, if no request is out."""
+    """Send the leader one request for all of this follower's waiting reads, unless a request is outstanding."""
     if s.forward_waiting and s.forward_out is None and s.leader is not None:
         s.last_forward += 1
         s.forward_out = (s.last_forward, tuple(s.forward_waiting))
@@ -83,7 +85,7 @@ def answered(s: State, sender: str, reply: ReadReply) -> None:
 
 
 def wants_round(s: State) -> bool:
-    """Whether a round should begin now rather than with the next heartbeat."""
+    """Whether reads are waiting that need a round of heartbeats now, instead of with the next regular one."""
     return bool(s.waiting_reads) and not s.round_reads and own_term_committed(s)
 
 
@@ -93,10 +95,12 @@ def own_term_committed(s: State) -> bool:
 
 
 def needs_none(s: State, follows: Callable[[str], bool]) -> bool:
-    """Whether a read may be answered at once: all commits are applied, and a round would tell nothing new.  That holds
-    if a quorum is seen to be in this term, because a member leaves its term before it votes in a later one.
+    """Whether a read may be answered without a round of heartbeats: all commits are applied, and a round would tell
+    nothing new.  That holds if a quorum is seen to be in this term, because a member leaves its term before it votes in
+    a later one.
 
-    :param follows: whether that member is seen to follow this leader in this term, at this very moment."""
+    :param follows: whether that member is seen to follow this leader in this term, at this very moment.
+    """
     if not (s.serves and s.applied >= s.commit and own_term_committed(s)):
         return False
     return sum([voter == s.me or follows(voter) for voter in s.configuration.voters]) >= s.configuration.quorum
@@ -110,15 +114,17 @@ def begin_round(s: State) -> None:
 
 
 def prompt_quorum(s: State) -> list[str]:
-    """The prompt voters, if they make a quorum with the leader; else none.  A follower's read needs a round to all,
-    because that round also tells the follower what is committed."""
+    """The voters that answered the last round first, if they make a quorum with the leader, else []. A round for reads
+    goes only to them.  A follower's read needs a round to all, because that round also tells the follower what is
+    committed.
+    """
     prompt = [name for name, one in s.progress.items() if one.is_prompt and one.voter and one.mode is Mode.REPLICATE]
     is_own = all(isinstance(one, int) for one in s.waiting_reads)
     return prompt if is_own and len(prompt) + s.is_voter >= s.configuration.quorum else []
 
 
 def quorum_round(s: State) -> int:
-    """The latest round that a quorum has answered."""
+    """The latest round of heartbeats that a quorum of voters has answered."""
     rounds = [progress.acked_round for progress in s.progress.values() if progress.voter]
     if s.is_voter:
         rounds.append(s.round)
@@ -127,7 +133,7 @@ def quorum_round(s: State) -> int:
 
 
 def confirm(s: State) -> None:
-    """Let go of every read whose round a quorum answered."""
+    """Confirm every waiting read whose round of heartbeats a quorum has answered."""
     if not s.round_reads:
         return
     confirmed = quorum_round(s)

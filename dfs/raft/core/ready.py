@@ -1,4 +1,4 @@
-"""From state to Ready, and back when the disk and the state machine answer."""
+"""Builds the Ready that tells the caller what to do, and takes in the answers of the disk and the state machine."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from dfs.raft.messages import Entry
 
 
 def take_messages(s: State) -> Sequence[Outgoing] | None:
-    """What may leave at once where nothing else is owed, as after a tick or a heartbeat; None where a Ready is due."""
+    """Take the messages that may be sent at once, as after a tick or a heartbeat.  Returns None if a whole Ready is
+    due.
+    """
     if _owes_more(s):
         return None
     messages = s.now
@@ -20,12 +22,12 @@ def take_messages(s: State) -> Sequence[Outgoing] | None:
 
 
 def owes(s: State) -> bool:
-    """Whether a Ready may be due; False is certain."""
+    """Whether a Ready may be due.  False is certain, and True is not."""
     return bool(s.now) or _owes_more(s)
 
 
 def _owes_more(s: State) -> bool:
-    """Than messages that wait for nothing."""
+    """Whether any effect is pending other than messages that may be sent at once."""
     log = s.log
     hard = s.reported_hard
     soft_state = s.reported_soft
@@ -45,7 +47,9 @@ def _owes_more(s: State) -> bool:
 
 
 def take(s: State) -> Ready | None:
-    """Everything owed since the last one, or None; that nothing is owed, as after most ticks, is found out cheaply."""
+    """Collect all pending effects into a Ready, or return None if there are none.  That case, as after most ticks, is
+    cheap.
+    """
     if not owes(s):
         return None
     if s.role is Role.LEADER and read_index.wants_round(s):
@@ -134,8 +138,9 @@ def _membership(s: State) -> Membership:
 
 
 def _take_committed(s: State) -> tuple[Entry, ...]:
-    """The next batch to apply: committed, and durable here, so that the state machine never runs ahead of its own
-    log over a crash."""
+    """Take the next batch of entries to apply.  They are committed and also durable here, so that no crash leaves the
+    state machine ahead of its own log.
+    """
     if s.needs_snapshot or s.installing is not None or s.applying_read is not None:
         return ()
     if len(s.apply_batches) >= s.config.apply_batches or not s.is_apply_due:
@@ -167,7 +172,7 @@ def _take_committed(s: State) -> tuple[Entry, ...]:
 
 
 def entries_read(s: State, number: int, entries: tuple[Entry, ...]) -> None:
-    """The disk gave what an EntryRead asked for."""
+    """Use the entries that an EntryRead fetched from the disk: send them to a follower, or keep them to be applied."""
     if number not in s.fetches:
         return
     member = s.fetches.pop(number)
@@ -180,7 +185,7 @@ def entries_read(s: State, number: int, entries: tuple[Entry, ...]) -> None:
 
 
 def persisted(s: State, number: int) -> None:
-    """Every Ready up to ``number`` is durable."""
+    """Record that every Ready up to ``number`` is durable, which may win an election or commit entries."""
     if number > s.last_ready:
         raise CoreHalted(f"Ready {number} is said to be durable and only {s.last_ready} were given")
     done = [f for f in s.in_flight if f.number <= number]
@@ -195,7 +200,7 @@ def persisted(s: State, number: int) -> None:
 
 
 def applied(s: State, index: int) -> None:
-    """The state machine has applied up to ``index``."""
+    """Record that the state machine has applied the log up to ``index``."""
     if index > s.handed_apply:
         raise CoreHalted(f"{index} was applied, but only {s.handed_apply} was handed out")
     s.applied = max(s.applied, index)

@@ -49,8 +49,9 @@ def change(s: State, wanted: Change, known: Mapping[str, str]) -> ChangeTaken:
 
 
 def lead(s: State) -> None:
-    """Take over what a new leader has: progress of everyone else, and a no-op of its own term (thesis 6.4).  Without
-    tables it commits nothing, and leaves no entry that would keep a better one from being elected after it."""
+    """Set up a new leader: progress records for the others, and a no-op entry of its own term (thesis 6.4).  Without
+    tables it commits nothing, and leaves no entry that would keep a better one from being elected after it.
+    """
     config_change.lead(s)
     s.round = 0
     s.heartbeat_elapsed = 0
@@ -72,13 +73,14 @@ def _append_own(s: State, kind: EntryKind, payload: bytes) -> None:
 
 
 def broadcast(s: State) -> None:
-    """Send what is new to everyone who is ready for it."""
+    """Send new entries to every follower that can take them."""
     for member in s.progress:
         send_appends(s, member)
 
 
 def heartbeat(s: State) -> None:
-    """Begin a round: every member gets a message of it, so that a quorum of answers proves leadership since."""
+    """Begin a round of heartbeats to all members.  A quorum of answers proves that this member still led when it
+    began."""
     s.round += 1
     read_index.begin_round(s)
     for member, progress in s.progress.items():
@@ -92,8 +94,9 @@ def heartbeat(s: State) -> None:
 
 
 def read_round(s: State) -> None:
-    """Begin a round for the reads that wait.  A quorum is enough, so it goes only to those who were prompt last time.
-    If one of them stays silent, the next heartbeat confirms the reads."""
+    """Begin a round of heartbeats to confirm the waiting reads.  A quorum is enough, so it goes only to those who were
+    prompt last time.  If one of them stays silent, the next heartbeat confirms the reads.
+    """
     if not (asked := read_index.prompt_quorum(s)):
         return heartbeat(s)
     s.round += 1
@@ -103,7 +106,7 @@ def read_round(s: State) -> None:
 
 
 def send_appends(s: State, member: str) -> None:
-    """Send to one member as much as its mode and window allow."""
+    """Send one follower as many entries as its mode and its window allow."""
     progress = s.progress[member]
     if progress.mode is Mode.PROBE:
         if not progress.paused and progress.reading is None:
@@ -192,7 +195,7 @@ def _fetch(s: State, member: str, progress: Progress) -> None:
 
 
 def fetched(s: State, number: int, member: str, entries: tuple[Entry, ...]) -> None:
-    """The disk gave entries for a member; they are of use only if nothing changed meanwhile."""
+    """Send a follower the entries that were read from the disk for it, unless its progress has changed meanwhile."""
     progress = s.progress.get(member)
     if progress is None or progress.reading != number:
         return
@@ -206,7 +209,7 @@ def fetched(s: State, number: int, member: str, entries: tuple[Entry, ...]) -> N
 
 
 def heard(s: State, member: str) -> Progress | None:
-    """A member of the configuration is alive and follows."""
+    """Note that a member has answered, and return its progress record, or None if it is unknown."""
     progress = s.progress.get(member)
     if progress is not None:
         progress.heard = True
@@ -215,7 +218,7 @@ def heard(s: State, member: str) -> Progress | None:
 
 
 def answered(s: State, member: str, reply: AppendReply) -> None:
-    """A member answered in the present term."""
+    """Handle a follower's reply to an append of the current term."""
     if s.role is not Role.LEADER or reply.round > s.round:
         return
     progress = heard(s, member)
@@ -277,7 +280,8 @@ def _refused(s: State, member: str, progress: Progress, reply: AppendReply) -> N
 
 
 def member_ends_at(s: State, member: str, index: int) -> None:
-    """A member that has forgotten entries is probed like a new one.  What was committed stays so."""
+    """Probe a follower again whose log ends at ``index``, below what it had acknowledged.  What was committed stays
+    so."""
     progress = s.progress.get(member) if s.role is Role.LEADER else None
     if progress is not None and index < progress.match:
         s.trace(f"hears that the log of {member} ends at {index}, not at {progress.match}")
@@ -304,7 +308,7 @@ def advance_commit(s: State) -> None:
 
 
 def step_aside(s: State, why: str) -> None:
-    """A leader tells what is committed, asks the one that holds most to take over, and leads no more."""
+    """Give up the leadership: send a last heartbeat, ask the most up-to-date voter to campaign, and step down."""
     if s.role is not Role.LEADER:
         return
     heartbeat(s)
@@ -315,10 +319,12 @@ def step_aside(s: State, why: str) -> None:
 
 
 def tick_leader(s: State) -> None:
-    """Check-quorum: a leader unheard by a majority for an election time-out steps down (thesis 6.2).
+    """Advance a leader by one tick, and send the heartbeats that are due.  Check-quorum: a leader unheard by a majority
+    for an election time-out steps down (thesis 6.2).
 
     A leader with a slow disk hands over only if the others commit without it, so that they can do better.  Its lag
-    adds up over syncs: a disk that is always slow loses the lead, and one that stalls now and then does not."""
+    adds up over syncs: a disk that is always slow loses the lead, and one that stalls now and then does not.
+    """
     heard = 1 if s.is_voter else 0
     for progress in s.progress.values():
         progress.silent_ticks += 1
@@ -352,8 +358,10 @@ def tick_leader(s: State) -> None:
 
 
 def _probe_stuck_followers(s: State) -> None:
-    """An append unanswered since the former heartbeat, or its answer, may be lost: ask whether all that was sent
-    is there.  This does not stand in for the heartbeat, as the answer may have to wait for the follower's disk."""
+    """Ask each follower whose oldest append is unanswered since the last heartbeat whether it has all that was sent, in
+    case a message was lost.  This does not stand in for the heartbeat, as the answer may have to wait for the
+    follower's disk.
+    """
     for member, progress in s.progress.items():
         if progress.stuck():
             previous = progress.next - 1
@@ -361,8 +369,10 @@ def _probe_stuck_followers(s: State) -> None:
 
 
 def member_reset(s: State, member: str) -> None:
-    """The connection went away, and what was in flight with it.  Where the logs agree is as open as before: a
-    member that was away since this leader began may hold all of it, and would be sent a snapshot for nothing."""
+    """Go back to probing a follower whose connection was lost, with the appends in flight.  Where the logs agree is as
+    open as before: a member that was away since this leader began may hold all of it, and would be sent a snapshot for
+    nothing.
+    """
     progress = s.progress.get(member)
     if s.transferee == member:
         leader_transfer.end(s)

@@ -1,4 +1,4 @@
-"""The leader's book of snapshot transfers; the bytes are the shell's."""
+"""Tracks the leader's snapshot transfers.  The bytes are sent outside the core."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def _waiting(s: State, member: str) -> Progress | None:
 
 
 def started(s: State, member: str, mark: SnapshotMark) -> None:
-    """The transfer carries ``mark``: what follows it is kept."""
+    """Record that the snapshot for ``member`` ends at ``mark``, so that the entries after it are kept."""
     progress = _waiting(s, member)
     if progress is not None:
         progress.snapshot_index = mark.index
@@ -33,7 +33,7 @@ def sent(s: State, member: str, mark: SnapshotMark) -> None:
 
 
 def failed(s: State, member: str) -> None:
-    """Ask anew with the next heartbeat what the member needs."""
+    """Record that a snapshot transfer to ``member`` failed.  The next heartbeat finds out again what it needs."""
     progress = _waiting(s, member)
     if progress is None:
         return
@@ -45,8 +45,12 @@ def failed(s: State, member: str) -> None:
 
 
 def keep_from(s: State, for_late: bool) -> int:
-    """The first entry that a transfer in progress will need after it, or, with ``for_late``, a living member that was
-    sent a snapshot and has not caught up, if it is there still; beyond the log where there is none."""
+    """The first entry that compaction must keep for snapshot transfers in progress, or the index after the last if
+    there is none.
+
+    With ``for_late`` this also covers living members that were sent a snapshot and have not caught up, if the log still
+    has what they need.
+    """
     marks = [p.snapshot_index + 1 for p in s.progress.values() if p.snapshot_index]
     if for_late:
         late = [(m, p) for m, p in s.progress.items() if p.is_late and p.mode is not Mode.SNAPSHOT]

@@ -41,7 +41,7 @@ would have been elected, so it may be the only one that holds the newest entry."
 
 @frozen
 class Adopted:
-    """A configuration and the entry that holds it; index 0 before there was one."""
+    """A configuration with the index and payload of its log entry.  The index is 0 before there was such an entry."""
 
     index: int
     payload: bytes
@@ -59,7 +59,7 @@ class Forwarded:
 
 @frozen
 class InFlight:
-    """A Ready that the disk has not answered: what it will have made durable."""
+    """The term, vote and last index that a Ready will have made durable once its write is synced."""
 
     number: int
     hard_state: HardState
@@ -67,7 +67,7 @@ class InFlight:
 
 
 class State:
-    """See the module.
+    """All mutable state of one Raft member.
 
     :ivar durable_hard: term and vote as synced.
     :ivar handed_apply: the last committed entry given out to be applied.
@@ -216,12 +216,14 @@ class State:
 
     @property
     def is_voter(self) -> bool:
-        """Whether this member counts."""
+        """Whether this member is a voter in the active configuration."""
         return self.config.me in self.configuration.voters
 
     @property
     def may_campaign(self) -> bool:
-        """A voter, or one whose removal is not known to be committed: the others may need its log (thesis 4.2.2)."""
+        """Whether this member may stand for election.  A voter may, and so may one whose removal is not known to be
+        committed, because the others may need its log (thesis 4.2.2).
+        """
         early = self.heard_ticks < LAST_RESORT_TIMEOUTS * self.config.election_ticks
         if self.was_notified_of_removal or (self.needs_snapshot and early):
             return False
@@ -253,8 +255,9 @@ class State:
         return self.was_notified_of_removal or (committed and self.me in self.configuration.removed)
 
     def commit_to(self, index: int) -> None:
-        """Entries up to ``index`` are committed; if the active configuration is among them, the former one's members
-        need not be reached any longer."""
+        """Advance the commit index to ``index``.  If that commits the active configuration, the members that it removed
+        need no longer be reached.
+        """
         if self.commit < self.configurations[-1].index <= index:
             self.membership_changed = True
         self.commit = index
@@ -265,7 +268,9 @@ class State:
             self.trace_line(f"{self.config.me} {line}")
 
     def send(self, to: str, message: Message, claims: int = 0) -> None:
-        """Queue a message.  ``claims``: the last entry that it says this member holds durably."""
+        """Queue a message, to be sent at once or, if it depends on unsynced state, after the next sync.  ``claims``:
+        the last entry that it says this member holds durably.
+        """
         if self.term == self.durable_hard.term and self.vote == self.durable_hard.vote and claims <= self.log.durable:
             self.now.append(Outgoing(to, message))
             return
@@ -285,7 +290,7 @@ class State:
         self.after.append(Outgoing(to, message))
 
     def draw_timeout(self) -> None:
-        """Begin the election timer anew, drawn from one to two election time-outs."""
+        """Restart the election timer, with a random length between one and two election time-outs."""
         least = self.config.election_ticks
         self.elapsed = 0
         self.timeout = least + int(self.chance.random() * (least + 1))
@@ -315,7 +320,7 @@ class State:
         self.draw_timeout()
 
     def lose_forwarded(self) -> None:
-        """The leader that reads were forwarded to may be none."""
+        """Fail the reads that were forwarded to the leader or wait for that, because the leader may have changed."""
         self.reads_lost.extend(self.forward_waiting)
         if self.forward_out is not None:
             self.reads_lost.extend(self.forward_out[1])

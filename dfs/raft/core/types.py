@@ -23,14 +23,14 @@ class OtherHistory(CoreHalted):
 
 
 class RandomSource(Protocol):
-    """The one thing asked of a source of randomness: ``random.Random`` has it."""
+    """A source of random numbers, such as ``random.Random``."""
 
     def random(self) -> float:
         """A random number in [0, 1)."""
 
 
 class Role(enum.StrEnum):
-    """What a member is in its term."""
+    """A member's role in its current term."""
 
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre-candidate"
@@ -48,7 +48,7 @@ class SnapshotMark:
 
 @frozen
 class Config:
-    """Limits and times of one member.  Ticks are the shell's (50 ms)."""
+    """The limits and timers of the Raft core.  A tick is 50 ms by default.  Ticks are the shell's (50 ms)."""
 
     me: str
     election_ticks: int = 10  # a leader unheard for so long is given up; the timer is drawn from [this, 2 x this]
@@ -66,7 +66,7 @@ class Config:
 
 @frozen
 class HardState:
-    """What must be durable before it is acted upon."""
+    """A member's term and vote, which must be durable before it acts on them."""
 
     term: int = 0
     vote: str | None = None
@@ -92,7 +92,7 @@ class LogView:
 
 
 class Refusal(enum.StrEnum):
-    """Why a proposal or a read was not taken; nothing was appended."""
+    """The reason why a proposal, read, membership change or transfer was refused.  Nothing was appended."""
 
     NOT_LEADER = "not leader"
     BUSY = "busy"
@@ -107,8 +107,9 @@ class Refusal(enum.StrEnum):
 
 @record
 class Proposed:
-    """The result for a batch of payloads: the first ``accepted`` of them got the indexes from ``first_index`` on,
-    the others were refused for ``refusal`` (None where all were accepted)."""
+    """The result of proposing a batch of payloads.  The first ``accepted`` of them got the indexes from ``first_index``
+    on.  The others were refused for ``refusal``, which is None if all were accepted.
+    """
 
     first_index: int
     term: int
@@ -119,8 +120,9 @@ class Proposed:
 
 @frozen
 class ChangeTaken:
-    """The result for a change of the membership: refused, with a reason; or appended at ``index``; or the membership
-    is so already, by the entry at ``index``.  The change is done when that entry of ``term`` is committed."""
+    """The result of asking for a membership change.  It was refused with a reason, or appended at ``index``, or already
+    made by the entry at ``index``.  The change is done when that entry of ``term`` is committed.
+    """
 
     index: int
     term: int
@@ -141,8 +143,9 @@ class TransferTaken:
 
 @frozen
 class Membership:
-    """The active configuration, and the (name, contact) of those who were removed and must be reached for a while:
-    until that is committed, and until they were told."""
+    """The members that the transport must reach: the active configuration, and the (name, contact) of removed ones
+    until their removal is committed and they were told.
+    """
 
     configuration: Configuration
     leaving: tuple[tuple[str, str], ...] = ()
@@ -166,8 +169,9 @@ class ReadState:
 
 @frozen
 class EntryRead:
-    """Read entries first..last from the log, stopping early past ``limit`` bytes but never before the first,
-    and give them to ``entries_read(number, entries)``; an empty tuple says that they are no longer there."""
+    """A request to the caller to read entries ``first`` to ``last`` from the log on disk.  It reads at least one, stops
+    past ``limit`` bytes, and passes them to ``entries_read(number, entries)``, or () if they are gone.
+    """
 
     number: int
     first: int
@@ -177,8 +181,9 @@ class EntryRead:
 
 @frozen
 class SnapshotWanted:
-    """``member`` needs entries that were compacted, or lost its tables: send it a snapshot of at least ``index``.
-    Report ``snapshot_started``, then ``snapshot_sent`` or ``snapshot_failed``."""
+    """A request to the caller to send ``member`` a snapshot of at least ``index``, because it needs compacted entries
+    or has lost its tables.  Report ``snapshot_started``, then ``snapshot_sent`` or ``snapshot_failed``.
+    """
 
     member: str
     index: int
@@ -194,7 +199,7 @@ class SnapshotMessage:
 
 @frozen
 class SoftState:
-    """Role, term and leader.  It need not be stored (etcd's name for it)."""
+    """A member's role, term and leader.  It need not be stored (etcd's name for it)."""
 
     role: Role
     term: int
@@ -203,8 +208,9 @@ class SoftState:
 
 @frozen
 class Unknown:
-    """Entries first..last were proposed here in ``term``; leadership went away before they were committed.
-    Their proposers get *outcome unknown*, not *failed*."""
+    """A range of entries whose outcome is unknown: they were proposed here in ``term``, and leadership was lost before
+    they were committed.  Their proposers get *outcome unknown*, not *failed*.
+    """
 
     first: int
     last: int
@@ -213,9 +219,9 @@ class Unknown:
 
 @define(unsafe_hash=True)
 class Ready:
-    """What the caller owes the world after some inputs.  Readys are numbered from 1; several may be in flight.
-    Nobody changes one, so it may be hashed; it is not frozen because making that many frozen fields took a twentieth
-    of a member's time.
+    """The effects that the caller must carry out after some inputs: writes, messages, and entries to apply.  Readys are
+    numbered from 1; several may be in flight.  Nobody changes one, so it may be hashed; it is not frozen because making
+    that many frozen fields took a twentieth of a member's time.
 
     The order within one: send ``messages_now``; write ``reset_to``, ``truncate_from``, ``entries`` and
     ``hard_state`` as *one* atomic transaction of the log and sync it; then send ``messages_after`` and call
@@ -263,7 +269,7 @@ class Ready:
 
     @property
     def writes(self) -> bool:
-        """Whether there is anything for the disk."""
+        """Whether this Ready has anything to write to the disk."""
         return (
             bool(self.entries)
             or self.hard_state is not None

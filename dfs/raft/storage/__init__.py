@@ -1,4 +1,4 @@
-"""What a Raft member keeps on disk: all calls block and run on one thread.
+"""A Raft member's durable state: its write-ahead log, term and vote.  All calls block and run on one thread.
 
 ::
 

@@ -1,4 +1,4 @@
-"""Term and vote: what must never go back.
+"""Stores a member's term and vote, which must never go back.
 
 Kept apart from the log in two checksummed copies (:mod:`dfs.raft.storage.mirrored_record`), file
 ``term-and-vote``.  Payload, big endian::
@@ -24,20 +24,22 @@ _HEAD = struct.Struct(">QQH")
 
 
 def encode_hard_state(state: HardState, commit: int) -> bytes:
-    """The payload of the record."""
+    """Encode term, vote and commit index as the payload of their record."""
     vote = (state.vote or "").encode()
     return _HEAD.pack(state.term, commit, len(vote)) + vote
 
 
 def decode_hard_state(payload: bytes) -> tuple[HardState, int]:
-    """The reverse: the state and the commit index.  The record's checksum was verified."""
+    """Decode the hard state and the commit index from a record whose checksum has been verified."""
     term, commit, length = _HEAD.unpack_from(payload)
     vote = payload[_HEAD.size : _HEAD.size + length].decode()
     return HardState(term, vote or None), commit
 
 
 class HardStateFile:
-    """The record on disk.  ``state`` and ``commit`` are what is durable.  Every method blocks."""
+    """The file that stores term, vote and a commit index.  ``state`` and ``commit`` are what is durable.  Every method
+    blocks.
+    """
 
     def __init__(self, record: MirroredRecord) -> None:
         self._record = record
@@ -45,7 +47,7 @@ class HardStateFile:
 
     @classmethod
     def create(cls, disk: IDisk, folder: str, state: HardState, commit: int) -> HardStateFile:
-        """Durable but for the name: the caller syncs the folder."""
+        """Create the file of term and vote.  The caller syncs the folder, to make its name durable."""
         return cls(MirroredRecord.create(disk, f"{folder}/{FILE_NAME}", KIND, encode_hard_state(state, commit)))
 
     @classmethod
@@ -63,5 +65,5 @@ class HardStateFile:
         self.commit = commit
 
     def close(self) -> None:
-        """Release the file."""
+        """Close the file."""
         self._record.close()

@@ -1,4 +1,4 @@
-"""Who a folder belongs to, decided once when it is founded.
+"""The identity record, which says which member of which cluster a folder belongs to.  It is written at the founding.
 
 What is on disk always wins over what the flags say.  The record is
 the file ``identity`` in two copies (:mod:`dfs.raft.storage.mirrored_record`, kind 3); big endian::
@@ -34,8 +34,9 @@ _HEAD = struct.Struct(">B16s16sH")
 
 @frozen
 class Identity:
-    """What a folder is.  ``incarnation`` tells it from a wiped folder of the same name;
-    ``configuration`` is the payload of log entry 1, which the founders made; b"" for a member that joined."""
+    """The member and cluster that a Raft folder belongs to.  ``incarnation`` tells the folder from a wiped one of the
+    same name.  ``configuration`` is the payload of log entry 1, or b"" for a member that joined later.
+    """
 
     node: str
     cluster_id: bytes
@@ -44,7 +45,7 @@ class Identity:
 
 
 def encode_identity(identity: Identity) -> bytes:
-    """The payload of the record."""
+    """Encode an identity as the payload of its record."""
     name = identity.node.encode()
     assert len(identity.cluster_id) == len(identity.incarnation) == ID_LENGTH
     assert 1 <= len(name) <= MAX_NAME, identity.node
@@ -64,7 +65,7 @@ def decode_identity(payload: bytes) -> Identity:
 
 
 def check_identity(found: Identity, node: str, cluster_id: bytes | None) -> None:
-    """Raise WrongCluster with a sentence where the flags name another member or cluster than the folder."""
+    """Raise WrongCluster if the flags name another member or cluster than the folder's identity does."""
     if node != found.node:
         raise WrongCluster(
             f"this folder belongs to the member {found.node}, not to {node}: start {found.node} with it, or give "
@@ -78,11 +79,12 @@ def check_identity(found: Identity, node: str, cluster_id: bytes | None) -> None
 
 
 def check_members(found: Identity, members: Collection[str], log_decides: bool = False) -> None:
-    """Raise WrongCluster with a sentence where the flags name other members than the founders that the folder knows:
-    two lists under one key would be two clusters.  Addresses are the flags' to say.  Raises StorageCorrupt for
-    members that cannot be read.
+    """Raise WrongCluster if the flags name other members than the founders in the folder's identity, because two lists
+    under one key would be two clusters.  Addresses may differ.  Raises StorageCorrupt if the founders cannot be
+    decoded.
 
-    :param log_decides: the membership was changed, or the flags are those for joining, which name no founders."""
+    :param log_decides: the membership was changed, or the flags are those for joining, which name no founders.
+    """
     if log_decides or not found.configuration:
         return
     try:

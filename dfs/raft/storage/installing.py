@@ -1,4 +1,4 @@
-"""Which configuration the snapshot brought that the state machine is switching to.
+"""Records the configuration of the snapshot that is being installed, so that a crash cannot lose it.
 
 The state machine does not store the members.  Between its switch to a snapshot and the restart of the log, nothing else
 on disk holds the snapshot's configuration, so this record is written *before* the switch.  It is the file ``incoming``,
@@ -26,7 +26,9 @@ _HEAD = struct.Struct(">QQ")
 
 
 class InstallingFile:
-    """The record, if there is one.  Every method blocks."""
+    """The file that records the mark and configuration of the last snapshot to be installed.  It may not exist yet.
+    Every method blocks.
+    """
 
     def __init__(self, disk: IDisk, folder: str) -> None:
         self._disk = disk
@@ -35,7 +37,9 @@ class InstallingFile:
         self._record = MirroredRecord.open(disk, self._path, KIND) if disk.exists(self._path) else None
 
     def configuration(self, mark: SnapshotMark) -> bytes:
-        """The payload that came with the snapshot at ``mark``; b"" where it was another one, or none."""
+        """The encoded configuration that came with the snapshot at ``mark``, or b"" if that snapshot is not the
+        recorded one.
+        """
         if self._record is None:
             return b""
         found = SnapshotMark(*_HEAD.unpack_from(self._record.payload))
@@ -57,6 +61,6 @@ class InstallingFile:
         self._record = MirroredRecord.open(self._disk, self._path, KIND)
 
     def close(self) -> None:
-        """Release the file."""
+        """Close the file, if it exists."""
         if self._record is not None:
             self._record.close()

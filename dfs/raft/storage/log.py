@@ -1,4 +1,4 @@
-"""The durable log: an append-only chain of segments (formats: :mod:`dfs.raft.storage.log_format`).
+"""The write-ahead log: an append-only chain of segments (formats: :mod:`dfs.raft.storage.log_format`).
 
 Invariants, asserted: batches are numbered without a gap; a batch's first entry
 follows its cut; nothing is appended before the former batch is durable; the
@@ -43,13 +43,15 @@ _BOUNDARY = struct.Struct(">QQQ")
 
 
 def known_base(disk: IDisk, folder: str) -> int:
-    """An index up to which a closed log has surely been compacted, or 0.  It reads no segment."""
+    """A lower bound of the index up to which a closed log has been compacted, or 0.  It reads no segment."""
     payload = peek(disk, f"{folder}/{BOUNDARY_NAME}", BOUNDARY_KIND)
     return int(_BOUNDARY.unpack_from(payload)[0]) if payload else 0
 
 
 class Log:
-    """The open log.  Every method blocks; one thread at a time.  After any error but NoSpace it is not used again."""
+    """A Raft log that is open on disk.  Every method blocks; one thread at a time.  After any error but NoSpace it is
+    not used again.
+    """
 
     def __init__(
         self,
@@ -80,7 +82,9 @@ class Log:
 
     @classmethod
     def create(cls, disk: IDisk, folder: str, incarnation: bytes, segment_length: int = SEGMENT_LENGTH) -> None:
-        """Make an empty log in an existing folder; durable when it returns, but for the boundary's name."""
+        """Create an empty log in an existing folder.  The caller syncs the folder, to make the boundary file's name
+        durable.
+        """
         Segment.create(disk, folder, 1, 0, incarnation, 1, segment_length).file.close()
         MirroredRecord.create(disk, f"{folder}/{BOUNDARY_NAME}", BOUNDARY_KIND, _BOUNDARY.pack(0, 0, 1)).close()
 
@@ -96,7 +100,7 @@ class Log:
         return cls(disk, folder, incarnation, boundary, found, segment_length)
 
     def append(self, cut: int, entries: Sequence[Entry], commit: int) -> None:
-        """Make the log end in ``entries`` after index ``cut``: one write, one sync, durable when it returns.
+        """Discard the entries after index ``cut`` and append ``entries``, durably, with one write and one sync.
 
         ``commit`` rides along, clamped to what is durable already.  Raises NoSpace with nothing changed.
         """
@@ -126,19 +130,20 @@ class Log:
         return max(0, self._allocated - self._end)
 
     def reserve(self, length: int) -> None:
-        """Raise ``reserved`` to ``length``, if the disk has room."""
+        """Preallocate space so that ``length`` bytes can be appended on a full disk, if that much is free now."""
         self._allocated = preallocate(self._disk, self._tail().file, self._end + length)
 
     def _needs_reserve(self, length: int) -> bool:
         return length <= self.reserved and self._disk.space(self._folder).writable < self._segment_length
 
     def mark_commit(self, commit: int) -> None:
-        """Append a commit marker, unless it would tell nothing new."""
+        """Append an empty batch that records this commit index, unless the log records it already."""
         if min(commit, self.last_index) > self.commit_index:
             self.append(self.last_index, (), commit)
 
     def read(self, first: int, last: int, limit: int) -> list[Entry]:
-        """Entries ``first`` to at most ``last``, at least one and then no more than ``limit`` encoded bytes.
+        """Read the entries from ``first`` to at most ``last``: at least one, then as many as fit into ``limit`` encoded
+        bytes.
 
         The range must lie within the log (asserted).  Raises StorageCorrupt.
         """
@@ -168,14 +173,14 @@ class Log:
         return self.read(index, index, 0)[0].term
 
     def tail(self) -> list[Entry]:
-        """Some of the last entries, ending at the last; none in an empty log."""
+        """Read some of the newest entries, up to the last one, to fill the core's cache.  Empty for an empty log."""
         span = self._spans.find(self.last_index)
         if span is None:
             return []
         return self.read(max(span.first, self.base.index + 1), self.last_index, span.end - span.start)
 
     def fresh_at(self) -> SnapshotMark | None:
-        """The base of a log without entries, else None."""
+        """The log's base if the log has no entries, as just after a reset; else None."""
         return self.base if self.last_index == self.base.index and not len(self._spans) else None
 
     def before_last(self, length: int) -> int:
@@ -185,8 +190,9 @@ class Log:
         return self.last_index if span is None else max(self.base.index, span.first - 1)
 
     def compact(self, mark: SnapshotMark, configuration: bytes) -> None:
-        """Give up the entries at or below ``mark``, as of which ``configuration`` counted: the boundary, which keeps
-        that, is durable before any segment goes."""
+        """Discard the entries up to ``mark``, at which ``configuration`` was active.  The boundary record, which stores
+        both, is durable before any segment is deleted.
+        """
         if mark.index <= self.base.index:
             return
         assert mark.index <= self.last_index, (mark, self.last_index)
@@ -204,7 +210,7 @@ class Log:
         self.last_index = self.commit_index = mark.index
 
     def close(self) -> None:
-        """Release the files."""
+        """Close the log's files."""
         for segment in self._segments.values():
             segment.file.close()
         self._boundary.close()

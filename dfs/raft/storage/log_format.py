@@ -72,7 +72,7 @@ class BadRecord(Exception):
 
 @frozen
 class SegmentHeader:
-    """What opens a segment; ``checksum`` is its place in the chain and the seed of its batches."""
+    """The header of a log segment.  ``checksum`` links it into the chain, and seeds the checksums of its batches."""
 
     link: int
     sequence: int
@@ -108,7 +108,7 @@ def sectors(length: int) -> int:
 
 
 def encode_segment_header(link: int, sequence: int, incarnation: bytes, first_batch: int) -> tuple[bytes, int]:
-    """The first sector of a segment, and the checksum that continues the chain."""
+    """Encode the first sector of a segment.  Also returns its checksum, to which the first batch links."""
     head = _SEGMENT.pack(VERSION, SEGMENT_KIND, 0, link, sequence, incarnation, first_batch)
     checksum = crc32c(head)
     return (head + _CHECKSUM.pack(checksum)).ljust(SECTOR, b"\0"), checksum
@@ -130,7 +130,8 @@ def decode_segment_header(data: memoryview | bytes) -> SegmentHeader:
 def encode_batch(
     seed: int, link: int, number: int, cut: int, commit: int, entries: Sequence[Entry]
 ) -> tuple[list[bytes], int]:
-    """The pieces of one batch, padded to whole sectors, and the checksum that continues the chain.
+    """Encode a batch of entries as pieces to write, padded to whole sectors.  Also returns its checksum, to which the
+    next batch links.
 
     ``entries`` follow ``cut`` without a gap (asserted).
     """
@@ -155,7 +156,7 @@ def encode_batch(
 
 
 def decode_batch_header(data: memoryview | bytes, seed: int) -> BatchHeader:
-    """The header at the start of ``data``.  Raises BadRecord."""
+    """Decode and verify the batch header at the start of ``data``.  Raises BadRecord."""
     if len(data) < HEADER_LENGTH:
         raise BadRecord("the batch header is cut short")
     version, kind, zero, count, number, cut, commit, body_length, link, body_checksum = _BATCH.unpack_from(data)
@@ -168,7 +169,7 @@ def decode_batch_header(data: memoryview | bytes, seed: int) -> BatchHeader:
 
 
 def decode_entries(data: memoryview, header: BatchHeader) -> list[Entry]:
-    """All entries of the batch that starts at the start of ``data``.  Raises BadRecord."""
+    """Decode and verify all entries of the batch at the start of ``data``.  Raises BadRecord."""
     body = bytes(data[HEADER_LENGTH : HEADER_LENGTH + header.body_length])
     if len(body) < header.body_length:
         raise BadRecord("the batch is cut short")
@@ -191,7 +192,7 @@ def decode_entries(data: memoryview, header: BatchHeader) -> list[Entry]:
 
 
 def batches_behind(data: memoryview, start: int, seed: int) -> Iterator[tuple[int, BatchHeader]]:
-    """Every sector from ``start`` on that holds a valid batch header of this segment, with its offset.
+    """Search the sectors from ``start`` on for valid batch headers of this segment, and yield each with its offset.
 
     Used on what follows a bad batch: a valid one behind it proves that the bad one was once durable.
     """

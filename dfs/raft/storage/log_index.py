@@ -1,4 +1,4 @@
-"""Where the live entries are: a sparse index of the log in memory.
+"""A sparse index in memory that finds where the log's entries are on disk.
 
 A span is a run of batches in one segment without a cut between them, about 64
 KiB long.  So the index needs one small object for each 64 KiB of log on disk,
@@ -18,7 +18,8 @@ SPAN_LENGTH = 64 << 10
 
 @define
 class Span:
-    """Entries ``first`` to ``last`` are in segment ``sequence`` between the offsets ``start`` and ``end``.
+    """A run of log entries on disk: ``first`` to ``last`` are in segment ``sequence``, between the offsets ``start``
+    and ``end``.
 
     ``cut`` is that of the first batch; entries above ``last`` in these bytes are superseded.
     """
@@ -31,7 +32,7 @@ class Span:
 
 
 class LogIndex:
-    """All spans in the order of their indexes."""
+    """Maps log indexes to the spans of segment files that hold them."""
 
     def __init__(self) -> None:
         self._spans: list[Span] = []
@@ -44,7 +45,9 @@ class LogIndex:
         return iter(self._spans)
 
     def append(self, sequence: int, start: int, end: int, cut: int, count: int) -> None:
-        """A batch of ``count`` entries after ``cut`` now lies at ``start``; it supersedes everything above ``cut``."""
+        """Record a batch of ``count`` entries after index ``cut``, written from ``start`` to ``end``.  It supersedes
+        all entries above ``cut``.
+        """
         was_cut = self.cut(cut)
         tail = self._spans[-1] if self._spans else None
         if not count:
@@ -66,7 +69,7 @@ class LogIndex:
             tail.end = end
 
     def cut(self, index: int) -> bool:
-        """Forget what is above ``index``; True if there was anything."""
+        """Forget the entries above ``index``, and return whether there were any."""
         was_cut = False
         while self._spans and self._spans[-1].last > index:
             was_cut = True
@@ -91,13 +94,13 @@ class LogIndex:
         self._firsts.clear()
 
     def find(self, index: int) -> Span | None:
-        """The span that holds the live entry ``index``."""
+        """The span that holds entry ``index``, or None."""
         position = bisect_right(self._firsts, index) - 1
         if position < 0 or self._spans[position].last < index:
             return None
         return self._spans[position]
 
     def first_in(self, sequence: int) -> Span | None:
-        """The first span in that segment or a later one."""
+        """The first span in the segment ``sequence`` or a later one, or None."""
         position = bisect_left(self._spans, sequence, key=lambda span: span.sequence)
         return self._spans[position] if position < len(self._spans) else None

@@ -48,14 +48,14 @@ class Copy:
 
 
 def encode_copy(kind: int, sequence: int, payload: bytes) -> bytes:
-    """The bytes of one copy."""
+    """Encode one copy of a mirrored record, with its header and checksum."""
     assert len(payload) <= MAX_PAYLOAD, len(payload)
     head = _HEAD.pack(VERSION, kind, len(payload), sequence)
     return head + _CHECKSUM.pack(crc32c(payload, crc32c(head))) + payload
 
 
 def decode_copy(kind: int, data: bytes) -> Copy | None:
-    """The copy at the start of ``data``, or None if it is torn, corrupt or of another kind."""
+    """Decode the copy at the start of ``data``.  Returns None if it is torn, corrupt or of another kind."""
     if len(data) < _HEAD_LENGTH:
         return None
     version, found_kind, length, sequence = _HEAD.unpack_from(data)
@@ -68,7 +68,9 @@ def decode_copy(kind: int, data: bytes) -> Copy | None:
 
 
 def peek(disk: IDisk, path: str, kind: int) -> bytes | None:
-    """The payload of the older valid copy, without any write.  None if there is none: an opening then says why."""
+    """Read the payload of a record's older valid copy, without writing anything.  Returns None if no copy is valid;
+    opening the record then raises the reason.
+    """
     copies = []
     for offset in COPY_OFFSETS:
         with suppress(DiskError), closing(disk.open(path, writable=False)) as file:
@@ -78,7 +80,9 @@ def peek(disk: IDisk, path: str, kind: int) -> bytes | None:
 
 
 class MirroredRecord:
-    """The record in one file.  Every method blocks; one thread at a time."""
+    """A small record that is stored twice in one file, so that it survives a torn write or a bad sector.  Every method
+    blocks; one thread at a time.
+    """
 
     def __init__(self, file: IDiskFile, kind: int, sequence: int, payload: bytes) -> None:
         self._file = file
@@ -88,7 +92,7 @@ class MirroredRecord:
 
     @classmethod
     def create(cls, disk: IDisk, path: str, kind: int, payload: bytes) -> MirroredRecord:
-        """Make the file with both copies, durable but for its name: the caller syncs the folder."""
+        """Create the file with both copies, synced.  The caller syncs the folder, to make its name durable."""
         record = cls(disk.open(path, create=True), kind, 0, payload)
         record._file.allocate(len(COPY_OFFSETS) * PAGE)  # so that a longer payload fits on a full disk
         record.write(payload)
@@ -96,7 +100,7 @@ class MirroredRecord:
 
     @classmethod
     def open(cls, disk: IDisk, path: str, kind: int) -> MirroredRecord:
-        """Read the newer valid copy and make both durable: one that cannot be read is as one that rotted.
+        """Open the record, take the newer valid copy, and repair the other if it is stale, damaged or unreadable.
 
         Raises NotFound, StorageCorrupt if neither copy is valid, DiskError if neither can be read.
         """
@@ -135,7 +139,7 @@ class MirroredRecord:
         self.payload = payload
 
     def close(self) -> None:
-        """Release the file."""
+        """Close the file."""
         self._file.close()
 
     def _repair(self, copies: list[Copy | None], newest: Copy) -> None:

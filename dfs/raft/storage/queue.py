@@ -1,4 +1,4 @@
-"""The storage's executor: while one sync runs, the next Readys gather and become one batch.
+"""Group commit for the log: while one sync runs, the next Readys gather and become one batch.
 
 Order is everything here: Readys are made durable in their order, and their
 ``messages_after`` leave in their order, each only when it and all before it are
@@ -37,7 +37,7 @@ _NOT_WRITTEN = object()
 
 
 def merge(readys: Sequence[Ready]) -> Write:
-    """What successive Readys write, as one transaction."""
+    """Merge the writes of successive Readys into one transaction."""
     hard = None
     reset = None
     configuration = b""
@@ -60,7 +60,8 @@ def merge(readys: Sequence[Ready]) -> Write:
 
 
 class StorageQueue:
-    """See the module.  Used on the reactor thread; everything that it asks of the storage runs on the executor.
+    """Writes Readys to the storage in order, and batches those that arrive during a sync.  Used on the reactor thread;
+    the storage is called on the executor.
 
     :param durable: called with each Ready, in order, when it is durable.
     :param failed: called once with the Failure that ends the storage.
@@ -103,7 +104,7 @@ class StorageQueue:
         return not self._writing and not self._waiting
 
     def outstanding(self) -> float:
-        """For how many seconds the present write has not been answered; 0 when there is none."""
+        """For how many seconds the current write has been waiting for the disk, or 0 if there is none."""
         return self._clock.seconds() - self._since if self._since is not None else 0.0
 
     def submit(self, ready: Ready) -> None:
@@ -118,14 +119,16 @@ class StorageQueue:
         self._begin()
 
     def after_all(self, call: Callable[[], None]) -> None:
-        """Make the call once everything that was submitted is durable; never if the executor stops before."""
+        """Call ``call`` once every Ready submitted so far is durable.  It is never called if the queue stops first."""
         if self._reported == self._submitted and not self.stopped:
             call()
         else:
             self._barriers.append((self._submitted, call))
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
-        """Another call to the storage, after what is being written; a failure of it is final too."""
+        """Call ``function`` on the storage's executor, after the write in progress.  A failure of the storage there is
+        final too.
+        """
         return self._executor.run(function, *arguments)
 
     def when_idle(self) -> Deferred[None]:
@@ -136,7 +139,7 @@ class StorageQueue:
         return waiter
 
     def stop(self) -> None:
-        """Begin no further write; what the executor is doing ends by itself."""
+        """Drop the queued writes.  A write in progress runs to its end."""
         self.stopped = True
         self._waiting.clear()
         self._barriers.clear()
@@ -157,7 +160,7 @@ class StorageQueue:
                 self._report()
 
     def _take(self) -> list[Ready]:
-        """The Readys of the next batch; one that begins the log anew begins a batch."""
+        """Take the queued Readys for the next batch.  A Ready that resets the log always starts a new batch."""
         length = 0
         for count, ready in enumerate(self._waiting):
             if count and (length >= BATCH_LENGTH or ready.reset_to is not None):
@@ -184,7 +187,7 @@ class StorageQueue:
         self._begin()
 
     def _report(self) -> None:
-        """The batch is durable: say so, one Ready after the other."""
+        """Report each Ready of the finished batch as durable, in order, and make the calls that waited for them."""
         written = self._writing
         self._writing = []
         for ready in written:

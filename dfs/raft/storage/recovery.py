@@ -1,4 +1,4 @@
-"""Opening the log: what survived, and whether a bad batch is torn or corrupt.
+"""Crash recovery of the log: finds what survived, and decides whether a bad batch is torn or corrupt.
 
 A batch is valid if its header and all its records pass their checksums, each
 links to what precedes it, and its number is the next one.  Batches are written
@@ -70,7 +70,7 @@ class Recovered:
     configurations: list[Entry] = field(factory=list)
 
     def add(self, sequence: int, batch: BatchHeader, entries: list[Entry]) -> None:
-        """A valid batch at ``end``."""
+        """Account for a valid batch that was read at offset ``end``."""
         end = self.end + batch.length
         self.spans.append(sequence, self.end, end, batch.cut, batch.count)
         while self.runs and self.runs[-1][0] > batch.cut:
@@ -88,7 +88,7 @@ class Recovered:
         self.next_batch += 1
 
     def begin_at(self, index: int) -> None:
-        """Forget what lies at or below the base."""
+        """Forget the entries up to ``index``, the log's base, which were compacted away."""
         self.spans.drop_through(index)
         terms = [run for run in self.runs if run[0] > index + 1]
         at_start = [run[1] for run in self.runs if run[0] <= index + 1]
@@ -146,7 +146,7 @@ def _clean(disk: IDisk, folder: str, first_segment: int) -> list[int]:
 
 
 def _open(disk: IDisk, folder: str, sequence: int, is_last: bool, is_only: bool) -> Segment | None:
-    """The segment, or None if it is the last and was only being made (it is removed)."""
+    """Open a segment.  If it is the last and a crash interrupted its creation, it is removed and the result is None."""
     path = f"{folder}/{segment_name(sequence)}"
     try:
         return Segment.open(disk, folder, sequence)
@@ -159,7 +159,9 @@ def _open(disk: IDisk, folder: str, sequence: int, is_last: bool, is_only: bool)
 
 
 def _read_segment(disk: IDisk, log: Recovered, segment: Segment, is_last: bool) -> tuple[int, bytes] | None:
-    """Add the segment's batches to ``log`` and cut its torn tail; the last batch as offset and bytes."""
+    """Add a segment's batches to ``log``, and cut off a torn tail.  Returns the offset and bytes of its last batch, or
+    None.
+    """
     size = segment.file.size()
     data = memoryview(segment.file.pread(size, 0))
     last: tuple[int, int] | None = None
@@ -178,7 +180,7 @@ def _read_segment(disk: IDisk, log: Recovered, segment: Segment, is_last: bool) 
 
 
 def _read_batch(log: Recovered, data: memoryview, segment: SegmentHeader) -> tuple[BatchHeader, list[Entry]]:
-    """The batch at the start of ``data``.  Raises BadRecord unless it is whole and continues the log."""
+    """Decode the batch at the start of ``data``.  Raises BadRecord unless it is whole and continues the log."""
     batch = decode_batch_header(data[:HEADER_LENGTH], segment.checksum)
     if (batch.number, batch.link) != (log.next_batch, log.link):
         raise BadRecord("the batch does not follow the one before it")

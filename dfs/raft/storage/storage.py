@@ -44,7 +44,7 @@ _Result = TypeVar("_Result")
 
 @frozen
 class Write:
-    """One atomic transaction of the log and, before it, of term and vote; the fields are those of a Ready."""
+    """One atomic write to the log, preceded by one of term and vote.  The fields are those of a Ready."""
 
     hard_state: HardState | None = None
     reset_to: SnapshotMark | None = None
@@ -55,8 +55,8 @@ class Write:
 
 
 class LogStorage:
-    """What a member keeps on disk.  Every method blocks, and all run on one executor.  Any error but NoSpace is final:
-    the storage refuses every later call.
+    """A member's durable state: its log, term, vote and identity.  Every method blocks, and all run on one executor.
+    Any error but NoSpace is final: the storage refuses every later call.
 
     :ivar machine_reserved: tells how many bytes the state machine can write on a disk without free space.
     :ivar is_slight: tells whether a command may use the last of those bytes.
@@ -86,17 +86,17 @@ class LogStorage:
 
     @property
     def hard_state(self) -> HardState:
-        """The durable HardState."""
+        """The term and vote that are on disk."""
         return self._hard.state
 
     @property
     def base(self) -> SnapshotMark:
-        """SnapshotMark: the last entry that is no longer in the log."""
+        """The index and term of the last entry that was compacted away or replaced by a snapshot."""
         return self._log.base
 
     @property
     def configuration(self) -> bytes:
-        """The payload of the latest configuration at or below the base; b'' for the founders'."""
+        """The encoded configuration that was active at the log's base, or b"" if it is the founders'."""
         return self._log.configuration
 
     @property
@@ -121,12 +121,14 @@ class LogStorage:
         return self._log.reserved
 
     def reserve(self, length: int) -> None:
-        """Raise ``reserved`` to ``length``, if the disk has room.  A DiskError from here does not end the storage."""
+        """Preallocate space so that the log can grow by ``length`` bytes on a full disk, if that much is free now.  A
+        DiskError from here does not end the storage.
+        """
         if self._failed is None:
             self._log.reserve(length)
 
     def view(self) -> LogView:
-        """What the core needs to begin."""
+        """Summarise the stored log, for starting the Raft core."""
         tail = self._guarded(self._log.tail)
         return LogView(
             boundary=self._log.base,
@@ -159,7 +161,9 @@ class LogStorage:
             self._log.append(cut, write.entries, write.commit)
 
     def _spare(self, reserved: int, least: int) -> None:
-        """Leave room for what the state machine makes of the log: that cannot wait, and a log can.  Raises NoSpace."""
+        """Raise NoSpace unless ``least`` bytes are left for the state machine, counting its ``reserved`` ones.  The log
+        can wait for space, and applying its entries cannot.
+        """
         try:
             free = self._disk.space(self._folder).writable + reserved
         except NotFound:
@@ -168,35 +172,42 @@ class LogStorage:
             raise NoSpace(f"{self._folder}: {free >> 20} MiB are left for the tables, and they need {least >> 20}")
 
     def mark_commit(self, commit: int) -> None:
-        """Note that entries up to ``commit``, as they are on disk, are committed: their loss would be seen."""
+        """Record in the log that its entries up to ``commit`` are committed, so that recovery would notice their
+        loss."""
         self._guarded(self._log.mark_commit, commit)
 
     def read(self, first: int, last: int, limit: int) -> list[Entry]:
-        """Entries from ``first`` on, at least one unless they were compacted (then none), at most ``limit`` bytes."""
+        """Read the entries from ``first`` to at most ``last``: at least one, then up to ``limit`` bytes.  Returns none
+        if they were compacted away.
+        """
         if first <= self._log.base.index:
             return []
         return self._guarded(self._log.read, first, last, limit)
 
     def before_last(self, length: int) -> int:
-        """The last entry that can go while at least ``length`` bytes of log stay.  It is the end of a segment."""
+        """The last entry that compaction can discard while keeping at least ``length`` bytes of log.  It is the end of
+        a segment.
+        """
         return self._log.before_last(length)
 
     def compact(self, mark: SnapshotMark, configuration: bytes) -> None:
-        """Give up entries at or below ``mark``, which the state machine holds durably and as of which the
-        configuration with this payload counted."""
+        """Discard the entries up to ``mark``, which the state machine holds durably.  ``configuration`` is the payload
+        that was active there.
+        """
         self._guarded(self._log.compact, mark, configuration)
 
     def note_incoming(self, mark: SnapshotMark, configuration: bytes) -> None:
-        """The state machine is about to switch to a snapshot that brought this configuration.  Raises NoSpace:
-        nothing is noted."""
+        """Durably record the configuration of a snapshot that the state machine is about to switch to.  Raises NoSpace:
+        nothing is noted.
+        """
         self._guarded(self._incoming.write, mark, configuration)
 
     def brought_by(self, mark: SnapshotMark) -> bytes:
-        """The configuration that was noted last, if it was for this mark; else b""."""
+        """The encoded configuration that :meth:`note_incoming` recorded last, if that was for this mark; else b""."""
         return self._incoming.configuration(mark)
 
     def close(self) -> None:
-        """Release everything."""
+        """Close all files, and release the folder's lock."""
         self._hard.close()
         self._log.close()
         self._incoming.close()
@@ -227,7 +238,7 @@ def open_storage(
     segment_length: int = SEGMENT_LENGTH,
     spare_length: int = 0,
 ) -> LogStorage:
-    """Open the folder, or found it as ``founder`` if it is new.  Blocks.
+    """Open a member's folder.  A new folder is first initialised with the identity ``founder``.  Blocks.
 
     :param spare_length: the log counts the disk as full when the state machine could write less than this.
 
@@ -303,5 +314,5 @@ def _found_if_new(disk: IDisk, folder: str, founder: Identity, segment_length: i
 
 
 def first_entry(configuration: bytes) -> Entry:
-    """Entry 1, the same bytes on every founder."""
+    """Build log entry 1 from the founders' configuration.  It is the same bytes on every founder."""
     return encode_entry(1, FOUNDING_TERM, EntryKind.CONFIGURATION, configuration, 0)
