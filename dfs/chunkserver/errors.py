@@ -15,7 +15,7 @@ TABLE: tuple[tuple[type[DiskError], type[DFSError], str], ...] = (
     (ReadOnly, DiskFailed, "the data folder cannot be written"),
     (DiskError, DiskFailed, "the disk failed"),
 )
-"""First match wins: the disk's class, the wire's, the sentence."""
+"""First match wins: the disk's class, the protocol's, and the message."""
 
 
 def dfs_error(error: DiskError, node: str) -> DFSError:

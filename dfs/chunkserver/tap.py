@@ -1,7 +1,7 @@
 """``twistd dfs-chunk``: options, the checks before the start, the service.
 
 What can be checked before twistd goes to the background is checked here, so that a refused
-start prints one sentence and exits 1 with and without ``-n``: settings, key, folder and its
+start prints one message and exits 1 with and without ``-n``: settings, key, folder and its
 lock, port.  The service checks again when it starts.
 """
 

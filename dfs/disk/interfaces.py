@@ -64,8 +64,8 @@ class FileStat:
 
 
 class IDiskFile(Interface):
-    """An open file.  ``pread`` and ``pwrite`` of ranges that do not overlap may run on several threads at once; of all
-    else, and of anything beside ``truncate`` or ``close``, there is one at a time.
+    """An open file.  ``pread`` and ``pwrite`` of ranges that do not overlap may run on several threads at once.  Other
+    calls must come one at a time, and nothing may run during ``truncate`` or ``close``.
     """
 
     path = Attribute("The absolute path it was opened with, a str.")
@@ -214,8 +214,7 @@ class ISharedMemory(Interface):
 
 class IMachine(Interface):
     """The resources that processes on one machine share for short-circuit I/O (doc/adr/short-circuit.md).  Only some
-    disks can be adapted to this interface.  A disk can be adapted to it, or cannot.  No call waits for a disk, so all
-    may be made on the reactor thread.
+    disks can be adapted to this interface.  No call waits for a disk, so all may be made on the reactor thread.
     """
 
     def share_memory(length: int) -> ISharedMemory:

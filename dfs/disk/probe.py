@@ -4,7 +4,7 @@ A probe checks that the path still leads to the folder that the server opened.  
 ``probe``, syncs it, drops it from the kernel's cache and reads it back.
 
 One bad sector must not condemn a disk.  So a probe that fails is repeated with a new file, which gets other sectors.
-If that fails too, the *witnesses* decide: files that the folder always has.  The disk is read-only if it reads any of
+If that fails too, the *reference files* decide, which the folder always has.  The disk is read-only if it reads any of
 them, and has failed if it reads none.
 
 A full disk is sound: servers report their free space anyway.  An error of the process, such as a lack of descriptors,
@@ -109,7 +109,7 @@ class Probe:
         except DiskError as error:
             if error.path == self.folder:
                 raise
-            return None  # the witness may lie on a bad sector
+            return None  # the reference file may lie on a bad sector
 
         if (found.device, found.inode) == (self.device, self._inode):
             return None
@@ -177,7 +177,7 @@ class DiskWatch:
     :param interval: seconds between two probes of a sound disk.
     :param found: called after each probe, and at each tick while the disk hangs.
     :ivar tick_length: seconds between two calls of :meth:`tick`.
-    :ivar is_in_doubt: tells whether ordinary calls wait for the disk, or have failed.
+    :ivar is_in_doubt: returns whether ordinary calls wait for the disk, or have failed.
     """
 
     def __init__(

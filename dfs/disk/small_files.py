@@ -77,8 +77,8 @@ def write_draft(disk: IDisk, path: str, content: bytes) -> None:
 
 
 def write_both(disk: IDisk, path: str, content: bytes, has_draft: bool = False) -> None:
-    """Replace both copies durably.  After a crash each has its old or its new content.  Both drafts are written before
-    the first rename, so a full disk changes nothing.
+    """Durably replace both copies of a file that is kept twice.  After a crash each has its old or its new content.
+    Both drafts are written before the first rename, so a full disk changes nothing.
 
     :param has_draft: that of the first copy is written already.
     """

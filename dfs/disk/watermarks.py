@@ -1,6 +1,6 @@
 """The free-space watermarks of a disk: what gives way, and in which order, as it fills (doc/adr/disk-space.md).
 
-Pure.  A mark is a number of free bytes.  Chunk servers, metadata members and the leader all take theirs from
+Pure.  A watermark is a number of free bytes.  Chunk servers, metadata members and the leader all take theirs from
 :func:`watermarks_of`, so a member that shares a disk with a chunk server always keeps its part.
 """
 

@@ -43,14 +43,15 @@ class IBackupLog(Protocol):
         """How many bytes of log may be kept for the backup now."""
 
     def due_length(self) -> int:
-        """After how many bytes of log a new backup is wanted.  If that is more than may stay, a log that has outrun
-        the backup keeps nothing for it."""
+        """The bytes of log after which a new backup is wanted.  If that exceeds :meth:`max_length`, a log that has
+        outrun the backup keeps nothing for it.
+        """
 
 
 class Compactor:
     """Decides when the log is compacted.  Used on the reactor thread.
 
-    :ivar backlog: tells how many bytes of log the disk can spare for lagging members.
+    :ivar backlog: returns how many bytes of log the disk can spare for lagging members.
     :ivar backup: None if nobody makes backups.
     """
 

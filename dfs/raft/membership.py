@@ -74,7 +74,7 @@ class Configuration:
 
     @property
     def members(self) -> tuple[str, ...]:
-        """Voters and learners."""
+        """The names of all voters and learners."""
         return self.voters + self.learners
 
     def contact(self, name: str) -> str:

@@ -26,7 +26,7 @@ CHECK_INTERVAL = 1.0
 class LocalMember:
     """A Raft member as other members in the same process see it, without messages.
 
-    :ivar followed: tells the leader that it follows, and the term.
+    :ivar followed: returns the leader that it follows, and its term.
     """
 
     followed: Callable[[], tuple[str | None, int]]

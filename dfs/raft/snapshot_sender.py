@@ -9,7 +9,7 @@ A transfer that timed out, or whose leader stepped down, is parked: its source, 
 for ``PARK_TIMEOUTS`` election time-outs.  If the same follower needs a snapshot from this member again, in any term,
 the transfer resumes where it stopped.  A snapshot holds only committed entries, so no election makes it wrong.
 
-A transfer also fails if the follower has no room or finds damage, or if the leader cannot read the snapshot.  The
+A transfer also fails if the follower has no space or finds damage, or if the leader cannot read the snapshot.  The
 follower then waits for its next one, longer after each failure, and :attr:`SnapshotSender.troubles` says why.
 
 A state machine opens one snapshot at a time, so followers take turns.  A waiting one is tried again at a heartbeat.

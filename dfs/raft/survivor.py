@@ -94,8 +94,9 @@ def log_end(disk: IDisk, folder: str) -> LogEnd:
 
 
 def needs_tables(disk: IDisk, folder: str) -> bool:
-    """Whether a stopped member could not replace its state machine: it is the only voter, and its log lacks the first
-    entries. Raises RaftError, DiskError."""
+    """Whether a stopped member depends on its tables, because it could not rebuild them: it is the only voter, and its
+    log lacks the first entries.  Raises RaftError, DiskError.
+    """
     storage = open_log(disk, folder)
     try:
         return storage.base.index > 0 and end_of(storage).configuration.voters == (storage.identity.node,)

@@ -143,7 +143,7 @@ class Footer:
 
     @property
     def ref(self) -> ChunkRef:
-        """The generation of the chunk that the file holds."""
+        """The file id, index and generation of the chunk in this file."""
         return ChunkRef(self.file_id, self.index, self.generation)
 
 

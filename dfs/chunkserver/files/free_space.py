@@ -14,7 +14,7 @@ from dfs.disk.interfaces import IDisk, Space
 from dfs.disk.watermarks import Watermarks, WatermarksOf
 
 MAX_ABANDONED = 1024
-"""Further ones stay until the next start."""
+"""Temporary files remembered for a later removal.  Further ones stay until the next start."""
 
 
 class Writer(Protocol):
@@ -75,7 +75,7 @@ class FreeSpace:
         return self.left_when_measured(is_upload)
 
     def left_when_measured(self, is_upload: bool) -> int:
-        """As :meth:`left`, by the last measurement.  It does not block."""
+        """The bytes that a new write may use, like :meth:`left`, but from the last measurement.  It does not block."""
         space = self.space
         watermarks = self.watermarks
         left = (0 if space is None else space.free) - (watermarks.uploads if is_upload else watermarks.healing)

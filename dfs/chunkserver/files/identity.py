@@ -13,7 +13,7 @@ Identity file (kept twice, see dfs.disk.small_files), big endian::
      end     4   CRC-32C of all bytes before
 
 What is on disk wins over what flags say: a folder of another node or
-cluster is refused with a sentence.  Everything here blocks.
+cluster is refused with a message.  Everything here blocks.
 """
 
 from __future__ import annotations

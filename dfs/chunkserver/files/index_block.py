@@ -1,6 +1,6 @@
 """A compressed block of the replica index: records in key order, without the bytes that all of them share.
 
-Neighbours in key order agree in the high bytes of every field.  A block keeps one whole record as its *template*, and
+Adjacent records agree in the high bytes of every field.  A block keeps one whole record as its *template*, and
 of each record only the columns in which some record differs from it.  That leaves about half of the 40 bytes.
 
 A block never changes, so a list of blocks is a snapshot that costs no copy, and a thread may read it.  Pure.

@@ -57,7 +57,8 @@ class NumberRange:
         return self.reserved - self.last
 
     def give(self) -> int:
-        """Hand out the next number.  The range must not be used up (asserted).  It is open until :meth:`settle`."""
+        """Hand out the next number.  The range must not be used up (asserted).  It is unsettled until
+        :meth:`settle`."""
         assert self.last < self.reserved, "a number beyond the reservation"
         self.last += 1
         self._open.add(self.last)
@@ -80,7 +81,8 @@ def encode_slot(reserved: int) -> bytes:
 
 
 def decode_slot(content: bytes) -> int | None:
-    """The reservation in a slot, or None if it is no valid slot."""
+    """Decode the highest reserved change number from one slot of the file ``numbers``, or return None if it is
+    invalid."""
     head = content[: _SLOT.size]
     if len(content) < SLOT or crc32c(head).to_bytes(4, "big") != content[_SLOT.size : _SLOT.size + 4]:
         return None
@@ -133,7 +135,7 @@ def remove_if_unreadable(disk: IDisk, path: str) -> None:
 
 
 def reserve(disk: IDisk, path: str, reserved: int) -> None:
-    """Make a reservation durable; blocking.  Raises DiskError, SyncFailed above all.
+    """Durably reserve the change numbers up to ``reserved``.  Blocks.  Raises DiskError, SyncFailed above all.
 
     The slot is chosen by the reservation itself, so that consecutive ones fall into different
     sectors and a torn write never hurts the one that holds.

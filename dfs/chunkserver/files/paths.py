@@ -38,7 +38,7 @@ _TEMPORARY = re.compile(r"[0-9a-f]{64}\.[0-9]{1,20}\.[0-9a-f]{16}\.tmp")
 
 @frozen
 class Layout:
-    """Paths under ``root`` for a folder of cluster ``cluster`` (16 bytes)."""
+    """Builds the paths of the files in the data folder ``root``.  ``cluster`` is the 16-byte id of its cluster."""
 
     root: str
     cluster: bytes
@@ -49,7 +49,7 @@ class Layout:
 
     @property
     def segments(self) -> str:
-        """The folder of packed replicas; it is made with the first."""
+        """The folder of the segments, in which small replicas are packed.  It is created when first needed."""
         return f"{self.root}/segments"
 
     def segment(self, name: str) -> str:
@@ -74,7 +74,9 @@ class Layout:
 
     @property
     def changed(self) -> str:
-        """The folder of markers; it is made with the first saved index."""
+        """The folder of the markers that name changes since the index was saved.  It is created with the first saved
+        index.
+        """
         return f"{self.root}/changed"
 
     @property

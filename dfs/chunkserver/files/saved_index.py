@@ -67,8 +67,8 @@ _PUNCHED = 2
 
 @frozen
 class Snapshot:
-    """
-    The whole index at one moment.  ``length``: of all replicas together.  ``files``: how many have a file of their own.
+    """The whole replica index at one moment.  ``length`` is the bytes of all replicas, and ``files`` counts those that
+    have a file of their own.
     """
 
     blocks: Sequence[Block]

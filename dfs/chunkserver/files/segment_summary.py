@@ -2,7 +2,7 @@
 
 ``segments/NNNNNNNN.sum`` is written for a segment that is whole and is not appended to any more.  It is only a copy of
 what the segment's heads say, and only as of its writing: whoever changes a head removes it first, durably.  So one that
-is there and passes its checksum is true; where it is missing or torn the segment is looked through instead, and
+is there and passes its checksum is true; where it is missing or torn the segment is scanned instead, and
 nothing is lost.  It is not synced for the same reason.  Everything here blocks.  Big endian::
 
     offset size
@@ -103,7 +103,7 @@ def load(disk: IDisk, layout: Layout, number: int) -> SegmentContent | None:
         content = file.pread(file.size(), 0)
         segment, length = _segment(disk, layout, number)
     except (DiskError, NewerRecord):
-        return None  # the segment is looked through, and tells
+        return None  # the segment is scanned instead, which reports the error
     finally:
         file.close()
     if segment is None or segment.cluster != layout.cluster:

@@ -72,7 +72,7 @@ class SegmentTable:
 
     :ivar segment_size: the bytes at which a segment is full.
     :ivar reclaimable: the wasted bytes of all segments that have a rank.
-    :ivar on_change: is told the number of each segment that changes, comes or goes.
+    :ivar on_change: called with the number of each segment that changes, comes or goes.
     """
 
     def __init__(self, segment_size: int) -> None:

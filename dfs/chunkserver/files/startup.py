@@ -7,7 +7,7 @@ quarantine with its reason and never outranks a good replica elsewhere; a
 left-over temporary file was never acknowledged and is removed.  Files that
 a saved index lists are not opened, and with many of them only those that have a marker are looked for.
 
-Only bytes that were read are judged.  A file with a media error (dfs.disk.errors) stays where it is
+Only bytes that were read can be bad.  A file with a media error (dfs.disk.errors) stays where it is
 and is not listed, so that it is repaired from elsewhere and counts again when it can be
 read; any other error of the disk (no descriptors, no memory) ends the start, as does a
 footer of another cluster or of a newer program: they tell of the machine or the

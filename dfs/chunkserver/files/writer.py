@@ -74,7 +74,7 @@ class ChunkWriter:
     :param description: what the footer says of the file; None where nobody told.
     :param hashes: False compares only the CRCs of a chunk above SMALL bytes (doc/adr/checksums.md).
     :param is_spare: readers will ask another replica first, so this one need not stay in the kernel's cache.
-    :param is_upload: the bytes come from a client, so they stop at a higher mark than those of healing.
+    :param is_upload: the bytes come from a client, so they stop at a higher watermark than those of healing.
     :param is_marking: the temporary file lies among the markers (dfs.chunkserver.files.markers).
     :param has_fast_hash: it is a shard that is known by its fast hash, in place of a SHA-256.
     :ivar is_renamed: the file has its final name, and keeps it after an error.

@@ -6,8 +6,8 @@ entry that leaked.
 
 A copy that has sent its bytes makes way for the next job while its target gathers others for one sync.
 
-A job that hangs, in a thread that waits for a dying disk above all, is reported as failed after its patience, and its
-place goes to the next.  The thread cannot be stopped: with MAX_HANGING of them no further job begins.
+A job that hangs, in a thread that waits for a dying disk above all, is reported as failed after its timeout, and its
+slot goes to the next.  The thread cannot be stopped: with MAX_HANGING of them no further job begins.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ MAX_HANGING = 4
 """Jobs that were given up and still hang, above which none begins."""
 
 MAX_WAITING_COPIES = 32
-"""Copies that wait for their targets without taking a place."""
+"""Copies that wait for their targets without taking a slot."""
 
 LOW_QUEUE_LENGTH = 2
 """With no more jobs than this in the queue a heartbeat asks for more."""

@@ -30,7 +30,7 @@ MIN_SILENCE_SECONDS = 10.0
 """Seconds without an answer from the metadata that is said to be lost."""
 
 SPARE_ROWS = 24
-"""Places of a page that are kept for generations of its last chunk."""
+"""Rows of a page that are reserved for further generations of its last chunk."""
 
 MAX_PAGES = 2
 """Pages made at once."""
@@ -44,7 +44,7 @@ class RebuildRequests:
     Handles the requests of a metadata rebuild.
 
     :param heard: when a metadata server of our founding answered last, seconds of the reactor; None: never.
-    :param end: called with a sentence when the process has to be started again.
+    :param end: called with a message when the process has to be started again.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""RECODE, the one job of erasure coding: it codes a chunk, rebuilds a lost shard, changes the scheme, and proves.
+"""The erasure coding job (RECODE): it encodes a chunk, rebuilds a lost shard, changes the scheme, or verifies shards.
 
 The job gets the whole chunk into memory, from one copy or from k shards, and compares it with the committed SHA-256.
 Only then does it write anything.  So wrong bytes never spread, whatever was wrong with the sources or the decoder.

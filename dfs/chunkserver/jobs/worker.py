@@ -1,9 +1,8 @@
-"""Perform jobs: copy a replica to another server, or verify one.  The modules remove and recode have the others.
+"""Runs the leader's jobs.  Copying and verifying a replica are here; the modules remove and recode have the others.
 
-A copy is read, checked against the footer's CRC-32C and hashed while it is sent; it is ended,
-and so becomes a replica at the target, only if that hash is the one that metadata recorded
-at the commit.  A source that does not match is never copied as good, and reported; it is set aside only where
-its own footer and bytes disagree.
+A copy is read, checked against the footer's CRC-32C and hashed while it is sent.  It is ended, and so becomes a replica
+at the target, only if that hash is the one that metadata recorded at the commit.  A source that does not match is never
+copied as good, and is reported.  It is quarantined only if its own footer and bytes disagree.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ class Worker:
     """Runs the leader's jobs: it copies and verifies replicas itself, and delegates removing and recoding.
 
     :param number: our own node number, 0 while it is not known.
-    :ivar on_sent: told of a job that only waits for its target.
+    :ivar on_sent: called with a job that only waits for its target.
     """
 
     def __init__(

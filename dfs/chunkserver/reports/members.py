@@ -48,7 +48,7 @@ class Reporters:
 
     :param addresses: the metadata servers as the flags name them.
     :param leader: whom to ask who the members are.
-    :param refused: called with a sentence when metadata refuses this server for good.
+    :param refused: called with a message when metadata refuses this server for good.
     """
 
     def __init__(
@@ -75,7 +75,7 @@ class Reporters:
             self._add(address)
 
     def start(self) -> None:
-        """Begin to report."""
+        """Start the heartbeats to all metadata servers."""
         self._started = True
         for contact in self._contacts.values():
             contact.reporter.start()

@@ -2,17 +2,20 @@
 
 ::
 
-    store         begin a write, trim, delete, open for reading, verify
-      handles       a replica being written, or read
-      packed        small replicas in segments; packed_reads.py: many of them in one call
-      group_sync    one sync for many replicas; gathering.py: healed ones wait for one another
-      damage        what was read wrongly is looked at again, then set aside
-      index         which replicas are held; numbers.py: the numbers of adds and removes
-      saved         when the index is saved for the next start, and which changes need a marker
-      hashes        the SHA-256 of listed replicas, which the index does not keep
-      ended         files that were lately ordered deleted, whose late puts are discarded
+    store            begin a write, trim, delete, open for reading, verify
+      handles        a replica being written, or read
+      packed         small replicas in segments
+      packed_reads   reads of many small replicas in one call
+      group_sync     group commit: one sync for many replicas
+      gathering      delays healed replicas, so that they share a sync
+      damage         rechecks a replica after a failed read, then quarantines it
+      index          the replicas that are held, in memory
+      numbers        the change numbers of adds and removes
+      saved          checkpoints of the index, and which changes need a marker
+      hashes         reads the SHA-256 of replicas, which the index does not keep
+      ended          recently deleted files, whose late puts are discarded
       fork_evidence  how far each branch of the metadata had come; the facts for each ordered erasure
-      locks         one for each chunk that is worked on
-      disk          calls on threads, failure of the disk, free space
-    founding      which cluster the folder belongs to
+      locks          one for each generation of a chunk that is worked on
+      disk           calls on threads, failure of the disk, free space
+    founding         which cluster the folder belongs to
 """

@@ -1,6 +1,6 @@
 """Handles a replica that failed a read, as by bit rot: it is read again, then quarantined and reported.
 
-- *Whole at the second look*, through a new descriptor: it stays.  What a bad cable spoiled is not the disk's.
+- *Intact at the second read*, through a new descriptor: it stays.  What a bad cable spoiled is not the disk's.
 - *Corrupt*: it goes to the quarantine.
 - *Unreadable* (a media error): it goes to the quarantine as well, and the disk is not given up for one bad sector.
   More than MAX_UNREADABLE since the start tell of the disk, not of replicas: then they stay where they are and are
@@ -163,7 +163,7 @@ class DamageCheck:
     """Rechecks replicas that failed a read, and quarantines and reports those that are really damaged.
 
     :ivar unreadable, corrupt: replicas found so since the start.
-    :ivar on_damage: told of each replica that is off the list.
+    :ivar on_damage: called with each replica that is off the list.
     """
 
     def __init__(

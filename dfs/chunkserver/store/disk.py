@@ -44,8 +44,8 @@ class StoreDisk:
     :ivar watch: probes the disk while the server runs.
     :ivar on_failure: called with the reason when a call shows that the disk takes no more writes.
     :ivar on_full: called when a write did not fit.
-    :ivar on_short: called each time that the disk is measured, and its file system is below the quarantine's mark.
-    :ivar reclaimable: tells the bytes that compaction could free.
+    :ivar on_short: called each time that the disk is measured, and its file system is below the quarantine's watermark.
+    :ivar reclaimable: returns the bytes that compaction could free.
     :ivar is_space_known: whether the disk told its free space when it was last asked.
     """
 
@@ -64,7 +64,7 @@ class StoreDisk:
         self._runtime = runtime
         self._calls: dict[object, float] = {}  # when each began that has not ended
         self._idle: list[Deferred[None]] = []
-        self._refused = ("", 0.0)  # why there was no room for a file, and when
+        self._refused = ("", 0.0)  # why there was no space for a file, and when
         self._measuring: Deferred[None] | None = None
 
     # ---- threads --------------------------------------------------------------------------------
@@ -76,7 +76,9 @@ class StoreDisk:
         return self._runtime.threads.run(self._guarded, function, arguments).addBoth(self._ended, call)
 
     def with_files(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
-        """As :meth:`run` for a function whose first arguments are the file system and the layout of the folder."""
+        """Call ``function`` on a thread like :meth:`run`, with the file system and the folder's layout as its first
+        arguments.
+        """
         return self.run(function, self.files, self.layout, *arguments)
 
     def _guarded(self, function: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
@@ -170,7 +172,7 @@ class StoreDisk:
 
     @property
     def failure(self) -> str:
-        """Why the disk takes no writes; "" while it does."""
+        """The reason why the disk takes no more writes, or "" if it works."""
         return self.condition.reason
 
     def probed(self, found: Condition) -> None:

@@ -38,7 +38,9 @@ class EndedFiles:
             self._orders.popitem(last=False)
 
     def forget(self) -> None:
-        """Forget all orders, after a recovery or a fork that may bring files back.  Repair then sends their pieces."""
+        """Forget all orders to delete, after a recovery or a fork that may bring files back.  Their replicas must be
+        accepted when repair sends them.
+        """
         self._orders.clear()
 
     def order_for(self, file_id: FileId, generation: Generation) -> Order | None:

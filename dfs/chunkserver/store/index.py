@@ -1,7 +1,7 @@
 """The list of replicas that this server holds, in memory: ordered, about 20 bytes each.
 
 Records are kept in key order in blocks of at most 512 (dfs.chunkserver.files.index_block).  Each block keeps the sum of
-its replicas' hashes, so the digests that an inventory begins with cost no look at the replicas.
+its replicas' hashes, so the digests that an inventory begins with need not read the records.
 
 Pure; used on the reactor thread only, once the store is open.
 """
@@ -58,7 +58,7 @@ class ReplicaIndex:
 
     :ivar bytes: the length of all held chunks together.
     :ivar files: replicas that have a file of their own.
-    :ivar on_change: told of each change, in the form that :meth:`apply` takes.
+    :ivar on_change: called with each change, in the form that :meth:`apply` takes.
     """
 
     def __init__(self) -> None:

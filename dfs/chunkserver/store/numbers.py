@@ -1,4 +1,4 @@
-"""Numbers for durable adds and removes, reserved on disk ahead of use (see dfs.chunkserver.files.numbers)."""
+"""Hands out the change numbers of durable adds and removes of replicas (see dfs.chunkserver.files.numbers)."""
 
 from __future__ import annotations
 

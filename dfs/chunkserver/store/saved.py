@@ -3,7 +3,7 @@
 Invariant: whatever differs between the folder and an index that a start would believe has a durable marker
 (dfs.chunkserver.files.markers), or lies in a segment that the index does not call known.
 
-One exception keeps a full disk usable: a removal goes on if there is no room for its marker.  After a crash the index
+One exception keeps a full disk usable: a removal goes on if there is no space for its marker.  After a crash the index
 may then list a replica that is gone.  Nothing is acknowledged or reported by the index alone, so that replica counts as
 missing when it is first asked for.
 """
@@ -60,8 +60,8 @@ class Resumed:
 class SavedIndex:
     """Saves the index of replicas and the table of segments.
 
-    :ivar unknown_segments: tells the few segments whose replicas the index may not list exactly.
-    :ivar must_list: tells whether the index lacks a file that may be there, which the next start has to find.
+    :ivar unknown_segments: returns the few segments whose replicas the index may not list exactly.
+    :ivar must_list: returns whether the index lacks a file that may be there, which the next start has to find.
     :ivar is_marking: changes need markers.
     """
 

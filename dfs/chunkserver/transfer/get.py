@@ -33,7 +33,7 @@ MAX_GETS = 256
 """Replicas open for reading at once; each is one file descriptor and at most 2 MiB."""
 
 MAX_GETS_PER_HOST = 128
-"""Of these for one address: no stranger has all places."""
+"""Reads at once for one address, so that no single host can take all slots."""
 
 SERVERS = "chunk servers"
 """Stands for the address of all of them.  Their reads are for coding and repair, which must not yield to themselves.
@@ -59,7 +59,7 @@ class Gets:
         self._clock = clock
         self._store = store
         self.traffic = ClientTraffic()
-        self._hosts: Counter[str] = Counter()  # places of each address
+        self._hosts: Counter[str] = Counter()  # reads of each address
         self._running: dict[ReadHandle, Deferred[None] | None] = {}
 
     def __len__(self) -> int:

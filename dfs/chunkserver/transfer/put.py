@@ -70,7 +70,7 @@ HIGH_WATERMARK = 4 << 20
 """Bytes waiting for this disk above which the incoming stream is paused."""
 
 LOW_WATERMARK = 1 << 20
-"""Bytes below which it goes on."""
+"""Bytes waiting for this disk below which the paused stream is resumed."""
 
 WRITE_BATCH_BYTES = 2 << 20
 """Bytes handed to a thread at once."""
@@ -355,7 +355,7 @@ class Put:
 
     @property
     def is_clients(self) -> bool:
-        """Whether a client writes, not a copy for repair."""
+        """Whether this put is a client's upload, and not a copy for repair."""
         return self._payload.is_clients
 
     def writes(self, file_id: int, index: int) -> bool:

@@ -2,7 +2,7 @@
 
 Reads (GetChunk) and copies (repair) both use it.  At most two reads of 1 MiB are in
 memory: the one being written and the next one, besides the transport's own buffer.  A receiver that does not drain
-that buffer (1 MiB) in DRAIN_TIMEOUT seconds is given up: a very slow reader cannot keep its place.
+that buffer (1 MiB) in DRAIN_TIMEOUT seconds is given up: a very slow reader cannot keep its slot.
 """
 
 from __future__ import annotations

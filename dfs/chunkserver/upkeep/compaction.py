@@ -46,7 +46,7 @@ ROUND_INTERVAL = 30.0
 """Seconds between two rounds."""
 
 TIME_SHARE_DIVISOR = 3
-"""Rounds take this part of the time: a store from which much is removed gets its space back at the disk's speed."""
+"""Rounds take a third of the time: a store from which much is removed gets its space back at the disk's speed."""
 
 BATCH_RECORDS = 64
 BATCH_BYTES = 4 << 20

@@ -1,6 +1,6 @@
 """Review the quarantine: each replica there is kept, served again, or deleted, as metadata decides.
 
-Every entry is looked at now and then, less and less often.  One that is whole by then, by its own footer, is offered to
+Every entry is reviewed now and then, less and less often.  One that is whole by then, by its own footer, is offered to
 metadata, which says whether its bytes are the committed ones and are wanted (ADMIT).  What was whole when it was set
 aside is offered by its footer alone: its bytes are read when they are wanted.  One whose time is over is deleted
 only when metadata says that the chunk has its full replication elsewhere, or that its file has ended (DELETE); and
@@ -67,7 +67,7 @@ MAX_CLOCK_SKEW_MS = 60_000
 """By so much two leaders' clocks may differ; an entry that is further ahead came under a clock that was set back."""
 
 MAX_BACKOFF_INTERVALS = 64
-"""Intervals between two looks at an entry that was looked at often."""
+"""The longest back-off between two reviews of an entry, in intervals of the rounds."""
 
 FIRST_RETRY_DELAY = 5.0
 """Seconds until entries that must stay are offered again on a short disk.  It doubles up to MAX_INTERVAL."""
@@ -79,7 +79,7 @@ class QuarantineReview:
 
     :param period: seconds that an entry is kept at least.
     :param ask: metadata's verdicts on entries, one for each; raises DFSError.
-    :param admitted: told of each replica that is served again.
+    :param admitted: called with each replica that is served again.
     """
 
     def __init__(

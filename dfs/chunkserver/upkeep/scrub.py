@@ -1,7 +1,7 @@
 """Scrubbing: every replica is verified in the background, so that bit rot is found while other replicas are intact.
 
 One replica at a time, a megabyte at a time.  A bad replica takes the way of every other that was read wrongly
-(dfs.chunkserver.store.damage): looked at again, set aside, reported.
+(dfs.chunkserver.store.damage): read again, quarantined, reported.
 
 A *pass* verifies every replica that was there when it began, in the order of the index, so one position says what is
 left.  What is written meanwhile belongs to the next pass, which begins one period after this one began.  Between two

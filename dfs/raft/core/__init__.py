@@ -10,7 +10,7 @@
     replication.py       the leader's side; progress.py: what it knows of a follower
     follower.py          the follower's side
     read_index.py        linearizable reads
-    snapshots.py         who is being sent a snapshot
+    snapshots.py         the leader's record of snapshot transfers
     config_change.py     which configuration counts, how the next one begins
     leader_transfer.py   transfer of leadership
     ready.py             from state to Ready and back

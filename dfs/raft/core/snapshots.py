@@ -51,12 +51,12 @@ def keep_from(s: State, for_late: bool) -> int:
     With ``for_late`` this also covers living members that were sent a snapshot and have not caught up, if the log still
     has what they need.
     """
-    marks = [p.snapshot_index + 1 for p in s.progress.values() if p.snapshot_index]
+    kept = [p.snapshot_index + 1 for p in s.progress.values() if p.snapshot_index]
     if for_late:
         late = [(m, p) for m, p in s.progress.items() if p.is_late and p.mode is not Mode.SNAPSHOT]
         needed = [p.next if p.mode is Mode.PROBE else p.match + 1 for m, p in late if config_change.alive(s, m)]
-        marks += [index for index in needed if index > s.log.boundary.index]
-    return min(marks, default=s.log.last_index + 1)
+        kept += [index for index in needed if index > s.log.boundary.index]
+    return min(kept, default=s.log.last_index + 1)
 
 
 def lagging_from(s: State) -> int:

@@ -233,7 +233,7 @@ class State:
 
     @property
     def serves(self) -> bool:
-        """Whether this member leads, and has the tables that answers and snapshots are made of."""
+        """Whether this member leads and has its tables, so that it can answer requests and make snapshots."""
         return self.role is Role.LEADER and not self.needs_snapshot
 
     @property

@@ -48,7 +48,7 @@ class SnapshotMark:
 
 @frozen
 class Config:
-    """The limits and timers of the Raft core.  A tick is 50 ms by default.  Ticks are the shell's (50 ms)."""
+    """The limits and timers of the Raft core.  The caller sets the length of a tick, 50 ms by default."""
 
     me: str
     election_ticks: int = 10  # a leader unheard for so long is given up; the timer is drawn from [this, 2 x this]
@@ -199,7 +199,7 @@ class SnapshotMessage:
 
 @frozen
 class SoftState:
-    """A member's role, term and leader.  It need not be stored (etcd's name for it)."""
+    """A member's role, term and leader.  Unlike the HardState it need not be stored.  The name is etcd's."""
 
     role: Role
     term: int

@@ -9,5 +9,5 @@
     hard_state.py        term and vote; identity.py: which member of which cluster the folder belongs to
     mirrored_record.py   a small record in two copies
     installing.py        the mark of a snapshot that is being installed
-    queue.py             collects writes while a sync runs
+    queue.py             group commit: collects writes while a sync runs
 """

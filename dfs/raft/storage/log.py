@@ -5,7 +5,7 @@ follows its cut; nothing is appended before the former batch is durable; the
 base only grows; a segment is removed only after the boundary record that makes
 it unneeded is durable.
 
-The log's reserve is allocated behind its end, in the last segment.  On a disk without room for a new segment the last
+The log's reserve is allocated behind its end, in the last segment.  On a disk without space for a new segment the last
 one grows into it, beyond its usual length.
 
 The boundary record (file ``boundary``, two copies, kind 2) tells where the log

@@ -58,8 +58,8 @@ class LogStorage:
     """A member's durable state: its log, term, vote and identity.  Every method blocks, and all run on one executor.
     Any error but NoSpace is final: the storage refuses every later call.
 
-    :ivar machine_reserved: tells how many bytes the state machine can write on a disk without free space.
-    :ivar is_slight: tells whether a command may use the last of those bytes.
+    :ivar machine_reserved: returns how many bytes the state machine can write on a disk without free space.
+    :ivar is_slight: returns whether a command may use the last of those bytes.
     """
 
     def __init__(
