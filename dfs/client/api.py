@@ -35,7 +35,7 @@ from dfs.disk.keys import DiskKeys
 from dfs.disk.real import RealDisk
 from dfs.protocol.security.logins import Login
 from dfs.protocol.values import When
-from dfs.runtime.byte_semaphore import ByteSemaphore
+from dfs.runtime.concurrency import ByteSemaphore
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.real import real_runtime
 
@@ -76,9 +76,15 @@ class Client(BaseClient):
         from dfs.client.sync import calls
 
         transfer = calls.transfer_options(
-            self._context, parallel, replication=replication, min_copies=replication or 0, checksum=checksum,
-            endpoint_url=endpoint_url, profile=profile, ignore_etags=ignore_etags,
-        )  # fmt: skip
+            self._context,
+            parallel,
+            replication=replication,
+            min_copies=replication or 0,
+            checksum=checksum,
+            endpoint_url=endpoint_url,
+            profile=profile,
+            ignore_etags=ignore_etags,
+        )
         recorder = calls.Recorder(told, found, progress)
         return await calls.sync(self, self._context, (source, target), delete, dry_run, exclude, transfer, recorder)
 
@@ -112,9 +118,18 @@ class Client(BaseClient):
         )
         recorder = calls.ImportRecorder(told, found, progress)
         return await calls.import_from(
-            self, self._context, url, buckets, recorder, dry_run=dry_run, delete=delete, force=force, transfer=transfer,
-            move=move, reclaimable=reclaimable,
-        )  # fmt: skip
+            self,
+            self._context,
+            url,
+            buckets,
+            recorder,
+            dry_run=dry_run,
+            delete=delete,
+            force=force,
+            transfer=transfer,
+            move=move,
+            reclaimable=reclaimable,
+        )
 
     @property
     def mirrors(self) -> Mirrors:

@@ -113,9 +113,14 @@ class UploadMany:
     """
 
     def __init__(
-        self, requests: SharedRequests, pairs: AsyncIterator[Pair],
-        options_for: Callable[[str], Awaitable[UploadOptions]], skip_same: bool, on_done: OnFileDone, meter: Meter,
-    ) -> None:  # fmt: skip
+        self,
+        requests: SharedRequests,
+        pairs: AsyncIterator[Pair],
+        options_for: Callable[[str], Awaitable[UploadOptions]],
+        skip_same: bool,
+        on_done: OnFileDone,
+        meter: Meter,
+    ) -> None:
         self._requests = requests
         self._context = requests.context
         self._pairs = pairs
@@ -251,9 +256,16 @@ class DownloadMany:
     """
 
     def __init__(
-        self, requests: SharedRequests, infos: AsyncIterator[FileInfo], path_of: PathOf, force: bool, skip_same: bool,
-        sync: bool, on_done: OnFileDone, meter: Meter,
-    ) -> None:  # fmt: skip
+        self,
+        requests: SharedRequests,
+        infos: AsyncIterator[FileInfo],
+        path_of: PathOf,
+        force: bool,
+        skip_same: bool,
+        sync: bool,
+        on_done: OnFileDone,
+        meter: Meter,
+    ) -> None:
         self._requests = requests
         self._context = requests.context
         self._infos = infos
@@ -267,9 +279,14 @@ class DownloadMany:
         self._large = Lock()
         self._ready: deque[tuple[FileInfo, str]] = deque()
         self._writes: Coalescer[Write, bool | DFSError] = Coalescer(
-            requests.context.runtime.reactor, self._write_all, lambda write: None, lambda write: len(write.content),
-            MAX_TOGETHER, MAX_BATCH, 2,
-        )  # fmt: skip
+            requests.context.runtime.reactor,
+            self._write_all,
+            lambda write: None,
+            lambda write: len(write.content),
+            MAX_TOGETHER,
+            MAX_BATCH,
+            2,
+        )
 
     async def run(self, parallel: int) -> None:
         """Download all files.  Returns when the outcome of each has been reported."""

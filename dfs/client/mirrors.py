@@ -50,9 +50,18 @@ class Mirrors(MirrorRecords):
         transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
         recorder = calls.MirrorRecorder(told, None, progress)
         return await calls.run_mirror(
-            self._context, name, target, source_login, target_login, transfer, recorder,
-            limit=limit, interval=interval, once=once, take_over=take_over,
-        )  # fmt: skip
+            self._context,
+            name,
+            target,
+            source_login,
+            target_login,
+            transfer,
+            recorder,
+            limit=limit,
+            interval=interval,
+            once=once,
+            take_over=take_over,
+        )
 
     async def check(
         self,

@@ -150,9 +150,17 @@ class Multipart:
 
         def step(operation: m.Operation) -> m.CompleteMultipart:
             return m.CompleteMultipart(
-                operation, upload.name, upload.upload_id, choice, len(chosen), begins, first,
-                chosen[first : first + PARTS_AT_ONCE], condition(replace, if_version), properties,
-            )  # fmt: skip
+                operation,
+                upload.name,
+                upload.upload_id,
+                choice,
+                len(chosen),
+                begins,
+                first,
+                chosen[first : first + PARTS_AT_ONCE],
+                condition(replace, if_version),
+                properties,
+            )
 
         while (answer := await self._context.mutate(step, m.Completion)).file is None:
             first = answer.next

@@ -23,10 +23,19 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
     lag_ms = found.lag_ms or 0
     state: Any = "current" if found.lag_ms is None else "copying" if mirror.position else "first round"
     return MirrorStatus(
-        mirror.name, mirror.folder, mirror.user, report.target, "behind" if lag_ms > mirror.alarm_ms else state,
-        lag_ms / 1000, mirror.alarm_ms / 1000, mirror.position_ms if mirror.position else None,
-        report.refused, report.held_deletes, report.problem, report.keeps_past,
-    )  # fmt: skip
+        mirror.name,
+        mirror.folder,
+        mirror.user,
+        report.target,
+        "behind" if lag_ms > mirror.alarm_ms else state,
+        lag_ms / 1000,
+        mirror.alarm_ms / 1000,
+        mirror.position_ms if mirror.position else None,
+        report.refused,
+        report.held_deletes,
+        report.problem,
+        report.keeps_past,
+    )
 
 
 def unprotected_document(found: m.Unprotected) -> dict[str, Any]:

@@ -157,9 +157,13 @@ class Users:
         return name, None
 
     def audit(
-        self, user: str = "", name: str = "", since: datetime | None = None,
-        missed: Callable[[str, DFSError], None] | None = None, gap: Callable[[Gap], None] | None = None,
-    ) -> AsyncIterator[dict[str, Any]]:  # fmt: skip
+        self,
+        user: str = "",
+        name: str = "",
+        since: datetime | None = None,
+        missed: Callable[[str, DFSError], None] | None = None,
+        gap: Callable[[Gap], None] | None = None,
+    ) -> AsyncIterator[dict[str, Any]]:
         """The lines of the audit log, oldest first.
 
         :param user: only the lines of this user or access key.
@@ -170,9 +174,15 @@ class Users:
         return AuditReader(self._context, since, missed, gap).lines(user, name)
 
     async def why(
-        self, action: str, name: str, *, user: str = "", key: int | None = None, facts: m.Facts | None = None,
+        self,
+        action: str,
+        name: str,
+        *,
+        user: str = "",
+        key: int | None = None,
+        facts: m.Facts | None = None,
         delimiter: str = "",
-    ) -> m.Decision:  # fmt: skip
+    ) -> m.Decision:
         """Whether an action such as ``s3:GetObject`` is allowed on a name, and the statement that decides.
 
         :param user: by default this client with its key.  Only an admin may ask about others, and about ``guest``.
@@ -394,9 +404,17 @@ class Users:
         raise FileNotFound(f"there is no group {name!r}", "`dfs user group` lists them")
 
     async def change_group(
-        self, name: str, *, add: Iterable[str] = (), drop: Iterable[str] = (), attach: Iterable[str] = (),
-        detach: Iterable[str] = (), disabled: bool | None = None, create: bool = False, origin: str = "",
-    ) -> None:  # fmt: skip
+        self,
+        name: str,
+        *,
+        add: Iterable[str] = (),
+        drop: Iterable[str] = (),
+        attach: Iterable[str] = (),
+        detach: Iterable[str] = (),
+        disabled: bool | None = None,
+        create: bool = False,
+        origin: str = "",
+    ) -> None:
         """Add and drop members, attach and detach policies, or disable a group, all in one step.  Its members have its
         policies.  While it is disabled, none of their keys works.
 

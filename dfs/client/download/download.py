@@ -133,9 +133,15 @@ class FileDownload:
     """Into a file of this machine."""
 
     def __init__(
-        self, context: Context, info: FileInfo, path: str, force: bool, sync: bool, meter: Meter,
+        self,
+        context: Context,
+        info: FileInfo,
+        path: str,
+        force: bool,
+        sync: bool,
+        meter: Meter,
         only: ChunkInfo | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._context = context
         self._disk: IDisk = context.disk
         self._threads: IThreads = context.runtime.threads
@@ -216,9 +222,13 @@ class FileDownload:
 
 
 async def download_to_stream(
-    context: Context, info: FileInfo, write: Callable[[bytearray], Awaitable[None]], parallel: int, meter: Meter,
+    context: Context,
+    info: FileInfo,
+    write: Callable[[bytearray], Awaitable[None]],
+    parallel: int,
+    meter: Meter,
     only: ChunkInfo | None = None,
-) -> None:  # fmt: skip
+) -> None:
     """Stream a whole file to ``write``, and check its digest at the end."""
     chunks = ChunkMap(context, info, only).walk()
     await stream_chunks(context, chunks, MemoryDestination, lambda got: write(got.data), parallel, meter)

@@ -140,37 +140,68 @@ class SharedRequests:
         cls = type(self)
         weak = proxy(self)
         self._reserves: Coalescer[SmallUpload, BegunUpload | None] = Coalescer(
-            reactor, partial(cls._send_reserves, weak), _kind, _reserved_bytes, MAX_TOGETHER, MAX_REQUEST_BYTES,
+            reactor,
+            partial(cls._send_reserves, weak),
+            _kind,
+            _reserved_bytes,
+            MAX_TOGETHER,
+            MAX_REQUEST_BYTES,
             ahead=lambda: weak._under_way,
-        )  # fmt: skip
+        )
         self._under_way = 0  # files
         self._to_ask: set[str] = set()  # chunk servers for which gets have gathered
         self._puts: Coalescer[BatchedPut, ChunkOutcome] = Coalescer(
-            reactor, partial(cls._send_puts, weak), lambda part: part.placement, lambda part: part.chunk.length,
-            MAX_TOGETHER, MAX_BATCH, PUTS_AT_ONCE,
-        )  # fmt: skip
+            reactor,
+            partial(cls._send_puts, weak),
+            lambda part: part.placement,
+            lambda part: part.chunk.length,
+            MAX_TOGETHER,
+            MAX_BATCH,
+            PUTS_AT_ONCE,
+        )
         self._medium_puts: Coalescer[BatchedPut, ChunkOutcome] = Coalescer(  # apart, so that no small file waits
-            reactor, partial(cls._send_puts, weak), lambda part: part.placement, lambda part: part.chunk.length,
-            MAX_TOGETHER, MAX_MEDIUM, PUTS_AT_ONCE,
-        )  # fmt: skip
+            reactor,
+            partial(cls._send_puts, weak),
+            lambda part: part.placement,
+            lambda part: part.chunk.length,
+            MAX_TOGETHER,
+            MAX_MEDIUM,
+            PUTS_AT_ONCE,
+        )
         self._shard_puts: Coalescer[CodedPut, CommitShards | Refusal] = Coalescer(
-            reactor, partial(put_shards, context), lambda part: part.begun.placement, lambda part: part.whole.length,
-            MAX_TOGETHER, MAX_MEDIUM, CODED_AT_ONCE,
-        )  # fmt: skip
+            reactor,
+            partial(put_shards, context),
+            lambda part: part.begun.placement,
+            lambda part: part.whole.length,
+            MAX_TOGETHER,
+            MAX_MEDIUM,
+            CODED_AT_ONCE,
+        )
         self._finishes: Coalescer[CodedUpload, FinishOutcome] = Coalescer(
             reactor, partial(cls._send_finishes, weak), lambda part: None, _coded_bytes, MAX_TOGETHER, MAX_REQUEST_BYTES
         )
         self._stores: Coalescer[SharedFile, tuple[int, FilesStored]] = Coalescer(
-            reactor, partial(cls._send_stores, weak), lambda part: (_kind(part.file), part.memory), _shared_bytes,
-            MAX_TOGETHER, MAX_REQUEST_BYTES, CODED_AT_ONCE, ahead=lambda: 2 * weak._storing,
-        )  # fmt: skip
+            reactor,
+            partial(cls._send_stores, weak),
+            lambda part: (_kind(part.file), part.memory),
+            _shared_bytes,
+            MAX_TOGETHER,
+            MAX_REQUEST_BYTES,
+            CODED_AT_ONCE,
+            ahead=lambda: 2 * weak._storing,
+        )
         self._storing = 0  # files
         self._gets: dict[str, Coalescer[SmallRead, bytes | DFSError]] = defaultdict(  # by server, because one may hang
             lambda: Coalescer(
-                reactor, partial(cls._send_gets, weak), lambda part: None, lambda part: part.length, MAX_TOGETHER,
-                MAX_BATCH, GETS_AT_ONCE,
+                reactor,
+                partial(cls._send_gets, weak),
+                lambda part: None,
+                lambda part: part.length,
+                MAX_TOGETHER,
+                MAX_BATCH,
+                GETS_AT_ONCE,
             )
-        )  # fmt: skip
+        )
         self._deletes: Coalescer[GetFile, FileInfo | Refusal] = Coalescer(
             reactor, partial(cls._send_deletes, weak), lambda part: None, _name_bytes, MAX_TOGETHER, MAX_REQUEST_BYTES
         )
@@ -290,8 +321,9 @@ class SharedRequests:
         try:
             answer = await self.context.mutate(
                 lambda operation: StoreFiles(operation, *_shape(first), uploads, first.scheme, memory, chunks),
-                FilesStored, repeatable=False,
-            )  # fmt: skip
+                FilesStored,
+                repeatable=False,
+            )
         finally:
             self._storing -= len(parts)
         if answer.has_failed and shared is not None:

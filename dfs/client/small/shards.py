@@ -48,9 +48,16 @@ async def put_shards(context: Context, files: Sequence[CodedPut]) -> list[Commit
 
     async def put(position: int, connection: IConnection) -> Sequence[ChunkOutcome]:
         request = PutShards(
-            placement.chunk_size, placement.replication, placement.targets, position, placement.quorum,
-            placement.expires_ms, tuple([_part(file, position) for file in files]), scheme, wholes,
-        )  # fmt: skip
+            placement.chunk_size,
+            placement.replication,
+            placement.targets,
+            position,
+            placement.quorum,
+            placement.expires_ms,
+            tuple([_part(file, position) for file in files]),
+            scheme,
+            wholes,
+        )
         blocks = [block for file in files for block in file.shards[position].blocks]
         if len(files) > 1:
             blocks = cut_blocks(memoryview(b"".join([piece for block in blocks for piece in block.pieces])), 0)

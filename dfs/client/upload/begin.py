@@ -285,9 +285,16 @@ async def begin(
     if former is not None:
         await abort_upload(context, former.file_id, former.epoch)
     manifest = Manifest(
-        cluster, options.name, path, source.size, source.modified, granted.file_id, granted.chunk_size, "open",
+        cluster,
+        options.name,
+        path,
+        source.size,
+        source.modified,
+        granted.file_id,
+        granted.chunk_size,
+        "open",
         options.replaces,
-    )  # fmt: skip
+    )
     return StartedUpload(None, granted, {}, manifest)
 
 
