@@ -191,7 +191,8 @@ class BaseClient:
     def change_login(self, login: Login) -> None:
         """Switch to another login, so that a long-running program can outlive its first key."""
         context = self._context
-        context.search.login, context.caller.identity = login, with_login(context.caller.identity, login)
+        context.search.login = login
+        context.caller.identity = with_login(context.caller.identity, login)
         context.caller.reconnect()
         context.pool.forget_ticket()
 

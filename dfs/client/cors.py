@@ -71,7 +71,9 @@ OPEN_CORS = (CorsRule(("http://*", "https://*")), CorsRule(("*",)))
 def allowing(origins: Sequence[str]) -> tuple[CorsRule, ...]:
     """The rules that allow everything to these origins, as a person typed them.  Raises BadRequest."""
     named = tuple(dict.fromkeys(_origin(each) for each in origins if each != "*"))
-    return OPEN_CORS if "*" in origins else (CorsRule(named),) if named else ()
+    if "*" in origins:
+        return OPEN_CORS
+    return (CorsRule(named),) if named else ()
 
 
 def _origin(text: str) -> str:

@@ -97,7 +97,9 @@ def _has_versions_age(rule: ExpiryRule) -> bool:
 
 def _with_versions_age(rule: ExpiryRule, seconds: float) -> ExpiryRule:
     """Delete markers go with the versions, so that a deleted name leaves nothing."""
-    if (age_ms := int(seconds * 1000)) == (rule.older_after_ms if _has_versions_age(rule) else 0):
+    age_ms = int(seconds * 1000)
+    former_ms = rule.older_after_ms if _has_versions_age(rule) else 0
+    if age_ms == former_ms:
         return rule
     return evolve(rule, older_after_ms=age_ms, lone_markers=age_ms > 0, keep_older=rule.keep_older if age_ms else 0)
 
@@ -132,11 +134,8 @@ async def older_than(
     """The number and the bytes of the files that were stored up to this time, which a rule of expiry would delete."""
     number = size = 0
     async for info in files:
-        if (
-            info.aged_from_ms <= wall_ms
-            and not is_marker(info)
-            and (not only or only.matches(info.size, info.properties))
-        ):
-            number = number + 1
-            size = size + info.size
+        is_old = info.aged_from_ms <= wall_ms and not is_marker(info)
+        if is_old and (not only or only.matches(info.size, info.properties)):
+            number += 1
+            size += info.size
     return number, size

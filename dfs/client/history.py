@@ -158,6 +158,7 @@ class History:
         with suppress(FileNotFound):
             info = await self._client.stat(name)
             kept.append(KeptVersion(info.last_change_ms, info, None))
+
         markers = []
         ids = {}
         if top_folder(name) and (await self._client.folders.info(top_folder(name))).settings.versioning:
@@ -277,15 +278,18 @@ class History:
         moment = await self.drop_moment(folder, before)
         stamp = moment.stamp
         locked = []
+
         await self._change(m.DropHistory, m.Done, folder, stamp)
         for snapshot in await self.snapshots(folder):
-            if snapshot.stamp < stamp or (before == "now" and snapshot.stamp == stamp):
+            is_dropped = snapshot.stamp < stamp or (before == "now" and snapshot.stamp == stamp)
+            if is_dropped:
                 try:
                     await self.delete_snapshot(folder, snapshot.label)
                 except Locked:
                     locked.append(snapshot)
                 except FileNotFound:
                     continue  # its mirror or schedule has given it up meanwhile
+
         if versions:
             await self._erase_versions(under(folder), None if before == "now" else moment)
         await self._purge(under(folder), stamp)
@@ -334,13 +338,14 @@ class History:
         """
         if uploads and prefix:
             raise BadRequest("unfinished uploads are given up in all folders at once", hint="name no folder")
+
         ended = m.UploadsEnded(0, 0, uploads)
         count = 0
         length = 0
         while ended.more:
             ended = await self._context.ask(m.EndIdleUploads(), m.UploadsEnded)
-            count = count + ended.count
-            length = length + ended.bytes
+            count += ended.count
+            length += ended.bytes
         return evolve(await self._purge(prefix, None), uploads=count, upload_bytes=length)
 
     async def _purge(self, prefix: str, stamp: int | None) -> Emptied:
@@ -356,8 +361,8 @@ class History:
             except Forbidden:
                 forbidden += 1
             else:
-                files = files + 1
-                size = size + trashed.info.size
+                files += 1
+                size += trashed.info.size
 
         listed = self._client.trash(prefix, m.TrashOrder.NEWEST)  # so it never meets what is deleted meanwhile
         await self._for_each((each async for each in listed if stamp is None or each.until <= stamp), purge)

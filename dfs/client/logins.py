@@ -34,7 +34,8 @@ def given(login: Login | str | None = None) -> Login | None:
     """
     if isinstance(login, Login):
         return login
-    text, source = (login, "login") if login else (os.environ.get("DFS_LOGIN", ""), "DFS_LOGIN")
+    text = login or os.environ.get("DFS_LOGIN", "")
+    source = "login" if login else "DFS_LOGIN"
     if not text:
         return None
     try:

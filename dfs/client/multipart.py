@@ -39,7 +39,9 @@ NAMED_BYTES = 32 << 10
 
 def condition(replace: bool, if_version: int | None) -> int:
     """What may have a name that a new file takes; see :data:`dfs.protocol.values.Replaces`."""
-    return if_version if if_version is not None else ANYTHING if replace else NOTHING
+    if if_version is not None:
+        return if_version
+    return ANYTHING if replace else NOTHING
 
 
 class Multipart:

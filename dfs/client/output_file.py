@@ -195,7 +195,9 @@ class OutputFile(io.BufferedIOBase):
     def _forget(self) -> _Stream | None:
         """What is to be cancelled."""
         stream = None if self._over or os.getpid() != self._process else self._stream
-        self._over, self._piece, self._lost = True, bytearray(), ""
+        self._over = True
+        self._piece = bytearray()
+        self._lost = ""
         return stream
 
     def close(self) -> None:

@@ -263,7 +263,8 @@ class ThreadFile:
 
         async def run(client: api.Client) -> T:
             if client is not self._opener:
-                self._opener, self.remote = client, await client.reopen(self.remote.state)
+                self.remote = await client.reopen(self.remote.state)
+                self._opener = client
             return await work(self.remote)
 
         return self._client.begin(run)

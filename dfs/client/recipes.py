@@ -31,9 +31,8 @@ ROUND_INTERVAL = 1.0  # seconds between two rounds, unless somebody waits
 PARALLEL_FILES = 16
 HIGH_WATER = 64  # waiting names from which callers are slowed down
 MAX_WAITING = 1024
-RECIPE_TIMEOUT = (
-    5.0  # seconds for which a caller waits for the recipes before its own, and a client that closes for all
-)
+RECIPE_TIMEOUT = 5.0
+"""Seconds for which a caller waits at a full queue, and a closing client for the queue to empty."""
 
 _used: WeakSet[RecipeQueue] = WeakSet()
 

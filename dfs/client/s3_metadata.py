@@ -26,7 +26,9 @@ DEFAULT_TYPE = "binary/octet-stream"
 MAX_TAGS = 10
 MAX_BUCKET_TAGS = 50
 MAX_TEXT = 255  # bytes of a key, and of the content type
-SPARE_KEYS, SPARE_BYTES = 2, 192  # for the ETag and the checksum
+# Kept free in the properties, for the ETag and the checksum.
+SPARE_KEYS = 2
+SPARE_BYTES = 192
 
 _KEPT_BY_KEY = {S3 + name.lower(): name for name in KEPT}
 _DESCRIBING = ("content-type", "x-amz-tagging", META, *map(str.lower, KEPT))

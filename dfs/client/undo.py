@@ -154,13 +154,16 @@ class Undo:
                 if each.before is not None:
                     yield each
 
+        # Names that exceed a quota get a second try, after the added names have freed their space.
         over_quota = await self._undo_all(changed(), QuotaExceeded)
         failed = [each for each in over_quota if not isinstance(each[1], QuotaExceeded)]
-        delete = delete and not failed
+        delete = delete and not failed  # an added name may be the very file that could not be restored
         newer = (each for each in differences if each.before is None)
         undeleted = await self._undo_all(newer) if delete and added else []
         failed += await self._undo_all([each for each, error in over_quota if isinstance(error, QuotaExceeded)])
-        deleted, kept = (added - len(undeleted), 0) if delete else (0, added)
+        deleted = added - len(undeleted) if delete else 0
+        kept = 0 if delete else added
+
         # Settings come last, so that no quota is in the way.
         folders, refused = await self._restore_settings(removed) if removed else ([], [])
         restored = len(differences) - added - len(failed)

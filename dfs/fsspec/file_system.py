@@ -355,6 +355,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
                 raise
             is_cached = "size" in options and options.get("cache_type") == "none"  # as blockcache asks
             return BlockFile(self, path, opened, options.get("block_size")) if is_cached else opened
+
         if mode not in ("wb", "xb", "ab"):
             raise NotImplementedError(
                 f"mode {mode!r} is not supported, because a file's bytes cannot be changed in place"
@@ -523,6 +524,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
             names = self.expand_path(path, recursive=True, maxdepth=maxdepth)
             self._delete([*names, *map(under, names)])
             return
+
         names = self.expand_path(path)
         if not recursive:
             try:

@@ -105,7 +105,7 @@ class MetadataBackups:
             if not piece or len(block) + m.TABLES_PIECE > BLOCK:
                 yield await context.runtime.threads.run(seal_block, head, opened.key, number, bytes(block))
                 block = bytearray()
-                number = number + 1
+                number += 1
             if not piece:
                 return
 

@@ -99,9 +99,12 @@ class RecordCheck:
         if scheme.is_whole(readable):
             return []
         recorded = sum(bool(each.nodes) for each in chunk.stripe.shards) if chunk.stripe else len(chunk.nodes)
-        none = Damage.LOST if recorded >= scheme.data else Damage.UNSOUND
         tolerance = scheme.tolerance(readable)
-        damage = none if tolerance < 0 else Damage.SHORT if tolerance else Damage.SINGLE
+        if tolerance < 0:
+            damage = Damage.LOST if recorded >= scheme.data else Damage.UNSOUND
+        else:
+            damage = Damage.SHORT if tolerance else Damage.SINGLE
+
         sentence = f"{readable} of {scheme.pieces} replicas can be read ({recorded} are recorded)"
         if scheme.is_coded:
             sentence = f"{readable} of {scheme.pieces} shards can be read, and {scheme.data} are needed"

@@ -57,12 +57,15 @@ def compositions(recipes: Mapping[FileId, Recipe], digests: Mapping[FileId, byte
 
 
 def _compose(stored: list[Stored], digests: Mapping[FileId, bytes]) -> Composition:
+    """Decide which files of one extent list are whole, and which pages of rows they need."""
+    # Chain the recipes whose rows follow one another without a gap.
     pages: list[Stored] = []
     rows: list[RecipeRow] = []
     for content, recipe in sorted(stored, key=lambda each: _end(each[1])):
         if recipe.first_row <= len(rows) < _end(recipe):
             pages.append((content, recipe))
             rows += recipe.rows[len(rows) - recipe.first_row :]
+
     sums = [NO_DIGEST]  # the digest of a file by the number of its rows
     for row in rows:
         if row.content not in digests:
@@ -76,11 +79,13 @@ def _compose(stored: list[Stored], digests: Mapping[FileId, bytes]) -> Compositi
             return f"its part {len(sums)} is not whole: {rows[len(sums) - 1].content:016x}"
         return "" if sums[recipe.count] == recipe.file.digest else "its parts do not give its digest"
 
+    # Of each name, keep the newest whole state and the newest incomplete one.
     files = [ComposedFile(content, recipe, shortage(recipe)) for content, recipe in stored]
     latest = {file.recipe.file.file_id: file for file in files}  # a rename stores another recipe of the same version
     files.sort(key=lambda file: file.recipe.file.file_id)
     states = {(file.recipe.file.name, bool(file.shortage)): file for file in files}
     chosen = tuple(file for file in states.values() if latest[file.recipe.file.file_id] is file)
+
     needed = max((file.recipe.count for file in chosen if not file.shortage), default=0)
     cut = [(content, evolve(page, rows=page.rows[: max(0, needed - page.first_row)])) for content, page in pages]
     return Composition(tuple(each for each in cut if each[1].rows), chosen)

@@ -76,6 +76,7 @@ async def check_files(
     report = Report()
     last_affected = None
     has_failed: dict[str, bool] = {}  # the disks of suspect servers
+
     async for part, of_replicas in _read(parts(context, prefix), replicas, CHUNKS_PER_READER * parallel if deep else 0):
         findings = record.take(part)
         for finding in [] if deep else on_suspect_servers(part):
@@ -86,12 +87,14 @@ async def check_files(
                 findings.append(finding)
             else:
                 report.silent[finding.node] += 1
+
         for finding in [each for each in findings if await _still(context, part, each)] + of_replicas:
             report.damages[finding.damage] += 1
             if finding.file_id != last_affected:
                 last_affected = finding.file_id
                 report.affected += 1
             found(evolve(finding, is_past=part.is_past, is_shared=part.is_shared))
+
         report.past += part.is_past and part.last
         report.files = record.files
         report.chunks = record.chunks
@@ -134,16 +137,21 @@ async def _still(context: Context, part: Part, finding: Finding) -> bool:
     """
     file_id = FileId(finding.file_id)
     try:
-        if not finding.node or finding.index is None or finding.damage is Damage.CORRUPT:
+        is_about_record = not finding.node or finding.index is None
+        if is_about_record or finding.damage is Damage.CORRUPT:
             await _file(context, file_id)
             return True
+
         seen = next(chunk for chunk in part.chunks if chunk.index == finding.index)
-        for chunk in (await context.ask(ListChunks(file_id, finding.index, 1), ChunkPage)).chunks:
+        for chunk in (await context.ask(ListChunks(file_id, seen.index, 1), ChunkPage)).chunks:
             is_same = (chunk.index, chunk.generation) == (seen.index, seen.generation)
-            if not is_same or (chunk.stripe and chunk.stripe.scheme) != (seen.stripe and seen.stripe.scheme):
+            has_same_scheme = (chunk.stripe and chunk.stripe.scheme) == (seen.stripe and seen.stripe.scheme)
+            if not (is_same and has_same_scheme):
                 continue
             if any(replica.node == finding.node for replica in chunk.holders):
                 return True
+
+            # The replica is off the record.  If it was moved, another one has taken its place.
             before = {node.name for node in part.readable(seen) if node.state not in UNCOUNTED}
             left = sum(replica.node in before or replica.state not in UNCOUNTED for replica in chunk.holders)
             if finding.damage is Damage.MISSING and left < len(before):

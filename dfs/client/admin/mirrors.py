@@ -21,13 +21,20 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
     mirror = found.mirror
     report = found.mirror.report
     lag_ms = found.lag_ms or 0
-    state: Any = "current" if found.lag_ms is None else "copying" if mirror.position else "first round"
+    state: Any
+    if lag_ms > mirror.alarm_ms:
+        state = "behind"
+    elif found.lag_ms is None:
+        state = "current"
+    else:
+        state = "copying" if mirror.position else "first round"
+
     return MirrorStatus(
         mirror.name,
         mirror.folder,
         mirror.user,
         report.target,
-        "behind" if lag_ms > mirror.alarm_ms else state,
+        state,
         lag_ms / 1000,
         mirror.alarm_ms / 1000,
         mirror.position_ms if mirror.position else None,

@@ -109,6 +109,7 @@ async def gather_facts(
     is_one_silent = len(look.views) < len(best.members)
     members = await optional(GetMembers(of_leader=True), Members) if is_one_silent else None
     layout = layout_of(best, look.views, members.members if members else ())
+
     if look.redundancy is None:  # the leader is new or slow, and each further question might take its whole time
         address = None
     safety = await optional(GetSafety(counts, replication or 0), Safety)
@@ -117,6 +118,7 @@ async def gather_facts(
     is_tight = any(disk.is_nearly_full for disk in layout.disks)
     space = await optional(GetSpace(), SpaceUse) if counts or is_tight else None
     targets = await optional(GetNotifications(test=False), Notifications) if look.coding else None
+
     return Facts(
         layout=layout,
         cluster_id=best.cluster_id.hex(),

@@ -33,17 +33,24 @@ def check_target(target: m.NotifyTarget) -> None:
         raise BadRequest(f"{target.name!r} cannot be the name of a target", "use up to 64 letters, digits, _ and -")
     if target.name and (target.is_command or target.is_heartbeat):
         raise BadRequest("the events of buckets go only to webhooks")
+
     if target.token and not target.name:
         raise BadRequest("only a target with a name takes a token")
     if len(target.token) > MAX_TARGET_LENGTH or not re.fullmatch(b"[ -~]*", target.token):
         raise BadRequest(f"a token has up to {MAX_TARGET_LENGTH} printable ASCII characters")
+
     text = target.text
     if not text.strip() or "\0" in text or len(text.encode(errors="replace")) > MAX_TARGET_LENGTH:
         raise BadRequest(f"a target is a text of 1 to {MAX_TARGET_LENGTH} bytes")
     if target.is_command and target.is_heartbeat:
         raise BadRequest("a heartbeat is a URL, and cannot be a command")
-    if target.is_command:
-        return
+    if not target.is_command:
+        _check_url(target)
+
+
+def _check_url(target: m.NotifyTarget) -> None:
+    """Raise BadRequest unless the target's text is an HTTP or HTTPS URL."""
+    text = target.text
     try:
         url = urlsplit(text)
         is_url = url.scheme in ("http", "https") and bool(url.hostname) and url.port != 0

@@ -205,6 +205,7 @@ class Rebuild:
 
         catalog = self._catalog = await self._executor.run(Catalog, self._runtime.entropy(64), self._known)
         await self._fill(metadata, catalog)
+
         has_begun = known_below and not merge_from
         if not settings.dry_run and self._highest[0] and not has_begun:
             await self._ask_leader(metadata, BeginRebuild(*self._highest, merge_from))
@@ -229,19 +230,24 @@ class Rebuild:
         served = None if self._settings.dry_run else await self._ask_leader(metadata, GetLineage())
         if not isinstance(served, LineageReport):
             return (), 0
+
         lineage = served.lineage
         given_up = [fork for fork in ending.forks if not contains(lineage, fork.lineage)]
-        forks = [*given_up, *(fork for fork in served.open_forks if known_below is None or not fork.has_member)]
+        is_restore = known_below is not None
+        still_open = [fork for fork in served.open_forks if not (is_restore and fork.has_member)]
+        forks = [*given_up, *still_open]
         for server in self._lists.servers:  # it may not have registered yet
             evidence = Fork(server.position or Lineage(), server.name)
             is_new = with_evidence(served.forks, lineage, evidence) != served.forks
             if is_new and not any(evolve(fork, is_given_up=True).settles(evidence) for fork in forks):
                 forks.append(evidence)
-        if known_below is None and not forks and await self._has_unknown_replicas(metadata):
+
+        if not is_restore and not forks and await self._has_unknown_replicas(metadata):
             return (), 1
-        merged = forks if known_below is None else given_up
+        merged = given_up if is_restore else forks
         first_id = min((parting(lineage, fork.lineage).first_id for fork in merged), default=0)
-        return tuple(forks[:MAX_FORKS]), first_id if known_below is None or first_id < known_below else 0
+        needs_merge = known_below is None or first_id < known_below
+        return tuple(forks[:MAX_FORKS]), (first_id if needs_merge else 0)
 
     async def _has_unknown_replicas(self, metadata: LeaderCaller) -> bool:
         """They may be of a side that no witness has shown, because a position is written only now and then."""
@@ -502,6 +508,7 @@ class Rebuild:
                 f"{candidate.id_taken_by!r}, of another history of the metadata, has the same file id: kept, not named"
             )
             return Finding(Verdict.REFUSED, file_id, own, candidate.size, message, contradictions)
+
         name, why = file.naming
         if file.is_nameless:
             name = lost_name(candidate)
@@ -531,7 +538,11 @@ class Rebuild:
                     new = await record(name)
         except (FileExists, FileNotFound, BadRequest) as error:
             return Finding(Verdict.REFUSED, file_id, name, candidate.size, error.message, contradictions)
-        verdict = Verdict.LOST_AND_FOUND if why else Verdict.RECOVERED if new else Verdict.KNOWN
+
+        if why:
+            verdict = Verdict.LOST_AND_FOUND
+        else:
+            verdict = Verdict.RECOVERED if new else Verdict.KNOWN
         return Finding(verdict, file_id, name, candidate.size, why, contradictions)
 
     async def _record(self, metadata: LeaderCaller, candidate: Candidate, name: str) -> bool:

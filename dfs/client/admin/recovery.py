@@ -128,6 +128,7 @@ class Assembly:
         (length, sha256), copies = max(contents.items(), key=lambda each: (each[1], each[0]))
         if len(contents) > 1:
             self._contradict(f"chunk {index} has {len(contents)} contents of generation {newest}; most have the same")
+
         self._copies = max(self._copies, copies)
         self._chunks.append(CommittedChunk(index, newest, length, sha256))
         for replica in chosen:
@@ -139,29 +140,42 @@ class Assembly:
         nothing tells whether its shards had been proven."""
         chunks = {chunk.index: chunk for chunk in self._chunks}
         for index, replicas in self._shards.items():
-            generation = max(each.held.generation for each in replicas)
-            copy = chunks.get(index)
-            labels = [(each.held, ShardLabel.decode(each.description)) for each in replicas]
-            labelled = [(held, label) for held, label in labels if label and held.generation == generation]
-            if not labelled or (copy is not None and copy.generation > generation):
-                continue
-            length, sha256 = Counter((label.length, label.sha256) for _, label in labelled).most_common(1)[0][0]
-            if copy is not None and copy.generation == generation:
-                length = copy.length
-                sha256 = copy.sha256
-            labelled = [(held, label) for held, label in labelled if (label.length, label.sha256) == (length, sha256)]
-            scheme = None
-            if copy is None or copy.generation < generation:
-                scheme = _best_scheme([(held.index, label.parity) for held, label in labelled])
-                chunks[index] = CommittedChunk(index, generation, length if scheme else 0, sha256)  # 0: it is missing
-                if (description := labelled[0][1].description) is not None:
-                    self._describe(index, description)
-            shards = {held.index: FoundShard(held.index, held.sha256) for held, _ in labelled}
-            self._found.append(FoundShards(index, scheme, tuple(shards.values())))
+            self._add_shards_of(index, replicas, chunks)
+
         self._chunks = [chunks[index] for index in sorted(chunks)]
         self._shards = {}
         if not self._chunks:  # only shards that say nothing
             self._chunks = [CommittedChunk(0, Generation(0), 0, NO_DIGEST)]
+
+    def _add_shards_of(
+        self, index: int, replicas: Sequence[DescribedReplica], chunks: dict[int, CommittedChunk]
+    ) -> None:
+        """Record the newest shards of one chunk, and enter the chunk in ``chunks`` unless a copy as new is there."""
+        generation = max(each.held.generation for each in replicas)
+        copy = chunks.get(index)
+        labels = [(each.held, ShardLabel.decode(each.description)) for each in replicas]
+        labelled = [(held, label) for held, label in labels if label and held.generation == generation]
+        has_newer_copy = copy is not None and copy.generation > generation
+        if not labelled or has_newer_copy:
+            return
+
+        # A copy of the same generation decides which content the chunk has.  Otherwise most of the shards do.
+        length, sha256 = Counter((label.length, label.sha256) for _, label in labelled).most_common(1)[0][0]
+        if copy is not None and copy.generation == generation:
+            length = copy.length
+            sha256 = copy.sha256
+        matching = [(held, label) for held, label in labelled if (label.length, label.sha256) == (length, sha256)]
+
+        scheme = None
+        if copy is None or copy.generation < generation:
+            scheme = _best_scheme([(held.index, label.parity) for held, label in matching])
+            chunks[index] = CommittedChunk(index, generation, length if scheme else 0, sha256)  # 0: it is missing
+            description = matching[0][1].description
+            if description is not None:
+                self._describe(index, description)
+
+        shards = {held.index: FoundShard(held.index, held.sha256) for held, _ in matching}
+        self._found.append(FoundShards(index, scheme, tuple(shards.values())))
 
     def _describe(self, index: int, description: Description) -> None:
         properties, name = split_label(description.label.name)  # an older client that resumed the upload wrote none
@@ -193,6 +207,7 @@ class Assembly:
         whole = count is not None and not missing and highest == count
         if count is not None and highest > count:
             self._contradict(f"chunk {highest - 1} lies behind the last one, {count - 1}")
+
         name, part = parse_label_name(label.name)
         return Candidate(
             self._file_id,
@@ -218,7 +233,8 @@ class Assembly:
         last = self._chunks[-1]
         if self._last is not None:
             return self._last + 1
-        return last.index + 1 if last.length < label.chunk_size or self._label is None else None
+        is_last = last.length < label.chunk_size or self._label is None
+        return last.index + 1 if is_last else None
 
     def _fits(self, chunk: CommittedChunk, label: Label, count: int | None) -> bool:
         """Whether a chunk has the length that its position in the file requires."""

@@ -38,6 +38,7 @@ from dfs.protocol.messages import (
     GetRedundancy,
     GetStatus,
     ListMirrors,
+    MetaMember,
     MirrorList,
     ProblemKind,
     Redundancy,
@@ -129,7 +130,8 @@ async def _ask_each(runtime: Runtime, addresses: list[str], problems: dict[str, 
         everyone = DeferredList(asking, consumeErrors=True)
         await cancellable(DeferredList([after(everyone), enough], fireOnOneCallback=True, consumeErrors=True))
         await wait_at_most(runtime.reactor, STRAGGLER_TIMEOUT, after(everyone))
-        if (leader := _address(views, followed_by(views))) and leader in addresses:  # a slow leader is no election
+        leader = _address(views, followed_by(views))
+        if leader and leader in addresses:  # a slow leader is no election
             await wait_at_most(runtime.reactor, 2 * STATUS_TIMEOUT, after(asking[addresses.index(leader)]))
         for address, each in zip(addresses, asking, strict=True):
             if not each.called:
@@ -173,23 +175,8 @@ def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyTyp
     by_name = {view.node: view for view in views}
     labels = {label.name: label for label in best.labels}
     too_old = {alarm.subject for alarm in best.typed_alarms if alarm.kind == ProblemKind.TOO_OLD}
-    meta = []
-    for member in best.members:
-        view = by_name.get(member.name)
-        role = view.role if view is not None else "unreachable"
-        applied = view.applied if view is not None else None
-        follows = view.leader if view is not None else None
-        entry: dict[str, Any] = {
-            "name": member.name, "address": member.address, "role": role, "applied": applied, "follows": follows
-        }  # fmt: skip
-        own = [each.disk for each in view.members if each.name == member.name] if view is not None else []
-        entry["disk"] = _disk(own[0] if own else member.disk)
-        entry["version"] = view.version or None if view is not None else None
-        if view is None and member.address in problems:
-            entry["problem"] = problems[member.address]
-        if member.name in too_old:
-            entry["too_old"] = True
-        meta.append(entry)
+    meta = [_member(each, by_name.get(each.name), problems, each.name in too_old) for each in best.members]
+
     return {
         "cluster_id": best.cluster_id.hex(),
         "leader": leader,
@@ -228,6 +215,22 @@ def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyTyp
         "debt": {"chunks": best.debt_chunks, "bytes": best.debt_bytes, "single_copy": best.debt_single_copy},
         "alarms": [alarm.sentence for alarm in alarms_of(views)],
     }
+
+
+def _member(member: MetaMember, view: Status | None, problems: Mapping[str, str], is_too_old: bool) -> dict[str, Any]:
+    """A metadata server's entry in the status document.  ``view`` is its own answer, or None if it gave none."""
+    entry: dict[str, Any] = {"name": member.name, "address": member.address}
+    if view is None:
+        entry |= {"role": "unreachable", "applied": None, "follows": None, "disk": _disk(member.disk), "version": None}
+        if member.address in problems:
+            entry["problem"] = problems[member.address]
+    else:
+        disk = next((each.disk for each in view.members if each.name == member.name), member.disk)
+        entry |= {"role": view.role, "applied": view.applied, "follows": view.leader}
+        entry |= {"disk": _disk(disk), "version": view.version or None}
+    if is_too_old:
+        entry["too_old"] = True
+    return entry
 
 
 def _disk(disk: DiskInfo | None) -> dict[str, Any] | None:

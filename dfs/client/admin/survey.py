@@ -84,8 +84,10 @@ async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
             if not goes_on:
                 current = file_id
                 shown = file_id not in seen
-                seen = seen if len(seen) < MAX_SEEN else set()
-                seen.update([file_id] if prefix else [])
+                if len(seen) >= MAX_SEEN:
+                    seen = set()
+                if prefix:  # only then may shared content come twice
+                    seen.add(file_id)
             if shown:
                 held = Part(file.info, file.chunks, nodes, last=False, is_past=file.is_past, is_shared=file.is_shared)
     if held is not None:

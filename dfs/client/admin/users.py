@@ -103,7 +103,8 @@ def _rules(allow: Allow) -> tuple[Rule, ...]:
 
 
 def _attached(names: Iterable[str]) -> tuple[str, ...]:
-    if len(found := {names} if isinstance(names, str) else set(names)) > MAX_ATTACHED:
+    found = {names} if isinstance(names, str) else set(names)
+    if len(found) > MAX_ATTACHED:
         raise BadRequest(f"a user or a group may have {MAX_ATTACHED} policies", "put several of them into one")
     return tuple(sorted(found))
 
@@ -480,14 +481,21 @@ class Users:
         check_name(prefix)
         if "/" not in prefix or re.search(r"[*?]|\$\{", prefix):
             raise BadName(f"{prefix!r} cannot be made public", "name a top folder or a prefix in it, without * ? ${")
+
         folder = top_folder(prefix)
         former = (await self._context.ask(m.GetFolder(folder), m.FolderInfo)).settings.public.rules(folder)
-        same = (prefix,) if rights else (prefix, prefix.removesuffix("/"))
-        kept = [rule for rule in former if rule.prefix not in same and (rights or not rule.prefix.startswith(prefix))]
-        if not rights and (wider := [rule.prefix for rule in kept if prefix.startswith(rule.prefix)]):
+        if rights:
+            kept = [rule for rule in former if rule.prefix != prefix]
+        else:
+            without_slash = prefix.removesuffix("/")
+            kept = [rule for rule in former if rule.prefix != without_slash and not rule.prefix.startswith(prefix)]
+
+        wider = [rule.prefix for rule in kept if prefix.startswith(rule.prefix)]
+        if wider and not rights:
             typed = shlex.quote(wider[0] if wider[0].endswith("/") else f"{wider[0]}*")
             hint = f"make that one private, with `dfs public {typed} --off`"
             raise BadRequest(f"{prefix!r} lies within the public prefix {wider[0]!r}", hint)
+
         policy = m.PublicPolicy(merged([*kept, Rule(prefix, int(rights))]))
         await self._context.mutate(lambda operation: m.SetPublic(operation, folder, policy, 0, former), m.Done, False)
 
@@ -539,7 +547,9 @@ class Users:
         signature = signature if len(signature.encode()) <= 64 else ""
         request = m.CheckSignature("" if token else access_key_id, text, signature, token=token)
         answer = await self._context.ask(request, m.SignatureChecked)
-        return None if not answer.matches else access_key_id if token else id_of(answer.number)
+        if not answer.matches:
+            return None
+        return access_key_id if token else id_of(answer.number)
 
     async def check_token(self, access_key_id: str, text: bytes, signature: bytes) -> bool:
         """For gateways: verify the HS512 signature of a JWT.  Raises PermissionDenied for a key that is not known."""

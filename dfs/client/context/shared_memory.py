@@ -64,31 +64,42 @@ class SharedMemory:
     def take(self, length: int) -> Slot | None:
         """A slot, or None if the chunk has to go over sockets.  Short slots lie at the end, so they split no gap that a
         long one needs."""
-        if not self.is_usable or self._is_spoiled or (memory := self._memory or self._open()) is None:
+        if not self.is_usable or self._is_spoiled:
             return None
+        memory = self._memory or self._open()
+        if memory is None:
+            return None
+
         length = pages(length)
         fitting = [at for at, (start, end) in enumerate(self._gaps) if end - start >= length]
         if not fitting:
             return None
-        start, end = self._gaps[at := fitting[0 if length > SMALL_FILE_RESERVE else -1]]
-        offset, rest = (
-            (start, (start + length, end)) if length > SMALL_FILE_RESERVE else (end - length, (start, end - length))
-        )
+
+        is_long = length > SMALL_FILE_RESERVE
+        at = fitting[0 if is_long else -1]
+        start, end = self._gaps[at]
+        offset = start if is_long else end - length
+        rest = (start + length, end) if is_long else (start, end - length)
         self._gaps[at : at + 1] = [rest] if rest[0] < rest[1] else []
         self._in_use += 1
         return Slot(memory.address, offset, memory.view[offset : offset + length])
 
     def give_back(self, slot: Slot, is_done: bool) -> None:
         """:param is_done: no thread and no server uses it any more."""
-        self._in_use, self._used = self._in_use - 1, self._reactor.seconds()
+        self._in_use -= 1
+        self._used = self._reactor.seconds()
         self._is_spoiled |= not is_done
+
+        # Merge the slot with the gaps before and after it.
         start = slot.offset
         end = slot.offset + len(slot.view)
         first = last = bisect(self._gaps, (start, end))
         if first and self._gaps[first - 1][1] == start:
-            first, start = first - 1, self._gaps[first - 1][0]
+            first -= 1
+            start = self._gaps[first][0]
         if last < len(self._gaps) and self._gaps[last][0] == end:
-            last, end = last + 1, self._gaps[last][1]
+            end = self._gaps[last][1]
+            last += 1
         self._gaps[first:last] = [(start, end)]
         if not self._in_use and (self._is_spoiled or self._is_closed):
             self._release()
@@ -103,7 +114,8 @@ class SharedMemory:
         except DiskError as error:
             self.hold_off(error.reason)
             return None
-        self._gaps, self._idle = [(0, size)], self._reactor.callLater(IDLE_TIMEOUT, self._release_if_idle)
+        self._gaps = [(0, size)]
+        self._idle = self._reactor.callLater(IDLE_TIMEOUT, self._release_if_idle)
         return self._memory
 
     def _release_if_idle(self) -> None:

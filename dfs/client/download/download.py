@@ -191,7 +191,8 @@ class FileDownload:
             raise
         except ChunkUnreadable as error:
             # Without a byte of the file, or with some of one that is no more, it is only litter.
-            if isinstance(error, FileGone) or (not known and not self._meter.done):
+            is_empty = not known and not self._meter.done
+            if isinstance(error, FileGone) or is_empty:
                 await self._threads.run(self._disk.unlink, self._partial)
             raise
         finally:
@@ -265,15 +266,20 @@ async def stream_chunks(
             return False
         if borrow is not None:
             return borrow(held, length)
-        return held + length <= (memory or parallel * CHUNK_SIZE) or (memory is None and len(ahead) < 2)
+        fits = held + length <= (memory or parallel * CHUNK_SIZE)
+        is_second_chunk = memory is None and len(ahead) < 2  # by default two chunks are held, however large
+        return fits or is_second_chunk
 
     coming: deque[ChunkRange] = deque()
     ahead: deque[tuple[int, Deferred[InMemory]]] = deque()
     has_begun = False
     try:
         while True:
-            if not coming and len(ahead) < parallel and (part := await chunks.take()) is not None:
-                coming.extend(_portions(part[1], memory))
+            if not coming and len(ahead) < parallel:
+                part = await chunks.take()
+                if part is not None:
+                    coming.extend(_portions(part[1], memory))
+
             if coming and may_read_ahead(coming[0].length):
                 wanted = coming.popleft()
                 if borrow is not None and not has_begun:

@@ -76,7 +76,8 @@ def _raise_if_hopeless(context: Context, wanted: ChunkRange, tries: Tries, budge
     if not budget.is_over(where) and not all_bad:
         return
     chunk = wanted.chunk
-    if unreachable and (lost := context.mtu_error(each.address for each in chunk.holders)):
+    lost = context.mtu_error(each.address for each in chunk.holders) if unreachable else None
+    if lost:
         raise ChunkUnreachable(f"{wanted.name!r} cannot be read: {lost.message}", lost.hint)
     if chunk.stripe is not None:
         where = f"{chunk.stripe.scheme.data} of its {chunk.stripe.scheme.pieces} shards are needed; {where}"

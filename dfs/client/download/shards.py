@@ -200,7 +200,8 @@ class ShardFetch:
             self._failed.add(position)
             return None
         self.local = min(self._wanted.length, self.local + fetch.local)
-        pieces, destination.pieces = destination.pieces, []  # an ended stream refers to it until the next collection
+        pieces = destination.pieces
+        destination.pieces = []  # an ended stream refers to it until the next collection
         return pieces
 
     async def _write(self, destination: Destination, offset: int, pieces: Pieces) -> bool:

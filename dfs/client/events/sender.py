@@ -34,7 +34,8 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 
-FIRST_BACKOFF, MAX_BACKOFF = 0.5, 30.0  # seconds between two attempts
+FIRST_BACKOFF = 0.5  # seconds between two attempts
+MAX_BACKOFF = 30.0
 TURN_SECONDS = 1.0  # seconds after which a turn posts nothing more
 MAX_REFUSALS = 5  # of one event
 MAX_SKIPS_IN_A_ROW = 20  # so far the sender looks ahead

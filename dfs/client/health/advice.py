@@ -169,12 +169,14 @@ def make_free_space(facts: Facts) -> tuple[Advice, ...]:
     holders = f"What holds the space: {space.holders}." if space else ""
     add = add_disk(layout)
     add = evolve(add, reason=joined(add.reason, holders))
+
     if space is not None and space.remedy in ERASED:
         text = f"Or erase {ERASED[space.remedy].format(folder=space.place)} for good."
         is_of_trash = space.remedy in (Remedy.EMPTY_TRASH, Remedy.END_UPLOADS)
         preview = "dfs trash list" if is_of_trash else f"dfs history show {shlex.quote(space.place)}"
         reason = f"That frees {space.gain}. Present files stay. Look at `{preview}` first. This asks before it erases."
         return add, Advice(text, reason, (tuple(shlex.split(space.command)),))
+
     if space is not None and space.remedy is Remedy.REMOVE_OTHER_FILES:
         servers = {each.server for each in space.filled}
         filled = [disk for disk in layout.disks if disk.name in servers]
@@ -185,6 +187,7 @@ def make_free_space(facts: Facts) -> tuple[Advice, ...]:
         if space.other > sum(disk.used for disk in filled):
             return Advice(f"Move or remove {what}", joined(HANDS_OFF, holders)), add_disk(layout, "Or add a disk.")
         return add, Advice(f"Or move or remove {what}", HANDS_OFF)
+
     return add, Advice("Or delete files. This shows the largest folders.", HANDS_OFF, (("dfs", "du"),))
 
 
@@ -219,6 +222,7 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, why_unused: str = "")
     which = disk.hardware and f"The disk is: {disk.hardware}."
     keep = KEEP_OLD_DISK if is_needed else ""
     cause = disk.reason and f"The system says: {disk.reason}."
+
     if disk.condition is DiskState.READ_ONLY and not disk.is_lost:
         text = "Look at `dmesg`. Before you replace the disk, check that no file would be lost with it."
         reason = "The disk can still be read, and its data is being copied to other disks that have free space."
@@ -235,6 +239,7 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, why_unused: str = "")
         owner = "If the new disk needs another owner, `dfs status` prints the `chown` within a minute."
         owner = "" if layout.platform(disk.host) else owner  # the image gives an empty volume to its user
         return Advice(f"Check {mount}", joined(how, owner, keep, which, why_unused, cause))
+
     if disk.condition is DiskState.SOUND:
         return _start_again([disk], COUNTS_AGAIN)
     reason = joined("Stop its chunk server, mount an empty disk in its place, and start the server again.", keep, cause)
@@ -401,6 +406,7 @@ def choose_branch(evidence: str, layout: Layout, leader: str | None) -> list[Adv
     merges = "Files that only the other metadata has are added. Its renames, deletes, users and settings are not."
     if layout.starter is not Starter.SERVE:
         return [Advice("Keep the files as they are served now.", joined(merges, holds), (("dfs", "rebuild"),))]
+
     served = next((member for member in layout.members if member.name == leader and member.path), None)
     if served is None:  # the machines have not told their paths yet
         return [Advice("Look again in a minute. dfs then shows the commands with which you choose.", holds)]
@@ -410,6 +416,7 @@ def choose_branch(evidence: str, layout: Layout, leader: str | None) -> list[Adv
     servers: list[Disk | Member] = [*layout.disks, *layout.members]
     if is_folder and (host, dirname(other)) not in [(each.host, each.path) for each in servers]:
         merges = "The other metadata lies on a clone of a disk, so the files that only the clone has are not added."
+
     here = commands.line_of(layout, served.host)
     own = f"{served.path}/{METADATA}"
     keep = commands.recover(here, "To keep the files as they are served now", joined(merges, holds), own)
@@ -469,7 +476,11 @@ def announce_maintenance(disks: Sequence[Disk]) -> Advice:
 def regain_quorum(layout: Layout) -> Advice:
     """A lower scheme would let uploads in too, but it would take the stored files' redundancy with it."""
     how = "For a new mount point, start `dfs serve` again with that folder as well."
-    reason = ADD_DISK[layout.platform()] if layout.platform() else how if layout.starter is Starter.SERVE else ""
+    reason = ""
+    if layout.platform():
+        reason = ADD_DISK[layout.platform()]
+    elif layout.starter is Starter.SERVE:
+        reason = how
     return Advice(f"Bring a {layout.noun} back, or add one.", reason, link=GROWTH_PAGE)
 
 
@@ -477,7 +488,8 @@ def go_on_with_one_disk(layout: Layout) -> list[Advice]:
     """`dfs serve` takes uploads with one copy only if all other disks are lost, and a read-only one is not."""
     others = [disk for disk in layout.disks if not (disk.is_working or disk.is_lost)]
     is_read_only = bool(others) and all(disk.condition is DiskState.READ_ONLY for disk in others)
-    if layout.starter is not Starter.SERVE or not is_read_only or sum(disk.is_working for disk in layout.disks) != 1:
+    is_one_left = sum(disk.is_working for disk in layout.disks) == 1
+    if not (layout.starter is Starter.SERVE and is_read_only and is_one_left):
         return []
     text = f"Or go on with one copy, once {layout.phrase(others)} {'is' if len(others) == 1 else 'are'} unmounted."
     reason = (
@@ -564,30 +576,66 @@ def _check_metadata_disk(kind: ProblemKind, name: str, layout: Layout) -> list[A
     return [Advice(check, restart), Advice(f"Only if the disk is lost, remove {name}.", reason, (remove,))]
 
 
+def _end_split_brain(subject: str, layout: Layout, leader: str | None) -> list[Advice]:
+    """Advise how to end a split brain, in which the machine ``subject`` runs a separate copy of the cluster."""
+    address = next((member.address for member in layout.members if member.name == leader), "ADDRESS:PORT")
+    separate = layout.machine_name(subject)
+    own = layout.machine_name(host_of(address))
+    text = f"If {separate} was restored from an old snapshot, restart `dfs serve` there with `--meta {address}` added."
+    reason = "The files that were stored there are kept, and `dfs status` then says how to add them."
+    stop = Advice(f"If instead {own} runs from an old disk, stop `dfs serve` there.")
+    compare = f"To tell which is old, run `dfs ls -r` on {separate} and on {own}, and look for your latest files."
+    return [Advice(text, reason), stop, Advice(compare)]
+
+
+def _discard_old_metadata(subject: str, layout: Layout) -> list[Advice]:
+    """Advise to inspect the metadata that was set aside at ``subject``, a HOST:PATH, and then to discard it."""
+    host, _, path = subject.partition(":/")
+    reason = "It erases only that old metadata, for good. Check first that no rename or revocation is missing."
+    line = commands.line_of(layout, host)
+    inspect = commands.read_only(line, "To see which files it lists", f"/{path}")
+    return [inspect, commands.discard(line, "If you miss no file", reason, f"/{path}")]
+
+
+def _settle_replaced_folder(subject: str, is_served: bool) -> list[Advice]:
+    """Advise to mount a chunk server's former disk again, or to remove it from the cluster if it is lost."""
+    mount = "If the old disk is not mounted, mount it"
+    mount += "." if is_served else ", and start its server again."
+    reason = (
+        f"{subject} stands for the old folder alone, so the running server stays. "
+        "dfs forgets that folder only once all its data has enough copies elsewhere."
+    )
+    return [Advice(mount), Advice("If it is lost, remove it.", reason, (("dfs", "node", "remove", subject),))]
+
+
+def _claim_unknown_replicas(subject: str, disk: Disk | None, layout: Layout) -> list[Advice]:
+    """Advise a rebuild for replicas that belong to no known file.  Those of a leaving disk may be given up instead."""
+    is_served = layout.starter is Starter.SERVE
+    reason = (
+        "This command reads their names from the data. Files that you had deleted may come back too. "
+        "Delete again what you do not want. Until then, the data only takes space."
+    )
+    rebuild = Advice("Bring back the files that this data belongs to.", reason, (("dfs", "rebuild"),))
+    if disk is None or not disk.is_leaving:
+        return [rebuild]
+    remove = ("dfs", "retire") if is_served else ("dfs", "node", "remove")
+    waits = f"The {layout.noun} is leaving the cluster, but is not removed while it holds this data."
+    return [rebuild, Advice("Or give this data up for good.", waits, ((*remove, subject, "--discard-unknown"),))]
+
+
 def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | None) -> list[Advice]:
     """Empty if the alarm's own sentence says all that is known."""
     is_served = layout.starter is Starter.SERVE
     disk = next((disk for disk in layout.disks if disk.name == subject), None)
     member = next((member for member in layout.members if member.name == subject), None)
+
     if kind is ProblemKind.FORKED:
         return choose_branch(subject, layout, leader)
     if kind is ProblemKind.SPLIT_BRAIN:
-        address = next((member.address for member in layout.members if member.name == leader), "ADDRESS:PORT")
-        separate = layout.machine_name(subject)
-        own = layout.machine_name(host_of(address))
-        text = (
-            f"If {separate} was restored from an old snapshot, restart `dfs serve` there with `--meta {address}` added."
-        )
-        reason = "The files that were stored there are kept, and `dfs status` then says how to add them."
-        stop = Advice(f"If instead {own} runs from an old disk, stop `dfs serve` there.")
-        compare = f"To tell which is old, run `dfs ls -r` on {separate} and on {own}, and look for your latest files."
-        return [Advice(text, reason), stop, Advice(compare)]
+        return _end_split_brain(subject, layout, leader)
     if kind is ProblemKind.METADATA_SET_ASIDE:
-        host, _, path = subject.partition(":/")
-        reason = "It erases only that old metadata, for good. Check first that no rename or revocation is missing."
-        line = commands.line_of(layout, host)
-        inspect = commands.read_only(line, "To see which files it lists", f"/{path}")
-        return [inspect, commands.discard(line, "If you miss no file", reason, f"/{path}")]
+        return _discard_old_metadata(subject, layout)
+
     if kind is ProblemKind.DRAIN:
         return [
             add_disk(layout, f"Add a {layout.noun}."),
@@ -596,24 +644,10 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
     if kind is ProblemKind.UNSAFE_FOLDER:
         return leave_unsafe_folder(subject, layout)
     if kind is ProblemKind.REPLACED_FOLDER:
-        mount = "If the old disk is not mounted, mount it"
-        mount += "." if is_served else ", and start its server again."
-        reason = (
-            f"{subject} stands for the old folder alone, so the running server stays. "
-            "dfs forgets that folder only once all its data has enough copies elsewhere."
-        )
-        return [Advice(mount), Advice("If it is lost, remove it.", reason, (("dfs", "node", "remove", subject),))]
+        return _settle_replaced_folder(subject, is_served)
     if kind is ProblemKind.UNKNOWN_REPLICAS:
-        reason = (
-            "This command reads their names from the data. Files that you had deleted may come back too. "
-            "Delete again what you do not want. Until then, the data only takes space."
-        )
-        rebuild = Advice("Bring back the files that this data belongs to.", reason, (("dfs", "rebuild"),))
-        if disk is None or not disk.is_leaving:
-            return [rebuild]
-        remove = ("dfs", "retire") if is_served else ("dfs", "node", "remove")
-        waits = f"The {layout.noun} is leaving the cluster, but is not removed while it holds this data."
-        return [rebuild, Advice("Or give this data up for good.", waits, ((*remove, subject, "--discard-unknown"),))]
+        return _claim_unknown_replicas(subject, disk, layout)
+
     if kind in (ProblemKind.METADATA_DISK, ProblemKind.METADATA_FOLDER):
         return _check_metadata_disk(kind, subject, layout)
     if kind is ProblemKind.METADATA_SPACE and member is not None:
@@ -623,6 +657,7 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
         if not is_served:
             how = "Keep the folder of a server that you remove as evidence, and add a new one with `dfs meta add`."
         return [Advice("Test the memory and the disk under a metadata server that differs.", how)]
+
     if kind is ProblemKind.CLONE and disk is not None:
         return [_stop_clone(disk, layout)]
     if kind in (ProblemKind.BROKEN_LINK, ProblemKind.SLOW_LINK, ProblemKind.MTU):
@@ -693,7 +728,8 @@ def _faster_metadata(facts: Facts) -> list[Advice]:
     length = tables_length(facts.files, sum(disk.chunks for disk in layout.disks))
     leading = {member.disk for member in layout.members if member.name == facts.leader}
     spins = any(disk.is_rotational and disk.name in leading for disk in layout.disks)
-    if length < LARGE_TABLES or not spins or any(is_metadata_disk(member.disk) for member in layout.members):
+    has_metadata_disk = any(is_metadata_disk(member.disk) for member in layout.members)
+    if length < LARGE_TABLES or not spins or has_metadata_disk:
         return []
     reason = (
         f"It takes about {format_size(length)} on a spinning disk, where each lookup may cost a seek. Start "
@@ -714,7 +750,9 @@ def _better_scheme(facts: Facts) -> list[Advice]:
         return []
     if fitting(better, working) < facts.bytes * (1 - present.overhead / better.overhead):
         return []
-    if (survived := machines_survived(better, machines)) > machines_survived(present, machines):
+
+    survived = machines_survived(better, machines)
+    if survived > machines_survived(present, machines):
         gain = f"survive the loss of {count(survived, 'machine')}, at {better.overhead:.2f} times their size"
     elif better.overhead < present.overhead and better.is_coded:
         gain = f"take {1 - better.overhead / present.overhead:.0%} less space"

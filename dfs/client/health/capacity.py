@@ -28,12 +28,15 @@ def free_space(facts: Facts) -> Capacity:
     layout = facts.layout
     working = [disk for disk in layout.disks if disk.is_working]
     expected = sum(not disk.is_leaving and not (disk.is_lost and layout.successor(disk)) for disk in layout.disks)
-    scheme, written = (_on(facts.scheme, disks) for disks in (expected, len(working)))
+    scheme = _on(facts.scheme, expected)
+    written = _on(facts.scheme, len(working))
     has_free_space = written.parity >= scheme.parity and can_upload(facts) is not False
+
     with_ample_space = [disk for disk in working if not disk.is_nearly_full]
     troubled = _troubled(facts)
     is_any_short = any(disk.is_nearly_full and (disk.free or disk.name not in troubled) for disk in working)
     is_nearly_full = is_any_short and (len(with_ample_space) < written.pieces or not fitting(written, with_ample_space))
+
     growth = growth_rate(samples_until_now(facts))
     fits = fitting(written, working) if has_free_space else 0
     lowers_quorum = facts.safety is not None and facts.safety.lowers_quorum
@@ -52,7 +55,9 @@ def _on(scheme: Scheme, disks: int) -> Scheme:
 
 def uploads_with(disks: int, scheme: Scheme, quorum: int) -> Literal["whole", "degraded", "refused"]:
     """What would become of new files with so many working disks."""
-    return "refused" if disks < quorum else "whole" if _on(scheme, disks).parity >= scheme.parity else "degraded"
+    if disks < quorum:
+        return "refused"
+    return "whole" if _on(scheme, disks).parity >= scheme.parity else "degraded"
 
 
 def fitting(scheme: Scheme, disks: Sequence[Disk]) -> int:
@@ -82,9 +87,12 @@ def is_full(facts: Facts) -> bool:
     voters = [member for member in facts.layout.members if member.is_voter]
     is_any_short = any(member.name in alarmed for member in voters)
     unable = sum(member.name in alarmed or not member.is_up for member in voters) if is_any_short else 0
+
     usable = [disk for disk in facts.layout.disks if disk.is_working or disk.is_in_doubt]
     with_free_space = sum(bool(disk.free) or not disk.has_reported for disk in usable)
-    return with_free_space < min(facts.write_quorum, len(usable)) or 0 < len(voters) <= 2 * unable
+    are_disks_full = with_free_space < min(facts.write_quorum, len(usable))
+    is_metadata_full = 0 < len(voters) <= 2 * unable  # no majority of the voters can write
+    return are_disks_full or is_metadata_full
 
 
 def can_upload(facts: Facts) -> bool | None:

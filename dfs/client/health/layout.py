@@ -324,9 +324,11 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
     labels = {label.name: label for label in best.labels}
     servers = sorted(best.chunk_servers, key=lambda server: in_order(server.name))
     disks = tuple(_disk(each, labels.get(each.name), starter) for each in servers)
+
     has_pods = any(each.platform == POD for each in best.gateways)
     moved = (_displaced(disks) if has_pods else {}) | _new_hosts(disks)
     disks = tuple(evolve(disk, address=_at(moved.get(disk.name), disk.address)) for disk in disks)
+
     answered = {view.node: view for view in views}
     known = {each.name: each for each in heard}
     by_name = {disk.name: disk for disk in disks}
@@ -334,24 +336,27 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
     for each in best.members:
         view = answered.get(each.name)
         info = known.get(each.name)
+        disk_name = disk_of(each.name)
         own = next((own.disk for own in view.members if own.name == each.name), None) if view else each.disk
+
+        # A member of `dfs serve` lies on the disk of a chunk server, or in the folder of --metadata.
         drive = (host_of(each.address), drive_of(None, own))
         path = own.folder if own else ""
-        if disk := by_name.get(disk_of(each.name)):
+        if disk := by_name.get(disk_name):
             drive = disk.drive
             path = disk.path
-        elif is_metadata_disk(disk_of(each.name)):
+        elif is_metadata_disk(disk_name):
             shared = (disk.drive for disk, server in zip(disks, servers, strict=True) if _share(server, each, own))
-            drive = next(shared, (drive[0], disk_of(each.name)))
+            drive = next(shared, (drive[0], disk_name))
             path = disk_path(path)
+
         is_up = view is not None or (info is not None and info.alive)
-        is_voter = view.role != "learner" if view else info is None or info.voter
+        is_voter = (view.role != "learner") if view else (info is None or info.voter)
         is_encrypted = bool(own and own.encrypted)
         version = view.version if view else ""
-        address = _at(moved.get(disk_of(each.name)), each.address)
-        members.append(
-            Member(each.name, address, drive, disk_of(each.name), is_up, is_voter, path, is_encrypted, version)
-        )
+        address = _at(moved.get(disk_name), each.address)
+        members.append(Member(each.name, address, drive, disk_name, is_up, is_voter, path, is_encrypted, version))
+
     gateway_hosts = frozenset(host_of(each.name).strip("[]") for each in best.gateways if not each.is_silent)
     platforms = frozenset((host_of(each.name).strip("[]"), each.platform) for each in best.gateways)
     return Layout(disks, tuple(members), starter, gateway_hosts, platforms)
@@ -395,10 +400,17 @@ def _starter(status: Status) -> Starter:
 def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) -> Disk:
     info = server.disk
     folder = info.folder if info else ""
+    if label:
+        path = label.path
+    elif starter is Starter.SERVE:
+        path = disk_path(folder)
+    else:
+        path = folder
+
     return Disk(
         name=server.name,
         address=server.address,
-        path=label.path if label else disk_path(folder) if starter is Starter.SERVE else folder,
+        path=path,
         drive=(host_of(server.address), drive_of(label, info)),
         state=server.state,
         condition=info.state if info else DiskState.SOUND,

@@ -82,6 +82,7 @@ class _Finder:
             why = "The disks that are served have too few copies or shards of these files."
             lacking = [evolve(each, effect=why, advice=(advice.NAME_MORE_DISKS,)) for each in self._unreadable()]
             return [Problem(Kind.READ_ONLY, "", Tone.DOUBT, state, effect, (advice.END_READ_ONLY,)), *lacking]
+
         hardware = [*too_old, *self._machines_and_disks(), *self._members()]
         space = [*self._too_few_disks(), *self._full()]
         is_explained = bool(space) or any(problem.disks for problem in hardware)
@@ -142,6 +143,7 @@ class _Finder:
             summary = f"The metadata server {self._place(leader)} leads, but does not answer here."
             check = advice.reach_leader(self._why_silent(leader))
             return Problem(Kind.MEMBER, leader.name, Tone.DOUBT, summary, "", (check,))
+
         full = [member for member in layout.members if self._take(member.name, Kind.METADATA_SPACE)]
         for member in layout.members:
             self._take(member.name, Kind.NO_LEADER, *OF_A_MEMBER * (not member.is_up))
@@ -150,6 +152,7 @@ class _Finder:
         voters = [member for member in layout.members if member.is_voter]
         if voters and 2 * sum(member.is_up for member in voters) <= len(voters):
             summary = too_few_answer(len(layout.members) - len(self._silent), len(layout.members))
+
         disks = tuple(member.disk for member in self._silent if member.disk)
         todo = [advice.free_members(full, layout)] if full else advice.regain_majority(layout)
         if too_old := list(filter(self._is_too_old, layout.members)):  # a recovery would leave them a second history
@@ -166,7 +169,8 @@ class _Finder:
         """Those whose disk and machine work.  Under `dfs serve` this is often the first sign that the disk does not."""
         disks = {disk.name for disk in self._layout.disks}
         for member in self._silent:
-            if disks and member.disk and member.disk not in disks and not is_metadata_disk(member.disk):
+            is_disk_unknown = disks and member.disk and member.disk not in disks
+            if is_disk_unknown and not is_metadata_disk(member.disk):
                 self._take(member.name, *OF_A_MEMBER)
                 summary = f"The metadata server of the former disk {member.disk} is being removed."
                 yield Problem(
@@ -177,7 +181,8 @@ class _Finder:
             if not message and self._holds_other_state(member):  # `dfs serve` has stopped it, and replaces it
                 continue
             message = message or sentence_of(self._why_silent(member))
-            kind, subject = (Kind.DISK, member.disk) if member.disk else (Kind.MEMBER, member.name)
+            kind = Kind.DISK if member.disk else Kind.MEMBER
+            subject = member.disk or member.name
             summary = f"The metadata server {self._place(member)} does not answer."
             todo = (advice.start_members([member], self._layout),)
             yield Problem(kind, subject, Tone.DOUBT, summary, message, todo, (member.disk,) if member.disk else ())
@@ -227,20 +232,26 @@ class _Finder:
         is_replaced = (disk.is_lost or is_dispensable) and layout.successor(disk) is not None
         why_unused = "" if is_replaced else self._take(f"{disk.host}:{disk.path}", Kind.UNUSED_FOLDER)
         is_gone = disk.is_down and (bool(why_unused) or any(not member.is_up for member in members))
-        if not (disk.is_lost or is_gone or disk.condition is DiskState.READ_ONLY):
+
+        is_out_of_service = disk.is_lost or is_gone or disk.condition is DiskState.READ_ONLY
+        if not is_out_of_service:
             trouble = self._take(disk.name, Kind.DISK)
+            if not trouble:
+                return None
             summary = f"{name} is in trouble."
-            check = (advice.CHECK_DISK,)
-            return Problem(Kind.DISK, disk.name, Tone.DOUBT, summary, trouble, check, (disk.name,)) if trouble else None
+            return Problem(Kind.DISK, disk.name, Tone.DOUBT, summary, trouble, (advice.CHECK_DISK,), (disk.name,))
+
         self._take_members(members)
         if is_replaced and layout.starter is not Starter.SERVE:
             return None  # the alarm about its folder tells of it
         self._take(disk.name, Kind.DISK)
+
         summary = f"{name} {'is missing' if layout.starter is Starter.SERVE else f'at {disk.address} is dead'}."
         if disk.condition is not DiskState.SOUND:
             summary = f"{name} {'has failed' if disk.condition is DiskState.FAILED else 'takes no more writes'}."
         mend = advice.mend_disk(disk, layout, self._can_read is not True, why_unused)
         todo = (mend, *advice.take_out(disk, layout), *advice.forget([disk], self._facts))
+
         if is_replaced:
             healing = self._facts.healing
             obstacle = healing.obstacle if healing is not None and healing.aside else None
@@ -310,17 +321,21 @@ class _Finder:
         refuses = is_full(self._facts)
         if not (refuses or capacity.is_nearly_full):
             return
+
         short = [member for member in layout.members if self._take(member.name, Kind.METADATA_SPACE)]
         working = [disk for disk in layout.disks if disk.is_working]
         full = [disk for disk in working if disk.is_nearly_full or not disk.free]
+
         state = "full" if refuses or not any(disk.free for disk in full) else "nearly full"
         summary = layout.sentence(full, f"is {state}", f"are {state}")
         if len(full) in (0, len(working)) and len(working) != 1:
             summary = f"The disks are {state}."
+
         effect = f"There is free space for about {format_size(capacity.fits)} more"
         effect += "." if capacity.full_in is None else f", which lasts about {rounded(capacity.full_in)}."
         if not capacity.fits:
             effect = "Uploads are refused." if refuses else "New files may get fewer copies than they should."
+
         todo = advice.make_free_space(self._facts)
         if short and self._facts.space and self._facts.space.remedy is Remedy.FREE_MEMBER:
             summary = summary if full else "The disks that hold the metadata are full."
@@ -328,6 +343,7 @@ class _Finder:
             todo = (advice.free_members(short, layout),)
         if self._take("", Kind.METADATA_READ_ONLY):
             effect = "Files can be read. Uploads, deletes and all other changes are refused."
+
         names = tuple(disk.name for disk in full)
         yield Problem(Kind.FULL, "", Tone.MISSING if refuses else Tone.DOUBT, summary, effect, todo, names)
 
@@ -375,6 +391,7 @@ class _Finder:
         for (kind, subject), message in self._alarms.items():
             if is_forked and kind in (Kind.UNKNOWN_REPLICAS, Kind.METADATA_DIFFERS):  # the other side explains them
                 continue
+
             names_no_disk = kind in (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER, Kind.EVENTS_LATE)
             disk = None if names_no_disk else disks.get(subject)
             where = ""
@@ -382,14 +399,13 @@ class _Finder:
                 where = f"That is {layout.disk_name(disk)}."
             if kind in OF_ONE_SERVER and self._loss == NO_LOSS:
                 where = joined(where, NO_LOSS)
+
             todo = tuple(advice.for_alarm(kind, subject, layout, self._facts.leader))
             if kind is Kind.FORKED:  # a headline, and what each side has
                 message, _, branches = message.partition(": ")
                 branches = branches.replace(subject, layout.folder_name(subject))
-                subject, where = (
-                    "",
-                    joined(branches and f"{branches}.", where),
-                )  # it stays one when a better witness is found
+                where = joined(branches and f"{branches}.", where)
+                subject = ""  # so it stays the same problem when better evidence is found
             yield Problem(kind, subject, Tone.DOUBT, sentence_of(message), where, todo, (disk.name,) if disk else ())
 
 

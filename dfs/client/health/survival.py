@@ -26,6 +26,7 @@ def can_read(facts: Facts) -> bool | None:
     disks = facts.layout.disks
     if healing is None:
         return None if facts.leader or facts.followed else False
+
     has_lost = census is not None and any(each.left < each.scheme.data for each in census.groups)
     if healing.lost or (has_lost and census and not census.age_ms):
         return False
@@ -60,6 +61,7 @@ def survival(facts: Facts) -> Survival | None:
     groups = facts.census.groups
     stored = [Losses(group.disks, group.machines) for group in groups]
     files = reduce(and_, stored) if stored else of_scheme(facts.scheme, layout)
+
     writable = [disk for disk in layout.disks if disk.is_working and disk.free]
     uploads = _leaving(writable, facts.write_quorum) if len(writable) >= facts.write_quorum else files
     majority = sum(member.is_voter for member in layout.members) // 2 + 1
@@ -169,6 +171,7 @@ def metadata_sentence(layout: Layout) -> str:
         return "File names are on one metadata server."
     if members == 1:
         return f"File names are on one metadata server. If its disk is lost, {advice.find_names(layout)}."
+
     line = f"File names are on {members} metadata servers"
     line += "." if len(running) == members else f", of which {len(running)} answer{'s' * (len(running) == 1)}."
     if is_pair(layout):

@@ -28,30 +28,25 @@ STILL_STORED = "Stored files stay on the disks."
 
 def verdict(facts: Facts, health: Health) -> Verdict:
     """:param health: complete but for its verdict."""
-    main_problem = next((each for each in health.problems if each.kind in HEADLINE_KINDS or facts.leader is None), None)
-    if main_problem is not None and facts.leader is None:
-        headline, why = (
-            (main_problem.effect, main_problem.summary) if main_problem.effect else (main_problem.summary, "")
-        )
-        return Verdict(main_problem.tone, headline, joined(why, STILL_STORED), main_problem, STILL_STORED)
+    is_leaderless = facts.leader is None
+    main_problem = next((each for each in health.problems if each.kind in HEADLINE_KINDS or is_leaderless), None)
+    if main_problem is not None and is_leaderless:
+        return _without_leader(main_problem)
+
     shortage = _shortage(facts)
     doubt = _doubt(facts)
     readable = "All files can be read." if health.can_read else _unreadable_for_now(facts)
-    if main_problem is not None and health.is_read_only:
-        files = joined(readable, *(each.summary for each in health.problems if each is not main_problem))
-        return Verdict(main_problem.tone, main_problem.summary, joined(main_problem.effect, files), main_problem, files)
-    if main_problem is not None and not (shortage and main_problem.tone is Tone.DOUBT):
-        headline, effect = _split(main_problem)
-        is_whole = not shortage and health.survives is not None and health.can_read
-        safety: tuple[str, ...] = _protection(facts, health.survives) if is_whole else ()
-        if main_problem.kind in (Kind.FULL, Kind.TOO_FEW_DISKS) or awaited(facts):  # no promise that nothing stops
-            safety = (readable, *safety[:1], _age(facts) if safety else "")
-        progress = (
-            "" if health.can_read is False else _progress(facts, main_problem)
-        )  # what cannot be read does not heal
-        files = joined(shortage, progress, *safety)
-        unsaid = "" if any(safety) or _states_losses(main_problem) else readable or CHECKING
-        return Verdict(main_problem.tone, headline, joined(effect, files), main_problem, joined(unsaid, files))
+
+    if main_problem is not None:
+        if health.is_read_only:
+            files = joined(readable, *(each.summary for each in health.problems if each is not main_problem))
+            return Verdict(
+                main_problem.tone, main_problem.summary, joined(main_problem.effect, files), main_problem, files
+            )
+        is_shortage_worse = bool(shortage) and main_problem.tone is Tone.DOUBT
+        if not is_shortage_worse:
+            return _led_by(main_problem, facts, health, shortage, readable)
+
     if shortage and facts.healing is not None:
         headline = "Some files would not survive a lost disk." if facts.healing.single else LESS_SAFE
         counts = "" if _is_coded(facts) else shortage
@@ -59,6 +54,33 @@ def verdict(facts: Facts, health: Health) -> Verdict:
     if doubt:
         return Verdict(Tone.DOUBT, doubt[0], joined(readable, *doubt[1:]))
     return Verdict(Tone.DOUBT if health.problems else Tone.WELL, *_protection(facts, health.survives))
+
+
+def _without_leader(problem: Problem) -> Verdict:
+    """The verdict while no leader answers.  The problem's effect is the headline, if it has one."""
+    headline = problem.effect or problem.summary
+    why = problem.summary if problem.effect else ""
+    return Verdict(problem.tone, headline, joined(why, STILL_STORED), problem, STILL_STORED)
+
+
+def _led_by(problem: Problem, facts: Facts, health: Health, shortage: str, readable: str) -> Verdict:
+    """The verdict whose headline is this problem.  Its detail says how safe the files are meanwhile.
+
+    :param shortage: the sentence about missing copies or shards, or "".
+    :param readable: the sentence on whether all files can be read, or "" if that is not known.
+    """
+    headline, effect = _split(problem)
+
+    is_whole = not shortage and health.survives is not None and health.can_read
+    safety: tuple[str, ...] = _protection(facts, health.survives) if is_whole else ()
+    if problem.kind in (Kind.FULL, Kind.TOO_FEW_DISKS) or awaited(facts):  # no promise that nothing stops
+        safety = (readable, *safety[:1], _age(facts) if safety else "")
+
+    progress = "" if health.can_read is False else _progress(facts, problem)  # what cannot be read does not heal
+    files = joined(shortage, progress, *safety)
+    is_said = any(safety) or _states_losses(problem)
+    unsaid = "" if is_said else (readable or CHECKING)
+    return Verdict(problem.tone, headline, joined(effect, files), problem, joined(unsaid, files))
 
 
 def _states_losses(problem: Problem) -> bool:
@@ -105,6 +127,7 @@ def _progress(facts: Facts, main_problem: Problem | None = None) -> str:
         )
         is_healed = healing is not None and not (healing.chunks or healing.counting)
         return "Its data is on the other disks now." if is_gone and is_healed else ""
+
     if healing.aside:
         part = "Healing" if healing.aside >= healing.chunks else "A part of the healing"
         return f"{part} waits for {repair_need(healing.obstacle, layout.noun)}."
@@ -153,6 +176,7 @@ def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
     if survives is None or census is None:
         changed = "Files have changed since the last count." if census else ""
         return "No file lacks a copy or a shard.", joined(changed, "Which losses the files survive is not counted yet.")
+
     age = _age(facts)
     if not census.groups:
         promise = f"New files will survive {further(survives.total, layout)}."
@@ -160,6 +184,7 @@ def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
             promise = "New files would not survive a lost disk."
         headline = "So far there are only folders or empty files." if facts.files else "Nothing is stored yet."
         return headline, joined(promise, limits(survives, layout))
+
     if len(layout.drives) == 1:
         shared = f"The {layout.drives.total()} chunk servers share it." if layout.drives.total() > 1 else ""
         return "All files are on one disk.", joined(shared, "If that disk fails, the files are lost.")
@@ -198,13 +223,13 @@ def further_advice(facts: Facts, health: Health) -> list[Advice]:
     ):  # its own advice says whether waiting is enough
         return []
     if healing.chunks:
-        return (
-            [advice.WAIT_FOR_HEALING] if health.can_read is not False and not (healing.aside or awaited(facts)) else []
-        )
+        heals_by_itself = health.can_read is not False and not (healing.aside or awaited(facts))
+        return [advice.WAIT_FOR_HEALING] if heals_by_itself else []
     if silent := layout.in_state(NodeState.SUSPECT):
         if awaited(facts):
             return [advice.await_disks(silent, layout)]
         return [advice.announce_maintenance(silent)]
+
     todo = [*advice.finish_upgrade(layout), *advice.precautions(facts)]
     if census and len(layout.drives) > 1 and any(not group.scheme.parity for group in census.groups):
         if facts.coding and facts.coding.waiting_bytes and not facts.coding.obstacle:

@@ -50,20 +50,29 @@ def _policy(name: str, parsed: list[ParsedStatement]) -> tuple[NamedPolicy, list
     """It has statements only if permits cannot say the same, because gateways of 0.4.0 know only permits."""
     statements = tuple(each.statement for each in parsed if each.statement)
     allowed, denied, is_exact = as_permits(statements)
+
     lengths = [len(each.prefix.replace(OWN_NAME, 64 * "x").encode()) for each in (*allowed, *denied)]
-    if max(len(allowed), len(denied)) > MAX_PERMITS or sum(lengths) > MAX_RULE_BYTES or max([0, *lengths]) > MAX_NAME:
+    are_too_many = max(len(allowed), len(denied)) > MAX_PERMITS
+    are_too_long = sum(lengths) > MAX_RULE_BYTES or max([0, *lengths]) > MAX_NAME
+    if are_too_many or are_too_long:
+        # The statements count then.  A gateway that knows only permits errs on the safe side.
         allowed = ()
         denied = EVERYTHING if denied else ()
         is_exact = False
     if not is_exact:
         check_size(statements)
+
     denies_admin = any(each.denies and each.admin for each in parsed)
     asking = [each for each in parsed if each.admin and not each.denies]
-    is_unlimited = allowed[:1] == EVERYTHING and not any(each.denies for each in parsed)
+    allows_everything = allowed[:1] == EVERYTHING
+    is_unlimited = allows_everything and not any(each.denies for each in parsed)
     is_admin = is_unlimited and any(each.is_whole_admin for each in asking)
-    for each in () if is_admin else asking:
-        if each.admin != ["*"] or allowed[:1] == EVERYTHING:  # on one bucket, * stands for the actions of S3
-            each.note(f"a part of an admin's rights, {shown(sorted(each.admin))}", "consoleAdmin gives all of them")
+    if not is_admin:
+        for each in asking:
+            if each.admin != ["*"] or allows_everything:  # on one bucket, * stands for the actions of S3
+                what = f"a part of an admin's rights, {shown(sorted(each.admin))}"
+                each.note(what, "consoleAdmin gives all of them")
+
     policy = NamedPolicy(name, allowed, denied, is_admin, denies_admin, statements=() if is_exact else statements)
     return policy, [gap for each in parsed for gap in each.gaps]
 
@@ -84,7 +93,8 @@ def policy_text(*policies: NamedPolicy) -> str:
 
 def _written(policy: NamedPolicy) -> Iterator[dict[str, Any]]:
     for denies, permits, admin in (False, policy.allowed, policy.admin), (True, policy.denied, policy.denies_admin):
-        yield from [{"Effect": "Deny" if denies else "Allow", "Action": ["admin:*"]}] * admin
+        if admin:
+            yield {"Effect": "Deny" if denies else "Allow", "Action": ["admin:*"]}
         for permit in () if policy.statements else permits:
             folder = top_folder(permit.prefix)
             key = permit.prefix.removeprefix(folder) if folder else ""

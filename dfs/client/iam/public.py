@@ -92,6 +92,7 @@ def _policy(text: bytes, bucket: str) -> tuple[PublicPolicy, list[Gap]]:
     if denied or not is_exact:
         check_size(statements)
         return PublicPolicy(statements=statements), gaps
+
     rules = merged(Rule(each.prefix, each.actions & Right.ALL.value) for each in allowed)
     lengths = [len(rule.prefix.encode()) for rule in rules]
     if len(rules) > MAX_RULES or sum(lengths) > MAX_RULE_BYTES or max([0, *lengths]) > MAX_NAME:
@@ -104,6 +105,7 @@ def _for_everyone(parsed: ParsedStatement, folder: str) -> Iterator[Statement]:
     fields = parsed.fields
     if "Principal" not in fields:
         raise BadPolicy(f'{parsed.place}: it needs the Principal "*"')
+
     for what, is_there in (
         (f"the Principal {shown(fields['Principal'])}", fields["Principal"] not in EVERYONE),
         (f"{OWN_NAME} in a bucket policy", OWN_NAME in json.dumps(fields)),
@@ -111,8 +113,10 @@ def _for_everyone(parsed: ParsedStatement, folder: str) -> Iterator[Statement]:
     ):
         if is_there:
             parsed.note(what, 'say what "*" may do, and give users rights with `dfs user`', "it denies all to guests")
-            yield from [Statement(True, public_actions(Right.ALL), (f"{folder}*",))] * parsed.denies
+            if parsed.denies:  # a Deny that cannot be enforced exactly is widened, and an Allow is dropped
+                yield Statement(True, public_actions(Right.ALL), (f"{folder}*",))
             return
+
     rights = 0 if parsed.denies else _rights(parsed)
     if statement is None:
         return
@@ -125,14 +129,17 @@ def _for_everyone(parsed: ParsedStatement, folder: str) -> Iterator[Statement]:
                 actions |= whole
         yield evolve(statement, actions=actions, patterns=patterns)
         return
+
     objects = tuple(each for each in patterns if each != folder)
     on_objects = rights & ~Right.LIST.value if objects else 0
     lists = folder in patterns and rights & Right.LIST
     if rights and not (on_objects or lists):
         places = f"s3:ListBucket takes {ARN}{folder[:-1]}, others {ARN}{folder}*"
         raise BadPolicy(f"{parsed.place}: no Action applies to a Resource; {places}")
-    yield from [evolve(statement, actions=public_actions(on_objects), patterns=objects)] * bool(on_objects)
-    yield from [evolve(statement, actions=completed(Action.LIST.value), patterns=(folder,))] * bool(lists)
+    if on_objects:
+        yield evolve(statement, actions=public_actions(on_objects), patterns=objects)
+    if lists:
+        yield evolve(statement, actions=completed(Action.LIST.value), patterns=(folder,))
 
 
 def _within(pattern: str, folder: str, place: str) -> list[str]:

@@ -71,6 +71,7 @@ class ParsedStatement:
             raise BadPolicy("it needs the Effect Allow or Deny")
         if unknown := set(fields) - _KEYS:
             raise BadPolicy(f"dfs knows no element {shown(min(unknown))}")
+
         self.denies = fields["Effect"] == "Deny"
         if not (actions := self._actions()):
             return None
@@ -81,7 +82,11 @@ class ParsedStatement:
         conditions = sorted(self._conditions(), key=repr)
         if len(conditions) > MAX_CONDITIONS:
             raise PolicyTooLarge(f"it may have {MAX_CONDITIONS} conditions")
-        if (len(self.gaps) > gaps and not self.denies) or not (patterns or is_negated):
+
+        # An Allow without one of its conditions would allow too much.  A Deny without one only denies more.
+        is_unsafe = len(self.gaps) > gaps and not self.denies
+        has_resource = bool(patterns) or is_negated
+        if is_unsafe or not has_resource:
             return None
         return Statement(self.denies, actions, tuple(patterns), is_negated, tuple(conditions), cut(self.place, 100))
 
@@ -95,11 +100,14 @@ class ParsedStatement:
         names = strings(self.fields[key], key)
         found = 0
         for name in names:
-            if (actions := matching(name)) is None and not name.startswith(("admin:", "kms:", "sts:", "s3tables:")):
+            actions = matching(name)
+            is_of_other_service = name.startswith(("admin:", "kms:", "sts:", "s3tables:"))
+            if actions is None and not is_of_other_service:
                 self.note(f"the action {shown(name)}", _MANUAL)
             elif self.denies and key == "Action" and name.lower() in OF_ACLS:
                 self.note(f"a Deny of {shown(name)}", "s3:GetBucketPolicy and s3:PutBucketPolicy decide about ACLs")
             found |= actions or 0
+
         if key == "NotAction":
             self.admin = ["admin:*"] * self.denies
             found = completed(STORED_ACTIONS & ~found) & ~found
@@ -116,25 +124,30 @@ class ParsedStatement:
         text = resource.removeprefix(ARN)
         if (known := _known_beginning(text)) != text:
             self.note(f"the pattern {shown(resource)}", f"the only variable is {OWN_NAME}", "the denial is wider")
-            yield from [f"{known}*"] * (self.denies != is_negated)
+            if self.denies != is_negated:  # only then does a wider pattern allow less
+                yield f"{known}*"
         elif "/" not in text and Pattern(text).is_literal:
             yield f"{text}/"
         else:
-            yield text[:-2] if text.endswith("*/*") and text.count("/") == 1 and Pattern(text[:-2]).is_prefix else text
+            is_bucket_prefix = text.endswith("*/*") and text.count("/") == 1 and Pattern(text[:-2]).is_prefix
+            yield text[:-2] if is_bucket_prefix else text
 
     def _conditions(self) -> Iterator[Condition]:
         block = self.fields.get("Condition") or {}
         if not isinstance(block, dict) or not all(isinstance(keys, dict) and keys for keys in block.values()):
             raise BadPolicy('a Condition looks like {"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}}')
+
         for operator, key, given in ((name, *pair) for name, keys in block.items() for pair in keys.items()):
             listed = given if isinstance(given, list) else [given]
             values = strings([json.dumps(it) if isinstance(it, bool | int | float) else it for it in listed], key[:100])
+
             head, slash, tag = key.partition("/")
             known = _CONDITION_KEYS.get(head.lower() + slash, head + slash) + tag
             try:
                 if any(_known_beginning(each) != each for each in values) or _known_beginning(tag) != tag:
                     raise ValueError(f"the only variable is {OWN_NAME}")
-                if len(tag.encode()) > 128 or OWN_NAME in tag or (tag and not known.startswith(TAG)):
+                is_tag_misplaced = bool(tag) and not known.startswith(TAG)
+                if len(tag.encode()) > 128 or OWN_NAME in tag or is_tag_misplaced:
                     raise ValueError(f"dfs does not know the condition key {shown(key)}")
                 texts = sorted({*map(_literal, values)} if "Equals" in operator else {*values})
                 yield Test(Condition(operator, known, tuple(texts))).condition

@@ -428,7 +428,8 @@ class BatchSink:
         """Fire ``whole`` with the buffered bytes."""
         if not self._over:
             self._over = True
-            content, self._pieces = b"".join(self._pieces), []  # frees the receive buffers for the next batch
+            content = b"".join(self._pieces)
+            self._pieces = []  # frees the receive buffers for the next batch
             self.whole.callback(content)
 
     def stream_failed(self, error: DFSError) -> None:

@@ -92,6 +92,7 @@ def _commit(file: CodedPut, outcomes: Sequence[ChunkOutcome]) -> CommitShards | 
         WrittenShard(shard.digest, outcome.replicas[0].node, outcome.replicas[0].number)
         for shard, outcome in zip(file.shards, outcomes, strict=True)
     )
-    place, fast = (begun.file_id, 0, begun.generation), fast_hashes(file.shards)  # they are as old as batches of shards
+    place = (begun.file_id, 0, begun.generation)
+    fast = fast_hashes(file.shards)  # every leader that takes batches of shards knows these
     chunk = CodedCommit(*place, whole.length, whole.sha256, begun.placement.scheme, written, fast)
     return CommitShards(chunk, tuple([each.receipt for each in outcomes if each.receipt]))

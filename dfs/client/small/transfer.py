@@ -245,7 +245,8 @@ async def get_small(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo) 
         if chunk.stripe:
             return await _get_shards(requests, info, chunk, chunk.stripe)
         if chunk.places and len(chunk.replicas) > 1:  # on this machine a delay is the disk's, not the link's
-            context, reading = requests.context, Deferred.fromCoroutine(requests.get(info, chunk))
+            context = requests.context
+            reading = Deferred.fromCoroutine(requests.get(info, chunk))
             return await result_within(context.runtime.reactor, context.hedge_after, reading)
         return await requests.get(info, chunk)
     except DFSError as error:

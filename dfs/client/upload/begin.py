@@ -264,11 +264,13 @@ async def begin(
         await context.ask(GetStatus(), Status)
     cluster = context.caller.cluster.hex()
     key = manifest_key(cluster, options.name, path, source.size, source.modified)
+
     if not options.resume:
         await check_free_space_for_file(context, options, source)
         granted = await create(context, options, source.size)  # first: a refused upload loses no manifest
         await _forget(folder, key)
         return StartedUpload(None, granted, {}, None)
+
     manifest = await _load(folder, key)
     former: UploadGranted | None = None
     if manifest is not None:
@@ -332,6 +334,7 @@ async def _resume(context: Context, manifest: Manifest, options: UploadOptions) 
             finished = await committed_file(context, file_id)  # another process finished it just now
         else:
             return StartedUpload(None, granted, await durable_chunks(context, file_id), manifest, True)
+
     if finished is None or not await _has_name(context, manifest.name, finished):
         return None
     if not has_same_aim and options.replaces not in (NOTHING, ANYTHING):

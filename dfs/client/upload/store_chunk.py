@@ -158,10 +158,14 @@ class ChunkUploader:
             if not (is_too_short or self._servers.could_be_better(placement)):
                 break
             placement = await self._replace(placement, ())
+
         shared = self._context.shared_memory
-        is_new = placement.committed is None
-        if shared is None or not is_new or (slot := shared.take(slot_length(body.length, placement.scheme))) is None:
+        slot = None
+        if shared is not None and placement.committed is None:
+            slot = shared.take(slot_length(body.length, placement.scheme))
+        if shared is None or slot is None:
             return await self._send_until_stored(body, placement, budget, shards_sent)
+
         is_done = False
         try:
             body = moved = await self._context.runtime.threads.run(move, body, slot)
@@ -281,7 +285,8 @@ class ChunkUploader:
             self._description(placement, body),
         )
 
-        context, (primary, *others) = self._context, placement.targets
+        context = self._context
+        primary, *others = placement.targets
 
         def leave_if_slow(connection: IConnection) -> None:
             if may_leave and context.pool.paths.is_slow(primary.address, [other.address for other in others]):
