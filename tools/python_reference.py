@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import re
 from collections import ChainMap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, get_type_hints
 
@@ -27,6 +27,71 @@ VALUES += (results.UploadResult, results.DownloadResult, Progress, many.Pair, ma
 VALUES += (results.SyncResult, results.Mismatch, mirrors.MirrorStatus, results.RoundResult, results.CheckResult)
 VALUES += (results.RestoreResult,)
 VALUES += (m.Moment, history.Difference, history.UndoResult, m.Snapshot, m.Schedule, m.Version, Lock, m.Locking)
+
+COMMON = (
+    "connect",
+    "fs.upload",
+    "fs.download",
+    "fs.read",
+    "fs.open",
+    "fs.create",
+    "fs.list",
+    "fs.level",
+    "fs.matching",
+    "fs.stat",
+    "fs.delete",
+    "fs.rename",
+    "fs.copy",
+    "fs.trash",
+    "fs.restore",
+    "fs.sync",
+    "fs.trees.upload",
+    "fs.trees.download",
+    "fs.trees.delete",
+    "fs.close",
+)
+"""The calls that most programs need.  The page has them first, in this order, and not again in their sections."""
+
+PLUMBING = {
+    "fs.acting_as",
+    "fs.membership.join",
+    "fs.mirrors.buckets",
+    "fs.mirrors.find",
+    "fs.mirrors.finish_round",
+    "fs.mirrors.move",
+    "fs.mirrors.restore_account",
+    "fs.mirrors.restore_provider",
+    "fs.mirrors.sealed_users",
+    "fs.monitor.lineage",
+    "fs.monitor.look",
+    "fs.monitor.look_at",
+    "fs.monitor.poll_members",
+    "fs.monitor.poll_notifications",
+    "fs.monitor.record_space",
+    "fs.monitor.report",
+    "fs.monitor.report_disks",
+    "fs.monitor.report_witness",
+    "fs.monitor.used_space",
+    "fs.notify.backlog",
+    "fs.notify.keep_feed",
+    "fs.notify.keep_position",
+    "fs.notify.subscriptions",
+    "fs.providers.admit",
+    "fs.providers.registrations",
+    "fs.users.body_key",
+    "fs.users.check_signature",
+    "fs.users.check_token",
+    "fs.users.import_notes",
+    "fs.users.report_refusals",
+    "fs.users.set_import_note",
+    "fs.users.set_public_block",
+    "fs.users.set_public_policy",
+    "fs.users.signer",
+    "fs.users.signing_key",
+}
+"""Calls that only dfs's own gateways, servers and commands need.  The page leaves them out, and so does not promise
+them.  Earlier releases listed them, so dfs.client.test.test_public_paths pins their names and signatures."""
+
 HEAD = """# Python reference
 
 This page is generated from the code by `make docs`. To change it, change the docstrings in `dfs/client`.
@@ -46,6 +111,9 @@ with blocking.connect() as fs:
 | `dfs.client.api` | Twisted | is awaited | is an async iterator |
 
 All three have the same calls, except where a call says otherwise. `connect` of `blocking` and `aio` takes no `reactor`.
+
+Only what this page lists is promised to keep working.
+The client has other calls, which dfs's own gateways and servers use.
 """
 
 
@@ -59,23 +127,42 @@ def prose(thing: Any) -> Iterator[str]:
     yield re.sub(r" \([SR]\d+\)", "", re.sub(r"(?<=[.:;])  ", " ", text)) + "\n"
 
 
-def call(name: str, function: Any, remark: str = "") -> Iterator[str]:
+def call(name: str, function: Any, remark: str = "") -> str:
     """The heading, signature and docstring of one function."""
     signature = inspect.signature(function)
     given = [each.replace(annotation=each.empty) for each in signature.parameters.values() if each.name != "self"]
     shown = re.sub(r"<function [^=]*?>(?=[,)])|<class [^>]*>", "...", str(inspect.Signature(given)))
     result = re.sub(r"\b(?:m|builtins)\.", "", signature.return_annotation).replace("Self", "Client")
     result = re.sub(r"^AsyncIterator\[(.*)\]$", r"iterator of \1", result)
-    yield f"### {name}\n\n`{name}{shown} -> {result}`{remark}\n"
-    yield from prose(function)
+    return "\n".join((f"### {name}\n\n`{name}{shown} -> {result}`{remark}\n", *prose(function)))
 
 
-def calls(prefix: str, cls: type) -> Iterator[str]:
-    """All public methods of a class, the inherited ones first."""
+def calls(prefix: str, cls: type) -> dict[str, str]:
+    """The entries of a class's public methods by name, the inherited ones first."""
+    entries = {}
     for name, member in ChainMap(*(dict(vars(each)) for each in cls.__mro__)).items():
         if not name.startswith("_") and inspect.isfunction(member) and member.__doc__:
             is_shared = cls is not api.Client or hasattr(aio.AsyncioClient, name)
-            yield from call(f"{prefix}.{name}", member, "" if is_shared else " (only in `api`)")
+            entries[f"{prefix}.{name}"] = call(f"{prefix}.{name}", member, "" if is_shared else " (only in `api`)")
+    return entries
+
+
+def call_sections() -> Iterator[tuple[str, Iterable[str], dict[str, str]]]:
+    """Each section of calls: its title, its introduction, and its entries by name."""
+    yield "Options of connect", value(api.ClientOptions), {"connect": call("connect", api.connect)}
+
+    files = calls("fs", api.Client)
+    for name in ("create", "each"):
+        files[f"fs.{name}"] = call(f"fs.{name}", getattr(blocking.BlockingClient, name), " (only in `blocking`)")
+    yield "More calls of fs", (), files
+    yield "Reading an open file", prose(RemoteFile), calls("file", RemoteFile)
+    yield "Writing an open file", prose(OutputFile), calls("output", OutputFile)
+
+    client = blocking.BlockingClient(None)  # type: ignore[arg-type]  # it is only looked at
+    for name in vars(blocking.BlockingClient):
+        if isinstance(getattr(client, name), Calls):
+            cls = get_type_hints(getattr(api.Client, name).fget)["return"]
+            yield f"fs.{name}", prose(cls), calls(f"fs.{name}", cls)
 
 
 def value(cls: type) -> Iterator[str]:
@@ -86,17 +173,16 @@ def value(cls: type) -> Iterator[str]:
 
 def sections() -> Iterator[str]:
     """The whole page, paragraph by paragraph."""
-    yield from (HEAD, "## Connecting\n", *call("connect", api.connect), *value(api.ClientOptions))
-    yield from ("## Files\n", *calls("fs", api.Client))
-    for name in ("create", "each"):
-        yield from call(f"fs.{name}", getattr(blocking.BlockingClient, name), " (only in `blocking`)")
-    yield from ("## Reading an open file\n", *prose(RemoteFile), *calls("file", RemoteFile))
-    yield from ("## Writing an open file\n", *prose(OutputFile), *calls("output", OutputFile))
-    client = blocking.BlockingClient(None)  # type: ignore[arg-type]  # it is only looked at
-    for name in vars(blocking.BlockingClient):
-        if isinstance(getattr(client, name), Calls):
-            cls = get_type_hints(getattr(api.Client, name).fget)["return"]
-            yield from (f"## fs.{name}\n", *prose(cls), *calls(f"fs.{name}", cls))
+    found = list(call_sections())
+    all_entries = ChainMap(*(entries for _, _, entries in found))
+    yield from (HEAD, "## The calls that most programs need\n")
+    yield ", ".join(f"[`{name}`](#{name.replace('.', '')})" for name in COMMON) + "\n"
+    yield from (all_entries[name] for name in COMMON)
+
+    for title, introduction, entries in found:
+        yield from (f"## {title}\n", *introduction)
+        yield from (entry for name, entry in entries.items() if name not in COMMON and name not in PLUMBING)
+
     yield "## Values\n"
     for cls in VALUES:
         yield from value(cls)

@@ -1,8 +1,12 @@
-"""Programs written for version 0.1 find each class where it was."""
+"""Programs written for version 0.1 find each class where it was, and the calls that the reference once listed."""
 
+import inspect
 from importlib import import_module
+from typing import get_type_hints
 
 from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.client import Client
 
 PATHS = {
     "dfs.client": "Client ClientOptions connect",
@@ -32,6 +36,53 @@ PATHS = {
     "dfs.runtime.interfaces": "Runtime",
 }
 
+PLUMBING = {
+    "acting_as": "(access_key_id, facts=None)",
+    "membership.join": "(name)",
+    "mirrors.buckets": "(name, start='', only=False)",
+    "mirrors.find": "(name)",
+    "mirrors.finish_round": "(prefix)",
+    "mirrors.move": "(mirror, runner, step, report=None)",
+    "mirrors.restore_account": "(user, terms, key)",
+    "mirrors.restore_provider": "(saved)",
+    "mirrors.sealed_users": "(name, known)",
+    "monitor.lineage": "()",
+    "monitor.look": "()",
+    "monitor.look_at": "(address)",
+    "monitor.poll_members": "(poll)",
+    "monitor.poll_notifications": "(poll)",
+    "monitor.record_space": "(sample)",
+    "monitor.report": "(report)",
+    "monitor.report_disks": "(report)",
+    "monitor.report_witness": "(witness)",
+    "monitor.used_space": "()",
+    "notify.backlog": "(target)",
+    "notify.keep_feed": "(folder)",
+    "notify.keep_position": "(folder, target, stamp, offset)",
+    "notify.subscriptions": "(folder)",
+    "providers.admit": "(provider, person, wish=None)",
+    "providers.registrations": "()",
+    "users.body_key": "(access_key_id, salt, is_argon2)",
+    "users.check_signature": "(access_key_id, text, signature)",
+    "users.check_token": "(access_key_id, text, signature)",
+    "users.import_notes": "(prefix)",
+    "users.report_refusals": "(refusals, left_out)",
+    "users.set_import_note": "(subject, value)",
+    "users.set_public_block": "(folder, block)",
+    "users.set_public_policy": "(folder, policy, acl=None)",
+    "users.signer": "(access_key_id, day, region, service='s3')",
+    "users.signing_key": "(access_key_id, day, region, service='s3')",
+}
+"""The calls that the reference listed up to version 0.5.0, and leaves out now."""
+
+
+def parameters_of(path: str) -> str:
+    """The parameters of a call of the client, such as ``users.signer``, without ``self`` and annotations."""
+    part, _, name = path.rpartition(".")
+    cls = get_type_hints(getattr(Client, part).fget)["return"] if part else Client
+    _, *parameters = inspect.signature(getattr(cls, name)).parameters.values()
+    return str(inspect.Signature([each.replace(annotation=each.empty) for each in parameters]))
+
 
 class PublicPathTests(SynchronousTestCase):
     """What the calls of the client take and return."""
@@ -45,3 +96,7 @@ class PublicPathTests(SynchronousTestCase):
             if not hasattr(import_module(path), name)
         ]
         self.assertEqual(missing, [])
+
+    def test_plumbing_keeps_its_signatures(self):
+        """The calls that have left the reference keep their names, parameters and defaults."""
+        self.assertEqual({path: parameters_of(path) for path in PLUMBING}, PLUMBING)
