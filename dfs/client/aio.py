@@ -1,4 +1,4 @@
-"""The same API for programs on asyncio: FastAPI, notebooks, whatever awaits and has no reactor.
+"""The client API for programs that run on asyncio, such as FastAPI and notebooks.
 
 ::
 
@@ -88,7 +88,7 @@ class AsyncioFile:
         return self._file.remote.tell()
 
     def close(self) -> None:
-        """Let go of what was read ahead."""
+        """Close the file, and free its read-ahead buffers."""
         self._file.close()
 
     async def __aenter__(self) -> AsyncioFile:
@@ -103,7 +103,7 @@ class AsyncioFile:
 def _call(
     method: Callable[Concatenate[api.Client, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[AsyncioClient, P], Coroutine[Any, Any, T]]:
-    """Offer a method of :class:`dfs.client.api.Client`, with its signature and its docstring."""
+    """Wrap a method of :class:`dfs.client.api.Client` for asyncio, keeping its signature and docstring."""
 
     async def call(self: AsyncioClient, /, *arguments: P.args, **options: P.kwargs) -> T:
         return cast(T, await self._invoke(method.__name__, *arguments, **options))
@@ -182,15 +182,15 @@ class AsyncioClient:
         return AsyncioFile(await asyncio.wrap_future(self._client.open(lambda client: client.open(name, **options))))
 
     def at(self, moment: Moment) -> AsyncioClient:
-        """See :meth:`dfs.client.api.Client.at`.  The new client has connections of its own."""
+        """A client that reads the past; see :meth:`dfs.client.api.Client.at`.  It has connections of its own."""
         return AsyncioClient(self._client.at(view_of(moment)))
 
     def at_version(self, version_id: int) -> AsyncioClient:
-        """See :meth:`dfs.client.api.Client.at_version`."""
+        """A client that reads one S3 version of a name; see :meth:`dfs.client.api.Client.at_version`."""
         return AsyncioClient(self._client.at(When(version_id=version_id)))
 
     def at_deletion(self) -> AsyncioClient:
-        """See :meth:`dfs.client.api.Client.at_deletion`."""
+        """A client that reads deleted files; see :meth:`dfs.client.api.Client.at_deletion`."""
         return AsyncioClient(self._client.at(When(is_deleted=True)))
 
     upload = _call(api.Client.upload)
@@ -235,7 +235,7 @@ class AsyncioClient:
 
 
 def _on_loop(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> Deferred[T]:
-    """A coroutine of the event loop, to be awaited by the client."""
+    """Run a coroutine on the program's event loop, and return a Deferred that the reactor's thread can await."""
     return reactor_thread().deferred(asyncio.run_coroutine_threadsafe(work, loop))
 
 
@@ -248,14 +248,16 @@ async def _pieces(loop: asyncio.AbstractEventLoop, source: AsyncIterator[T]) -> 
 
 
 def _bridged(loop: asyncio.AbstractEventLoop, name: str, value: Any) -> Any:
-    """An argument as the other thread may use it: iterators and callbacks of the program run on its event loop."""
+    """Adapt an argument for the reactor's thread, so that the program's iterators and callbacks still run on its event
+    loop.
+    """
     if isinstance(value, AsyncIterator):
         return _pieces(loop, value)
     return partial(loop.call_soon_threadsafe, value) if name in CALLBACKS and value is not None else value
 
 
 def connect(meta: str | Iterable[str] | None = None, **options: Any) -> AsyncioClient:
-    """A client, to be used with ``async with``.
+    """Create a client for asyncio.  Use it with ``async with``.
 
     :param meta: the metadata servers, ``host:port`` separated by commas; without them the cluster that the command
         takes: that of DFS_META, else that of ``./dfs-cluster``.

@@ -176,7 +176,7 @@ def connect(
 
 
 def known_meta(client: Client) -> tuple[str, ...]:
-    """The addresses for another client of the same cluster.  The members may have moved since this one was made."""
+    """The metadata addresses that a client knows now, to connect another client with.  Members may have moved."""
     return client._context.caller.known
 
 

@@ -124,7 +124,9 @@ class ClientOptions:
 
 
 def default_state_folder(environment: Any = None) -> str:
-    """Where manifests are kept, an absolute path."""
+    """The absolute path of the folder in which interrupted uploads are remembered: DFS_STATE or
+    ``$XDG_STATE_HOME/dfs``.
+    """
     environment = os.environ if environment is None else environment
     if environment.get("DFS_STATE"):
         return os.path.abspath(str(environment["DFS_STATE"]))
@@ -151,7 +153,7 @@ class BaseClient:
         self._seconds = context.runtime.reactor.seconds
 
     async def __aenter__(self) -> Self:
-        """Reach any metadata server; from it the cluster's id and time are learnt."""
+        """Log in and contact a metadata server, to learn the cluster's id and time."""
         context = self._context
         try:
             await context.log_in()
@@ -212,18 +214,22 @@ class BaseClient:
         return type(self)(evolve(self._context, when=view_of(moment)))
 
     def at_version(self, version_id: int) -> Self:
-        """As :meth:`at`, for one S3 version of a name.  Its reads raise FileNotFound, or DeleteMarker."""
+        """Like :meth:`at`, but the client reads one S3 version of a name.  Its reads raise FileNotFound, or
+        DeleteMarker.
+        """
         return type(self)(evolve(self._context, when=When(version_id=version_id)))
 
     def at_deletion(self) -> Self:
-        """As :meth:`at`, for the names that were deleted or renamed.  Each has its last file, while the trash, a
-        version, the window or a snapshot keeps that.  Names that have a file now are not found."""
+        """Like :meth:`at`, but the client reads the names that were deleted or renamed.  Each has its last file, while
+        the trash, a version, the window or a snapshot keeps that.  Names that have a file now are not found.
+        """
         return type(self)(evolve(self._context, when=When(is_deleted=True)))
 
     def fenced_by(self, file_id: int) -> Self:
-        """A client whose changes raise Fenced once the file of this id is deleted or replaced.  The cluster checks that
-        in the same step as each change, so it also stops those that are under way.  It shares connections as
-        :meth:`at` does."""
+        """A client whose changes raise Fenced once the file of this id is deleted or replaced, so the id is a fencing
+        token.  The cluster checks it in the same step as each change, so it also stops changes that are under way.  The
+        client shares connections as :meth:`at` does.
+        """
         return type(self)(evolve(self._context, fence=file_id))
 
     def obstacle(self, after: float) -> str:
@@ -296,7 +302,7 @@ class BaseClient:
 
     @property
     def multipart(self) -> Multipart:
-        """Uploads whose parts come in any order, from any client."""
+        """The calls for multipart uploads, whose parts come in any order and from any client."""
         return Multipart(self._requests, self._recipes)
 
     async def delete(
@@ -415,7 +421,7 @@ class BaseClient:
 
     @property
     def history(self) -> History:
-        """Folders as they were: moments, differences, undo, windows, snapshots, and the feed of changes."""
+        """The calls for the past of folders: moments, differences, undo, snapshots, and the feed of changes."""
         return History(self._context, self)
 
     @property
@@ -425,7 +431,7 @@ class BaseClient:
 
     @property
     def mirrors(self) -> MirrorRecords:
-        """Copies of top folders in other places, and their lag."""
+        """The calls for mirrors, which keep copies of top folders in other places."""
         return MirrorRecords(self._context)
 
     async def cluster_time_ms(self) -> int:
@@ -444,7 +450,7 @@ class BaseClient:
         sync: bool = False,
         progress: Observer | None = None,
     ) -> DownloadResult:
-        """Fetch a file, verified, into a path or to a coroutine function that takes its bytes in order.
+        """Download a file and verify it, into a path or to a coroutine function that takes its bytes in order.
 
         A path gets its name when all is there, not before.  A file that is replaced meanwhile is fetched anew, unless
         some of its bytes were given away already.
@@ -496,7 +502,7 @@ class BaseClient:
         return await (await self.open(name, offset=offset, length=length)).read_range(offset, length)
 
     async def reopen(self, state: tuple[FileInfo, int, ChunkInfo | None, int]) -> RemoteFile:
-        """A file that another client opened, perhaps in another process, by its ``state``."""
+        """Reopen a file from its ``state``, which another client gave, perhaps in another process."""
         return RemoteFile(self._requests, *state)
 
     async def stat(self, name: str | None = None, *, file_id: int | None = None) -> FileInfo:
@@ -573,7 +579,7 @@ class BaseClient:
 
     @property
     def trees(self) -> Trees:
-        """Many files up, down or away with one call."""
+        """The calls that upload, download, delete or rename many files at once."""
         return Trees(self._requests, self.list, self.delete, self.rename, self.copy)
 
     # ---- looking after it ------------------------------------------------------------------
@@ -590,7 +596,7 @@ class BaseClient:
 
     @property
     def operator(self) -> Operator:
-        """Nodes and their states, rebalancing, events."""
+        """The calls for the states of chunk servers, rebalancing, and the cluster's events."""
         return Operator(self._context)
 
     @property
@@ -643,7 +649,9 @@ class BaseClient:
 
 
 def find_meta(meta: str | Iterable[str] | None, login: Login | str | None = None) -> list[str]:
-    """The addresses that ``connect`` takes for its first argument, at least one.  Blocks; raises as it does."""
+    """Resolve the first argument of ``connect`` to at least one metadata address.  Blocks, and raises as ``connect``
+    does.
+    """
     folder = DEFAULT_FOLDER
     with suppress(FileNotFoundError):  # the current folder was removed, or its disk was replaced
         folder = os.path.abspath(folder)

@@ -1,4 +1,4 @@
-"""The same API for scripts and notebooks: plain calls, no reactor in sight.
+"""The client API for scripts and notebooks: each call blocks until it has its result.
 
 ::
 
@@ -41,7 +41,7 @@ Item = TypeVar("Item")
 
 
 class _Raw(io.RawIOBase):
-    """What :class:`BlockingFile` fills its buffer from."""
+    """The unbuffered stream from which :class:`BlockingFile` fills its buffer."""
 
     mode = "rb"
 
@@ -78,8 +78,9 @@ class _Raw(io.RawIOBase):
 
 
 class BlockingFile(io.BufferedReader):
-    """A stored file as Python's own open files are: ``read(size)``, lines, ``seek``, ``with``.  Use
-    :meth:`BlockingClient.open`."""
+    """A stored file as a standard binary file object, with ``read(size)``, lines, ``seek`` and ``with``.  Use
+    :meth:`BlockingClient.open`.
+    """
 
     def __init__(self, file: ThreadFile) -> None:
         super().__init__(_Raw(file), PIECE)
@@ -116,7 +117,7 @@ class BlockingFile(io.BufferedReader):
 
 
 def _at(file: ThreadFile, position: int) -> BlockingFile:
-    """A file that came by pickle."""
+    """Recreate a pickled BlockingFile at its former position."""
     found = BlockingFile(file)
     found.seek(position)
     return found
@@ -125,7 +126,7 @@ def _at(file: ThreadFile, position: int) -> BlockingFile:
 def _call(
     method: Callable[Concatenate[api.Client, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[BlockingClient, P], T]:
-    """Offer a method of :class:`dfs.client.api.Client`, with its signature and its docstring."""
+    """Wrap a method of :class:`dfs.client.api.Client` so that it blocks, keeping its signature and docstring."""
 
     def call(self: BlockingClient, /, *arguments: P.args, **options: P.kwargs) -> T:
         return cast(T, self._invoke(method.__name__, *arguments, **options))
@@ -194,7 +195,8 @@ class BlockingClient:
         items: Iterable[Item],
         parallel: int = 16,
     ) -> Sequence[T]:
-        """Do something with every item, several at once; the results in order.  Small files share their requests::
+        """Call ``work`` for every item, several at once, and return the results in order.  Small files share their
+        requests::
 
             fs.each(lambda client, name: client.delete(name), names)
 
@@ -217,15 +219,15 @@ class BlockingClient:
         return [results[number] for number in range(len(todo))]
 
     def at(self, moment: Moment) -> BlockingClient:
-        """See :meth:`dfs.client.api.Client.at`.  The new client has connections of its own."""
+        """A client that reads the past; see :meth:`dfs.client.api.Client.at`.  It has connections of its own."""
         return BlockingClient(self._client.at(view_of(moment)))
 
     def at_version(self, version_id: int) -> BlockingClient:
-        """See :meth:`dfs.client.api.Client.at_version`."""
+        """A client that reads one S3 version of a name; see :meth:`dfs.client.api.Client.at_version`."""
         return BlockingClient(self._client.at(When(version_id=version_id)))
 
     def at_deletion(self) -> BlockingClient:
-        """See :meth:`dfs.client.api.Client.at_deletion`."""
+        """A client that reads deleted files; see :meth:`dfs.client.api.Client.at_deletion`."""
         return BlockingClient(self._client.at(When(is_deleted=True)))
 
     upload = _call(api.Client.upload)
@@ -270,7 +272,7 @@ class BlockingClient:
 
 
 def connect(meta: str | Iterable[str] | None = None, **options: Any) -> BlockingClient:
-    """A client, to be used with ``with``.
+    """Create a blocking client.  Use it with ``with``.
 
     :param meta: the metadata servers, ``host:port`` separated by commas; without them the cluster that the command
         takes: that of DFS_META, else that of ``./dfs-cluster``.

@@ -1,4 +1,4 @@
-"""CORS rules: which web pages may use a bucket.  The folder's properties keep them, each as a query string.  Pure."""
+"""CORS rules, which say which web pages may use a bucket.  Each is a query string in the folder's properties.  Pure."""
 
 from __future__ import annotations
 
@@ -85,7 +85,9 @@ def _origin(text: str) -> str:
 
 
 def origins_of(rules: Sequence[CorsRule]) -> tuple[str, ...] | None:
-    """The reverse of :func:`allowing`.  None for rules that say more than a list of origins can."""
+    """The origins from which :func:`allowing` makes these rules, or None if the rules say more than a list of origins
+    can.
+    """
     if tuple(rules) == OPEN_CORS:
         return ("*",)
     origins = tuple(origin for rule in rules for origin in rule.origins)

@@ -1,4 +1,4 @@
-"""Where the bytes of a chunk go: a range of a file, or memory."""
+"""The destinations to which a download writes the bytes of a chunk: a range of a file, or memory."""
 
 from __future__ import annotations
 
@@ -17,15 +17,17 @@ from dfs.runtime.interfaces import IThreads
 
 
 class Destination(Protocol):
-    """Where a chunk's bytes go.  ``write`` blocks: it is called on a thread."""
+    """Receives the downloaded bytes of one chunk.  ``write`` blocks, and is called on a thread."""
 
     def write(self, offset: int, pieces: Sequence[memoryview]) -> None:
         """Keep these bytes, which lie at ``offset`` within the chunk.  They come in order, and never change."""
 
 
 def within(offset: int, length: int, at: int, pieces: Sequence[memoryview]) -> tuple[int, list[memoryview]]:
-    """What of these pieces, which lie at ``at``, is among ``length`` bytes from ``offset`` on; and how far behind
-    ``offset`` it begins."""
+    """Cut ``pieces``, which begin at ``at``, to the ``length`` bytes from ``offset`` on.
+
+    Returns how far behind ``offset`` the result begins, and its pieces.
+    """
     found: list[memoryview] = []
     first = max(at, offset) - offset
     for piece in pieces:
@@ -76,7 +78,8 @@ class MemoryDestination:
 
 
 class PieceDestination:
-    """As MemoryDestination, but it keeps the pieces that it is given and copies nothing."""
+    """Keeps ``length`` bytes of a chunk, from ``offset`` on, as the memoryviews in which they arrive, without
+    copying."""
 
     def __init__(self, offset: int, length: int) -> None:
         self.pieces: list[memoryview] = []
@@ -90,7 +93,9 @@ class PieceDestination:
 
 
 async def write_to(threads: IThreads, destination: Destination, offset: int, pieces: Sequence[memoryview]) -> None:
-    """Nothing is written after this returns, even if it is cancelled."""
+    """Write pieces to a destination, on a thread if that blocks.  Nothing is written after this ends, even if it is
+    cancelled.
+    """
     if isinstance(destination, PieceDestination):  # it copies nothing
         destination.write(offset, pieces)
         return

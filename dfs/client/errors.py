@@ -105,14 +105,14 @@ class OutputExists(LocalFileError, FileExistsError):
 
 
 class ChunkUnreadable(DFSError, OSError):
-    """Every replica of a chunk failed; the sentence names file, chunk and what was tried where (S42)."""
+    """Every replica of a chunk failed.  The message names the file, the chunk, and each server's error (S42)."""
 
     errno = numbers.EIO
     exit_code = 6
 
 
 class FileGone(ChunkUnreadable):
-    """The file was deleted, or replaced, while it was read: one that has its name now is another (S47)."""
+    """The file was deleted or replaced while it was read (S47)."""
 
 
 class ChunkUnreachable(ChunkUnreadable):
@@ -122,7 +122,7 @@ class ChunkUnreachable(ChunkUnreadable):
 
 
 class Incomplete(DFSError):
-    """A call on many files did what it could, but some failed.  The sentence names the first."""
+    """A call on many files did what it could, but some failed.  The message names the first."""
 
 
 class FileNotStored(RuntimeWarning):

@@ -1,4 +1,5 @@
-"""Which rule asks for which change; and the rules as S3's XML, which the gateway and the import read."""
+"""The rules of bucket notifications: which changes a rule matches, and its XML in S3, for the gateway and the
+import."""
 
 from __future__ import annotations
 
@@ -57,18 +58,22 @@ _ARN = re.compile(rf"arn:[a-z-]+:sqs:([\w-]{{0,64}}):({TARGET_NAME}):webhook", r
 
 
 def name_of(event: FileEvent) -> str:
-    """The name of a change as an event of S3, or "" if it is none.  The marker of a bucket is no object."""
+    """The S3 event name of a change, or "" if the change is no event.  The marker of a bucket is no object, so it has
+    none.
+    """
     return _NAMES.get((event.kind, event.cause), "") if event.name.partition("/")[2] else ""
 
 
 @lru_cache(256)
 def sent_for(events: tuple[str, ...]) -> frozenset[str]:
-    """The events that a rule with these names gets."""
+    """Expand a rule's event names, such as ``s3:ObjectCreated:*``, to the names of the events that are sent for it."""
     return frozenset(name for each in events for name in _MEANINGS.get(each, ()))
 
 
 def asks_for(rule: EventRule, event: FileEvent) -> bool:
-    """As at MinIO, a ``*`` in the prefix or the suffix stands for any text."""
+    """Whether a rule matches an event, by the event's name and the object's key.  As at MinIO, a ``*`` in the prefix or
+    the suffix stands for any text.
+    """
     key = event.name.partition("/")[2]
     return name_of(event) in sent_for(rule.events) and _pattern(rule.prefix, rule.suffix).matches(key)
 
@@ -79,7 +84,7 @@ def _pattern(prefix: str, suffix: str) -> Pattern:
 
 
 def check(rule: EventRule) -> EventRule:
-    """Return the rule unchanged.  Raises BadRequest."""
+    """Validate the events and the lengths of a rule, and return it unchanged.  Raises BadRequest."""
     for name in rule.events:
         if name not in _MEANINGS and not (len(name) <= 64 and _NEVER_SENT.fullmatch(name)):
             raise BadRequest(f"{name[:64]!r} is not an event", f"use {', '.join(SHORT_NAMES.values())}")
@@ -94,7 +99,7 @@ def check(rule: EventRule) -> EventRule:
 
 
 def check_all(rules: Sequence[EventRule]) -> tuple[EventRule, ...]:
-    """The rules of one bucket, each once.  Raises BadRequest."""
+    """Validate the rules of one bucket, and return them without duplicates.  Raises BadRequest."""
     if len(rules) > MAX_EVENT_RULES:
         raise BadRequest(f"a bucket has at most {MAX_EVENT_RULES} rules of notifications")
     return tuple(dict.fromkeys(map(check, rules)))
@@ -105,7 +110,7 @@ def events_from_words(words: Iterable[str]) -> tuple[str, ...]:
 
 
 def words_of(rule: EventRule) -> list[str]:
-    """The rule's events, as :func:`events_from_words` takes them."""
+    """The rule's events by their short names, such as ``put``, where they have one.  See :func:`events_from_words`."""
     words = {name: word for word, name in SHORT_NAMES.items()}
     return [words.get(name, name) for name in rule.events]
 
@@ -115,7 +120,7 @@ def arn_of(target: str, region: str = "") -> str:
 
 
 def rule_from_xml(element: Element) -> EventRule:
-    """Read a child of NotificationConfiguration.  Raises BadRequest."""
+    """Parse a child of S3's NotificationConfiguration element into a rule.  Raises BadRequest."""
     arn = _ARN.fullmatch(element.findtext("Queue", "").strip())
     if element.tag != "QueueConfiguration" or arn is None:
         raise BadRequest("events go only to webhooks", f"name one in a QueueConfiguration, as {arn_of('NAME')}")
@@ -128,7 +133,7 @@ def rule_from_xml(element: Element) -> EventRule:
 
 
 def elements_of(rule: EventRule) -> dict[str, Any]:
-    """The children of a QueueConfiguration."""
+    """A rule as the children of S3's QueueConfiguration element, by tag."""
     filters = ("prefix", rule.prefix), ("suffix", rule.suffix)
     only = [{"Name": name, "Value": value} for name, value in filters if value]
     return {

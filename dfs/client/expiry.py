@@ -1,4 +1,4 @@
-"""Editing the rules of expiry of a top folder, and what they mean for a file.  All but :func:`older_than` is pure.
+"""Edits the expiry rules of a top folder, and finds what they mean for a file.  All but :func:`older_than` is pure.
 
 One prefix can have several rules, as S3 programs make them.  An edit changes only the age that it is given: it drops no
 other rule, switches none on, and changes no filter.
@@ -19,7 +19,9 @@ from dfs.runtime.units import format_size
 
 
 def with_ids(rules: Sequence[ExpiryRule]) -> list[ExpiryRule]:
-    """The rules that do something, each with a ``name``.  S3 programs and the console choose a rule by that."""
+    """Drop the rules without an action, and name those without a ``name``.  S3 programs and the console choose rules by
+    name.
+    """
     taken = {rule.name for rule in rules}
     free = (name for number in count(1) if (name := f"rule-{number}") not in taken)
     return [rule if rule.name else evolve(rule, name=next(free)) for rule in rules if rule.has_action]
@@ -32,7 +34,7 @@ def with_expiry(
     versions_after: float | None,
     only: ExpiryFilter | None = None,
 ) -> list[ExpiryRule]:
-    """The rules with these ages, in seconds, for a prefix and a filter.  None keeps an age as it is."""
+    """A copy of the rules with these ages, in seconds, set for a prefix and a filter.  None keeps an age as it is."""
     edited = with_ids(rules)
     blank = ExpiryRule(prefix, 0, filter=only)
     if after is not None:
@@ -45,7 +47,8 @@ def with_expiry(
 def with_rule_changed(
     rules: Sequence[ExpiryRule], prefix: str, name: str, after: float, versions_after: float
 ) -> list[ExpiryRule]:
-    """The rules with these ages, in seconds, in one of them.  0 ends an age.  Raises FileNotFound."""
+    """A copy of the rules in which the named rule has these ages, in seconds.  0 removes an age.  Raises
+    FileNotFound."""
     edited = with_ids(rules)
     at = _index(edited, prefix, name)
     edited[at] = _with_versions_age(_with_age(edited[at], after), versions_after)
@@ -55,9 +58,11 @@ def with_rule_changed(
 def without_expiry(
     rules: Sequence[ExpiryRule], prefix: str, name: str = "", only: ExpiryFilter | None = None
 ) -> list[ExpiryRule]:
-    """The rules without all of this prefix, or only without those of them that have this name or this filter.
+    """A copy of the rules without those of this prefix.  With a ``name`` or a filter, only the matching ones are
+    removed.  Raises FileNotFound for an unknown name.
 
-    Raises FileNotFound for a name."""
+    Raises FileNotFound for a name.
+    """
     left = with_ids(rules)
     if not name:
         return [rule for rule in left if rule.prefix != prefix or only not in (None, rule.filter)]
@@ -78,8 +83,12 @@ def _set(
     has: Callable[[ExpiryRule], bool],
     change: Callable[[ExpiryRule], ExpiryRule],
 ) -> list[ExpiryRule]:
-    """Change every enabled rule for the same files as ``blank`` that has such an age, since the shortest counts.  If
-    none has, the age joins a rule that it takes nothing from, or makes a new one."""
+    """Apply ``change`` to the enabled rules that cover the same files as ``blank`` and already have the age that it
+    sets.
+
+    All of those change, since the shortest age counts.  If there is none, the age is added to a rule that loses nothing
+    by it, or becomes a new rule.
+    """
     own = [rule for rule in rules if (rule.prefix, rule.filter) == (blank.prefix, blank.filter) and rule.enabled]
     chosen = [rule for rule in own if has(rule)] or [rule for rule in own if not rule.keep_older][:1]
     if not chosen:
@@ -96,7 +105,9 @@ def _has_versions_age(rule: ExpiryRule) -> bool:
 
 
 def _with_versions_age(rule: ExpiryRule, seconds: float) -> ExpiryRule:
-    """Delete markers go with the versions, so that a deleted name leaves nothing."""
+    """A copy of the rule that deletes older versions after ``seconds``.  Delete markers go too, so a deleted name
+    leaves nothing.
+    """
     age_ms = int(seconds * 1000)
     former_ms = rule.older_after_ms if _has_versions_age(rule) else 0
     if age_ms == former_ms:
@@ -113,7 +124,7 @@ def parse_tag(text: str) -> tuple[str, str]:
 
 
 def describe_filter(only: ExpiryFilter) -> str:
-    """Such as "tagged kind=draft and larger than 1 MiB"."""
+    """Describe an expiry filter in words, such as "tagged kind=draft and larger than 1 MiB"."""
     sizes = (("larger", only.larger_than), ("smaller", only.smaller_than))
     conditions = [f"tagged {tag.key}={tag.value}" for tag in only.tags]
     return " and ".join(conditions + [f"{word} than {format_size(size)}" for word, size in sizes if size is not None])
@@ -122,7 +133,7 @@ def describe_filter(only: ExpiryFilter) -> str:
 def first_to_expire(
     rules: Sequence[ExpiryRule], name: str, size: int, properties: Properties | None
 ) -> ExpiryRule | None:
-    """The rule that will delete such a file."""
+    """The enabled rule that will delete a file of this name, size and properties first, or None."""
     covering = [rule for rule in rules if rule.enabled and rule.after_ms and name.startswith(rule.prefix)]
     matching = (rule for rule in covering if rule.matches(size, properties))
     return min(matching, key=lambda rule: rule.after_ms, default=None)

@@ -1,4 +1,4 @@
-"""Names as folders: one level of them, patterns like ``reports/*.csv``, and what is done to a folder as a whole.
+"""Folders on top of flat names: lists one level, matches patterns like ``reports/*.csv``, and changes whole folders.
 
 The cluster keeps names, not folders: ``reports/`` is there while a name begins so.  An empty folder is kept by its
 marker, an empty file that is named ``reports/``.
@@ -36,13 +36,13 @@ Read = Callable[[ListFiles], Awaitable[FilePage]]
 
 @frozen
 class Folder:
-    """Names that begin with ``name``, which ends in ``/``."""
+    """A folder in a listing.  It stands for all names that begin with ``name``, which ends in ``/``."""
 
     name: str
 
 
 def under(prefix: str) -> str:
-    """What the names of a tree begin with."""
+    """A folder's name with a ``/`` at its end, which is the prefix of all names in it.  "" stays ""."""
     return prefix if not prefix or prefix.endswith("/") else f"{prefix}/"
 
 
@@ -52,15 +52,18 @@ def is_marker(info: FileInfo) -> bool:
 
 
 async def remove_emptied(context: Context, folder: str) -> None:
-    """See :meth:`Folders.remove_emptied`."""
+    """End the settings of a top folder whose files were all deleted; see :meth:`Folders.remove_emptied`."""
     if folder and folder == top_folder(folder):
         with suppress(FileNotFound, FolderNotEmpty, Forbidden):
             await context.mutate(partial(m.RemoveFolder, folder=folder, leaves_versions=True), m.Done, repeatable=False)
 
 
 async def one_level(read: Read, prefix: str) -> AsyncIterator[FileInfo | Folder]:
-    """The files and folders whose names begin with ``prefix`` and have no ``/`` after it but at their end; in byte
-    order of their names, each folder once, and without the marker of the folder itself."""
+    """List the files and subfolders directly below ``prefix``, in byte order.
+
+    Those are the names that begin with it and have no further ``/``, except at their end.  The folder's own marker is
+    left out.
+    """
     token = b""
     while True:
         page = await read(ListFiles(prefix, token, PAGE_SIZE, "/", properties=True))
@@ -79,7 +82,7 @@ def is_pattern(name: str) -> bool:
 
 
 def fixed_part(pattern: str) -> str:
-    """The folder that all names of a pattern lie in: what comes before its first part with a ``*``, ``?`` or ``[``."""
+    """The folder in which all matches of a pattern lie: its parts before the first one with a ``*``, ``?`` or ``[``."""
     plain = re.split(r"[*?\[]", pattern, maxsplit=1)[0]
     return plain[: plain.rfind("/") + 1]
 
@@ -111,9 +114,12 @@ class Folders:
         self._upload = upload
 
     async def page(self, prefix: str, *, delimiter: str = "/", after: str = "", limit: int = PAGE_SIZE) -> FilePage:
-        """At most ``limit`` files and folders whose names are greater than ``after``; markers are among the files.
+        """List one page: at most ``limit`` files and folders whose names are greater than ``after``.  Folder markers
+        are among the files.  Only the last page is shorter.  A server with slow tables ends its pages early, and those
+        are joined.
 
-        Only the last page is shorter.  A server with slow tables ends its pages early, and those are joined."""
+        Only the last page is shorter.  A server with slow tables ends its pages early, and those are joined.
+        """
         token = after.encode()
         if delimiter and after.startswith(prefix) and (cut := after.find(delimiter, len(prefix))) >= 0:
             token = after[: cut + len(delimiter)].encode() + b"\xff"  # behind all names of that folder
@@ -182,8 +188,9 @@ class Folders:
         await self._change(m.RemoveFolder, under(folder))
 
     async def remove_emptied(self, folder: str) -> None:
-        """The last step of deleting a folder with its files: a top folder loses its settings, even if it had no marker
-        or leaves older versions.  Nothing happens to other folders, to one that has files, or without the right."""
+        """Finish the deletion of a top folder whose files are gone: it loses its settings, even if it had no marker or
+        leaves older versions.  Nothing happens to other folders, to one that has files, or without the right.
+        """
         await remove_emptied(self._context, under(folder))
 
     async def rename(
@@ -243,7 +250,7 @@ class Folders:
 
         :param scheme: such as ``"4+2"`` for an erasure code, ``"3"`` for copies, or ``"auto"``.  None unsets it.
         :param automatic: for ``dfs serve``, which may then choose again when the cluster grows.
-        :raises BadRequest: the scheme is not possible, or the cluster has too few disks or too little room for it.
+        :raises BadRequest: the scheme is not possible, or the cluster has too few disks or too little space for it.
         """
         policy = None
         if scheme is not None:
@@ -266,14 +273,15 @@ class Folders:
         self._context.policies.forget()
 
     async def coding(self, folder: str = "", scheme: Scheme | None = None) -> m.Coding:
-        """All policies, the disks of each machine, and how many bytes wait for their conversion.
+        """The redundancy policies of all folders, the disks of each machine, and how many bytes wait to be converted.
 
         :param scheme: also estimate whether the files of ``folder`` would fit in it.
         """
         return await self._context.ask(m.GetCoding(under(folder), scheme), m.Coding)
 
     async def schemes(self, files: Sequence[m.FileInfo]) -> list[Scheme]:
-        """How each file is stored now.  During a conversion this holds for its first chunk."""
+        """The redundancy scheme in which each file is stored now.  During a conversion it is that of the first
+        chunk."""
         found = {info.file_id: Scheme.copies(info.replication) for info in files}
         asked = [info.file_id for info in files if info.size > PIECE or (info.size and not info.count)]
         for first in range(0, len(asked), MAX_SCHEMES):

@@ -45,7 +45,7 @@ Past = str | datetime | Moment
 
 
 class Files(Names, Protocol):
-    """What is used here of :class:`dfs.client.api.Client`."""
+    """The part of :class:`dfs.client.api.Client` that History uses."""
 
     @property
     def folders(self) -> Folders: ...
@@ -63,8 +63,11 @@ class Files(Names, Protocol):
 
 @frozen
 class KeptVersion:
-    """A file that had a name from ``since_ms`` on, or without ``info`` a delete marker.  A file that has lost the name
-    did so at the stamp ``until``, at ``until_ms``.  Only an S3 version has a ``version_id``."""
+    """One entry in the history of a name: a file that had it from ``since_ms`` on, or without ``info`` a delete marker.
+
+    A file that has lost the name did so at the stamp ``until``, at ``until_ms``.  Only an S3 version has a
+    ``version_id``.
+    """
 
     since_ms: int
     info: FileInfo | None
@@ -75,8 +78,9 @@ class KeptVersion:
 
 @frozen
 class Emptied:
-    """How many deleted ``files`` left the trash, with so many ``bytes``, and how many the user may not delete.
-    ``uploads`` were unfinished and were given up, with ``upload_bytes``."""
+    """The result of emptying the trash: the ``files`` and ``bytes`` erased, and the ``forbidden`` files that the user
+    may not delete.  ``uploads`` counts the unfinished uploads that were given up, with ``upload_bytes``.
+    """
 
     files: int = 0
     bytes: int = 0
@@ -86,7 +90,8 @@ class Emptied:
 
 
 def view_of(moment: Moment) -> When:
-    """Reads at a moment that was exact fail if it stops being so."""
+    """The When with which requests read at a moment.  If the moment is exact, those reads fail once it stops being
+    so."""
     return When(moment.stamp, moment.folder if moment.is_exact else None)
 
 
@@ -98,7 +103,9 @@ def milliseconds(seconds: float) -> int:
 
 
 class History:
-    """``fs.history``: a folder as it was.  Settings and snapshots belong to top folders, and to admins."""
+    """``fs.history``: read, compare and restore the past of a folder.  Settings and snapshots belong to top folders,
+    and to admins.
+    """
 
     def __init__(self, context: Context, client: Files) -> None:
         self._context = context
@@ -312,7 +319,11 @@ class History:
         return evolve(moment, stamp=stamp, wall_ms=max(0, moment.wall_ms - (moment.stamp - stamp) // 1000))
 
     async def _erase_versions(self, folder: str, before: Moment | None) -> None:
-        """The newest version of a name stays, also if it is a delete marker.  So no file gets its name back."""
+        """Erase the older S3 versions in a folder that were superseded by the moment ``before``, or all older ones for
+        None.
+
+        The newest version of a name stays, also if it is a delete marker.  So no file gets its name back.
+        """
         versions = Versions(self._context)
 
         async def older() -> AsyncIterator[m.Version]:
@@ -349,7 +360,9 @@ class History:
         return evolve(await self._purge(prefix, None), uploads=count, upload_bytes=length)
 
     async def _purge(self, prefix: str, stamp: int | None) -> Emptied:
-        """The files that are in the trash now, and lost their name up to this stamp if one is given."""
+        """Erase the files with this prefix that are in the trash now.  With a ``stamp``, only those that were deleted
+        by then.
+        """
         files = size = forbidden = 0
 
         async def purge(trashed: m.TrashedFile) -> None:
@@ -369,8 +382,9 @@ class History:
         return Emptied(files, size, forbidden)
 
     async def _for_each(self, items: AsyncIterator[Answer], do: Callable[[Answer], Coroutine[Any, Any, None]]) -> None:
-        """PARALLEL_REQUESTS at a time.  An item is worked on only after the next one was read, since that read may name
-        it."""
+        """Call ``do`` for each item, PARALLEL_REQUESTS at a time.  An item waits until the next was read, since that
+        read may name it.
+        """
         batch: list[Answer] = []
         async for item in items:
             if len(batch) == PARALLEL_REQUESTS:
@@ -432,5 +446,7 @@ class History:
 
 
 def _came_by(version: m.Version, moment: Moment) -> bool:
-    """A version from before the history was kept has no stamp."""
+    """Whether a version was made at or before a moment.  One from before the history was kept has no stamp, so its time
+    counts.
+    """
     return version.stamp <= moment.stamp if version.stamp else version.changed_ms <= moment.wall_ms

@@ -1,4 +1,4 @@
-"""An S3 lifecycle rule as a rule of expiry.  The gateway and `dfs import` share this.  Pure.
+"""Translates an S3 lifecycle rule into an expiry rule, for the gateway and `dfs import`.  Pure.
 
 A rule is taken whole or refused, also if it is disabled.  To ignore a part of it could delete more than was asked for.
 """

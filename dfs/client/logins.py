@@ -1,4 +1,4 @@
-"""Which login a client takes, and where logins are kept.  Everything here blocks.
+"""Finds the login that a client uses, and saves logins in the user's configuration folder.  Everything here blocks.
 
 A login that is given, or DFS_LOGIN, is taken as it is.  Without one the client asks the cluster for its id first, and
 takes what :func:`find` finds: so any address or name of a metadata server leads to the same login.
@@ -47,10 +47,11 @@ def given(login: Login | str | None = None) -> Login | None:
 
 
 def find(cluster: bytes, addresses: Collection[str], folder: str = DEFAULT_FOLDER) -> Login | None:
-    """The saved login for a cluster, else admin's in its folder.  Raises SettingError.
+    """Find the saved login for a cluster, or else the admin's login in the cluster's ``folder``.  Raises SettingError.
 
     Failing that, a login that was saved for one of these addresses: it will not fit, but somebody who poses as another
-    cluster there cannot make the client go on without a login."""
+    cluster there cannot make the client go on without a login.
+    """
     for path in (path_of(cluster), os.path.join(folder, ADMIN_FILE)):
         if (login := read(path)) is not None and login.cluster == cluster:
             return login
@@ -64,7 +65,7 @@ def saved_for(addresses: Collection[str]) -> Login | None:
 
 
 def forget(addresses: Collection[str]) -> list[str]:
-    """Delete the logins that were saved for these addresses; their users."""
+    """Delete the logins that were saved for these addresses, and return the names of their users."""
     found = _saved_for(addresses)
     for path in found:
         os.unlink(path)
@@ -100,10 +101,11 @@ def make_default(login: Login) -> None:
 
 
 def follow(status: Status) -> None:
-    """The members of `dfs serve` move by themselves, so the login that is saved for their cluster follows them.
+    """Update the addresses in the cluster's saved login, because the members of `dfs serve` move by themselves.
 
     Host names stay.  A login that names none of the members' addresses stays as it is: it may hold the ends of tunnels.
-    If it cannot be written, its former addresses still serve."""
+    If it cannot be written, its former addresses still serve.
+    """
     members = tuple(member.address for member in status.members if member.address and disk_of(member.name))
     with suppress(LocalFileError, SettingError, OSError):
         login = read(path := path_of(status.cluster_id)) if status.leader else None
@@ -141,7 +143,8 @@ def read(path: str) -> Login | None:
 
 
 def write(login: Login, path: str = "") -> None:
-    """Whole or not at all, readable by its owner only; by default where :func:`find` looks.  Raises LocalFileError."""
+    """Save a login atomically, readable only by its owner, by default where :func:`find` looks.  Raises
+    LocalFileError."""
     path = path or path_of(login.cluster)
     try:
         os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)

@@ -1,4 +1,5 @@
-"""Many files in one go: small ones share their requests, a larger one goes by itself with its chunks in parallel.
+"""Uploads and downloads many files: small ones share their requests, and a larger one goes alone, its chunks in
+parallel.
 
 Files are taken as they are found and reported as they end; no list of them is kept.  A file that fails is reported and
 the others go on, unless the cluster itself does not answer any more.  At most ``parallel`` small files and READ_AHEAD
@@ -62,7 +63,7 @@ PathOf = Callable[[FileInfo], Awaitable[str]]
 
 @record
 class LocalFile:
-    """A local file as it was read: its bytes, if it is small, or why it could not be."""
+    """A local file to upload, with its ``content`` if it is small, or the ``error`` that reading it gave."""
 
     pair: Pair
     content: bytes | None
@@ -78,7 +79,7 @@ async def next_of(infos: AsyncIterator[FileInfo]) -> FileInfo | None:
 
 
 def read_files(disk: IDisk, pairs: Sequence[Pair]) -> list[LocalFile]:
-    """The small ones whole.  Blocks."""
+    """Read these local files whole if they are small.  Larger ones get no content.  Blocks."""
     return [_read(disk, pair) for pair in pairs]
 
 
@@ -252,7 +253,7 @@ class DownloadMany:
     Downloads many files concurrently.
 
     :param skip_same: a file that is there with the same bytes is as good as downloaded.
-    :param sync: each file is durable before it is told of.
+    :param sync: each file is durable before it is reported.
     """
 
     def __init__(
@@ -307,8 +308,11 @@ class DownloadMany:
                 self._on_done(Ended(info.name, path, info.size, skipped, None))
 
     async def _next(self) -> tuple[FileInfo, str] | None:
-        """A file and its path.  Folders are made ahead, for many files at a time: workers that each waited for a folder
-        would fall out of step, and share fewer requests."""
+        """The next file to download and its local path, or None at the end.
+
+        Folders are made ahead, for many files at a time.  Workers that each waited for a folder would fall out of step,
+        and share fewer requests.
+        """
         if not self._ready:
             while len(self._ready) < MAX_TOGETHER and (info := await next_of(self._infos)) is not None:
                 try:
@@ -338,7 +342,7 @@ class DownloadMany:
         return outcome
 
     async def _content(self, info: FileInfo) -> bytes | None:
-        """A small file's bytes; None where they must be fetched alone."""
+        """Fetch a small file's bytes in a batch with others.  Returns None if the file needs a download of its own."""
         if not info.size:
             return b""
         opened = await open_small(self._requests, GetFile(None, info.file_id))
@@ -367,7 +371,7 @@ class DownloadMany:
         return False
 
     async def _has_all(self, info: FileInfo, path: str) -> bool:
-        """Whether the file is there with the committed bytes."""
+        """Whether the local file at ``path`` already has the stored file's bytes."""
         source = PathSource(self._context.disk, self._context.runtime.threads, path, info.chunk_size)
         try:
             await source.open()

@@ -38,7 +38,9 @@ NAMED_BYTES = 32 << 10
 
 
 def condition(replace: bool, if_version: int | None) -> int:
-    """What may have a name that a new file takes; see :data:`dfs.protocol.values.Replaces`."""
+    """Encode ``replace`` and ``if_version`` as the file that a new one may replace; see
+    :data:`dfs.protocol.values.Replaces`.
+    """
     if if_version is not None:
         return if_version
     return ANYTHING if replace else NOTHING
@@ -101,7 +103,9 @@ class Multipart:
     async def copy_part(
         self, upload: MultipartUpload, number: int, source: Source, properties: Properties | None = None
     ) -> Part:
-        """Make a part of a stored file or of a range of it.  It keeps these bytes, whatever happens to the file."""
+        """Make a part from a stored file, or from a range of it.  The part keeps these bytes, whatever happens to the
+        file.
+        """
         part = _part(upload, number)
         return await self._context.mutate(
             lambda operation: m.CopyPart(operation, upload.name, part, source, properties), Part
@@ -175,7 +179,9 @@ class Multipart:
         await self._context.mutate(lambda operation: m.AbortMultipart(operation, upload.name, upload.upload_id), m.Done)
 
     async def part_range(self, info: FileInfo, place: int) -> m.PartRange:
-        """Where the first, second, ... part lies in a file that was made of parts, and how many there are."""
+        """The byte range of a part within a file that was made of parts, and the number of parts.  ``place`` counts
+        from 1.
+        """
         return await self._context.ask(m.LocatePart(info.file_id, place), m.PartRange)
 
     async def compose(
@@ -186,7 +192,9 @@ class Multipart:
         properties: Properties | None,
         lock: Lock | None = None,
     ) -> FileInfo:
-        """See :meth:`dfs.client.api.Client.compose`.  What does not fit into one log entry goes part by part."""
+        """Make one file from ranges of others, as :meth:`dfs.client.api.Client.compose` does.  Too many for one log
+        entry go part by part.
+        """
         for name in (target, *(source.name for source in sources)):
             check_name(name)
         if not 1 <= len(sources) <= MAX_PARTS:

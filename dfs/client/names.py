@@ -1,4 +1,4 @@
-"""Limits of what users may ask for: names, and chunks in flight."""
+"""Validates what users give: the names of files and buckets, lengths of texts, and the number of chunks in flight."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def is_bucket_name(name: str) -> bool:
 
 
 def check_name(name: str) -> None:
-    """A name is 1 to 4,096 bytes of UTF-8 without NUL (S44).  Raises BadName."""
+    """Raise BadName unless the name is 1 to 4,096 bytes of UTF-8 without NUL (S44)."""
     try:
         encoded = name.encode()
     except UnicodeEncodeError:
@@ -39,7 +39,7 @@ def check_parallel(parallel: int) -> None:
 
 
 def check_length(what: str, text: str, limit: int) -> None:
-    """For an argument that has to fit a field of so many bytes.  Raises BadName."""
+    """Raise BadName unless ``text`` has at most ``limit`` bytes of UTF-8.  ``what`` names it in the message."""
     try:
         length = len(text.encode())
     except UnicodeError:

@@ -1,4 +1,4 @@
-"""How `dfs serve` tells its outage to its own machine while no member runs that could pass it on.  Everything blocks.
+"""The file by which `dfs serve` reports an outage to commands on its machine, while no member runs.  Everything blocks.
 
 The file lies beside the saved logins, and so on none of the disks.  It counts only while its writer holds a lock on
 it, so a `dfs serve` that was killed leaves nothing that misleads.
@@ -27,13 +27,13 @@ def _path(cluster: bytes) -> str:
 
 
 class OutageFile:
-    """The writer's side."""
+    """Writes the outage file for `dfs serve`, and holds its lock."""
 
     def __init__(self) -> None:
         self._locked: BinaryIO | None = None
 
     def publish(self, cluster: bytes, outage: ServeOutage | None) -> None:
-        """Replace what was published.  None ends the outage."""
+        """Publish an outage in place of the former one.  None ends the outage."""
         former = self._locked
         self._locked = None
         if outage is not None:
@@ -44,7 +44,7 @@ class OutageFile:
 
 
 def _write(path: str, content: bytes) -> BinaryIO:
-    """Returns the locked file.  Raises OSError."""
+    """Write the outage file atomically, and return it open and locked.  Raises OSError."""
     os.makedirs(os.path.dirname(path), exist_ok=True)
     file = open(f"{path}.new", "ab", buffering=0)  # noqa: SIM115 - it stays open for its lock
     try:
@@ -59,7 +59,7 @@ def _write(path: str, content: bytes) -> BinaryIO:
 
 
 def read(cluster: bytes) -> ServeOutage | None:
-    """What a `dfs serve` of this user on this machine says of the cluster now, or None."""
+    """The outage that a running `dfs serve` of this user on this machine has published for the cluster, or None."""
     with suppress(OSError, Malformed), open(_path(cluster), "rb") as file:
         if _is_locked(file):
             return CODEC.decode(file.read(MAX_BODY))

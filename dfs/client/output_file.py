@@ -41,8 +41,10 @@ _LEAVE = dis.opmap.get("WITH_EXCEPT_START", -1)
 
 
 def _left_by_exception(opened_in: BaseException | None) -> bool:
-    """Whether this is called because an exception leaves a ``with``; not the one in whose handler the file was opened,
-    which may well write a whole file."""
+    """Whether the caller runs because an exception is leaving a ``with`` block.
+
+    The exception ``opened_in`` does not count: the file was opened in its handler, which may well write a whole file.
+    """
     error = sys.exception()
     if error is None or error is opened_in:
         return False
@@ -88,7 +90,7 @@ class _Stream:
         return await self._upload
 
     async def cancel(self) -> None:
-        """Give up what was sent."""
+        """Cancel the upload, and wait until it has ended."""
         self._upload.cancel()
         with suppress(Exception):  # it was not wanted any more
             await self._upload
@@ -114,7 +116,10 @@ class OutputFile(io.BufferedIOBase):
     offset = 0
 
     def __init__(self, client: ThreadClient, name: str, options: dict[str, Any]) -> None:
-        """:param options: as for :meth:`dfs.client.api.Client.upload`."""
+        """Open a file for writing.  Nothing is sent yet.
+
+        :param options: as for :meth:`dfs.client.api.Client.upload`.
+        """
         super().__init__()
         self.name = name
         self._client = client
@@ -193,7 +198,7 @@ class OutputFile(io.BufferedIOBase):
             wait(self._client.begin(lambda _: stream.cancel()))
 
     def _forget(self) -> _Stream | None:
-        """What is to be cancelled."""
+        """Mark the file as given up and drop its buffer.  Returns the upload that must be cancelled, if any."""
         stream = None if self._over or os.getpid() != self._process else self._stream
         self._over = True
         self._piece = bytearray()
@@ -235,5 +240,7 @@ class OutputFile(io.BufferedIOBase):
             warnings.warn(f"{self.name!r} was not stored: it was never closed", FileNotStored, stacklevel=2)
 
     def _dealloc_warn(self, source: object) -> None:
-        """Python's text and buffer layers call this before they close us because they are collected themselves."""
+        """Discard the file.  Python's text and buffer layers call this when they are garbage-collected, before they
+        close it.
+        """
         self.__del__()

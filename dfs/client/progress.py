@@ -1,4 +1,4 @@
-"""How far a transfer is: bytes, rate, time to go."""
+"""Measures the progress of a transfer: bytes done, rate, and time left."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Observer = Callable[[Progress], None]
 
 
 class Meter:
-    """Counts bytes and tells an observer.  A retry takes its bytes back by a negative ``advance``.
+    """Counts the bytes of a transfer and notifies an observer.  A retry takes its bytes back by a negative ``advance``.
 
     :ivar short_circuit: bytes that moved without the network, among the others.
     """

@@ -36,7 +36,7 @@ Work = Callable[[], Coroutine[Deferred[Any], Any, T]]
 
 
 class ReactorThread:
-    """Runs coroutines for other threads."""
+    """A Twisted reactor on a daemon thread, which runs coroutines for other threads."""
 
     def __init__(self) -> None:
         self.reactor: Any = PollReactor()
@@ -74,7 +74,7 @@ class ReactorThread:
         running.addBoth(end)  # type: ignore[unused-awaitable]  # the future tells
 
     def deferred(self, future: Future[T]) -> Deferred[T]:
-        """What other threads do, to be awaited on this one."""
+        """Wrap a future of another thread in a Deferred that can be awaited on the reactor's thread."""
 
         def end(_: object) -> None:
             if waiting.called:
@@ -92,14 +92,14 @@ class ReactorThread:
         return waiting
 
     def leave_to_parent(self) -> None:
-        """In a forked child: close its copies of the sockets."""
+        """Close a forked child's copies of the reactor's sockets, which the parent goes on using."""
         for each in {*self.reactor.getReaders(), *self.reactor.getWriters()}:
             if hasattr(each, "socket"):
                 each.socket.close()
 
 
 def _plain(error: BaseException | None) -> BaseException:
-    """An error as the caller is to see it: what the cluster says is a sentence, without our way to it above."""
+    """Strip the traceback and the cause from an expected error, so that the caller sees only its message."""
     if isinstance(error, DFSError | SettingError):
         error.__cause__ = None
         error.__suppress_context__ = True
@@ -131,7 +131,7 @@ def _after_fork() -> None:
 
 
 def _at_exit() -> None:
-    """Nobody closes the client behind ``dfs://``."""
+    """Store the pending recipes when the program exits.  Nobody closes the client behind ``dfs://`` URLs."""
     if (thread := _thread) is not None:
         wait_for([thread.begin(lambda: recipes.close_queues(thread.reactor))], recipes.RECIPE_TIMEOUT)
 
@@ -141,7 +141,7 @@ atexit.register(_at_exit)
 
 
 def wait(future: Future[T]) -> T:
-    """The result of what was begun; Ctrl-C gives it up on the other thread too."""
+    """Block until a future has its result, and return that.  Ctrl-C cancels the work on the reactor's thread too."""
     try:
         error = future.exception()
     except BaseException:
@@ -153,10 +153,14 @@ def wait(future: Future[T]) -> T:
 
 
 class ThreadClient:
-    """A :class:`dfs.client.api.Client` on that thread: one in every process that uses it."""
+    """A picklable handle of a :class:`dfs.client.api.Client` on the reactor's thread.  Each process connects its
+    own."""
 
     def __init__(self, meta: Sequence[str], options: dict[str, Any]) -> None:
-        """:param options: as for :func:`dfs.client.api.connect`."""
+        """Remember how to connect.  The connection is made on first use.
+
+        :param options: as for :func:`dfs.client.api.connect`.
+        """
         self._meta = meta
         self._options = options
         self._thread: ReactorThread | None = None
@@ -185,7 +189,9 @@ class ThreadClient:
         return self._meta if self._client is None else api.known_meta(self._client)
 
     def begin(self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> Future[T]:
-        """Do something with the client."""
+        """Run ``work`` with the client on the reactor's thread, connecting first if need be.  Returns a future of its
+        result.
+        """
         thread = reactor_thread()
 
         async def run() -> T:
@@ -208,7 +214,7 @@ class ThreadClient:
             self.soon(lambda: Deferred.fromCoroutine(client.close()))
 
     def open(self, begin: Callable[[api.Client], Coroutine[Deferred[Any], Any, RemoteFile]]) -> Future[ThreadFile]:
-        """Open a file with the client."""
+        """Run ``begin``, which opens a file, on the reactor's thread.  Returns a future of the file as a ThreadFile."""
 
         async def run(client: api.Client) -> ThreadFile:
             return ThreadFile(self, client, await begin(client))
@@ -217,8 +223,8 @@ class ThreadClient:
 
 
 class Calls:
-    """A part of the client, such as ``folders``, for callers on other threads.  It has the same methods.  One that
-    returns an async iterator there returns a list here.
+    """A proxy of a group of calls, such as ``fs.folders``, for callers on other threads.  It has the same methods, but
+    those that return an async iterator return a list here.
 
     :param call: calls a method of the client by its dotted name, and returns the result or something to await.
     """
@@ -234,18 +240,20 @@ class Calls:
 
 
 def part(original: Any) -> Calls:
-    """In the body of a client class: offer this property of :class:`dfs.client.api.Client`, which holds more calls."""
+    """Wrap a property of :class:`dfs.client.api.Client` that holds a group of calls, for the blocking or the asyncio
+    client.
+    """
     offered: Any = property(lambda self: Calls(self._invoke, original.fget.__name__), doc=original.__doc__)
     return cast(Calls, offered)
 
 
 async def outcome(found: Any) -> Any:
-    """The result of a call of the client.  The items of an async iterator are collected in a list."""
+    """Await the result of a client call.  The items of an async iterator are collected in a list."""
     return [each async for each in found] if isinstance(found, AsyncIterator) else await found
 
 
 class ThreadFile:
-    """An open file on that thread, for whichever process uses it.
+    """A picklable handle of a RemoteFile on the reactor's thread.  Another process reopens the file when it uses it.
 
     :ivar remote: the file; only its position may be used from other threads.
     """
@@ -259,7 +267,7 @@ class ThreadFile:
         return _reopen, (self._client, self.remote.state)
 
     def begin(self, work: Callable[[RemoteFile], Coroutine[Deferred[Any], Any, T]]) -> Future[T]:
-        """Do something with the file."""
+        """Run ``work`` with the file on the reactor's thread, and return a future of its result."""
 
         async def run(client: api.Client) -> T:
             if client is not self._opener:

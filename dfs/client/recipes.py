@@ -55,7 +55,7 @@ async def store_recipes(requests: SharedRequests, name: str) -> None:
 
 
 class RecipeQueue:
-    """The names whose recipes one client has yet to store."""
+    """Stores the recipes of one client's composed files in the background, from a bounded queue of names."""
 
     def __init__(self, requests: SharedRequests) -> None:
         self._requests = requests
@@ -82,7 +82,7 @@ class RecipeQueue:
             self._running = Deferred.fromCoroutine(self._run())
 
     async def close(self) -> None:
-        """Store what waits, or give it up."""
+        """Store the queued recipes, waiting at most RECIPE_TIMEOUT for that."""
         self._is_closing = True
         self._rested.open()
         if self._running is not None:

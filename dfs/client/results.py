@@ -1,4 +1,4 @@
-"""What an upload, a download, a sync, an import and a mirror return."""
+"""The values that uploads, downloads, syncs, imports and mirrors return."""
 
 from __future__ import annotations
 
@@ -11,10 +11,12 @@ from dfs.protocol.errors import DFSError
 
 @frozen
 class UploadResult:
-    """
-    The result of an upload.  ``sent``: bytes that this call stored; ``resumed``: bytes found durable; ``digest``:
-    ``dfs1:`` + hex; ``warning``: a sentence where an interrupted upload could not have been resumed, though that was
-    wanted.
+    """The result of an upload.
+
+    :ivar digest: ``dfs1:`` + hex.
+    :ivar sent: the bytes that this call stored.
+    :ivar resumed: the bytes that an earlier attempt had stored.
+    :ivar warning: a message if the upload should have been resumable, but was not.
     """
 
     name: str
@@ -54,7 +56,9 @@ class Pair:
 
 @frozen
 class Ended:
-    """What became of one file: ``error`` is None where all went well, ``skipped`` where it was so before."""
+    """The outcome for one of many files.  ``error`` is None on success, and ``skipped`` means that it was there
+    already.
+    """
 
     name: str
     path: str
@@ -91,13 +95,14 @@ class SyncResult:
 
 @frozen
 class ImportResult:
-    """So many versions with so many ``bytes`` were ``copied``, ``updated`` in their tags or locks, and ``deleted``.
+    """The result of an import: how many versions were ``copied`` (with their ``bytes``), ``updated`` in tags or locks,
+    and ``deleted``.
 
     :ivar same: how many versions the comparison at the end found on both sides.
     :ivar differing: how many names it found to differ.  In a dry run, those are still to be imported.
     :ivar expired: how many versions are not here because a lifecycle rule deletes them.
     :ivar own: how many names only dfs has.
-    :ivar left_out: a sentence for each setting or right that dfs cannot express.
+    :ivar left_out: a message for each setting or right that dfs cannot express.
     :ivar erased: how many versions a move has erased at the source.  The ``locked`` ones stay on both sides.
     :ivar may_hide: MinIO still has objects, and so may have an ``a/b`` behind an ``a``, which it does not list.
     """
@@ -119,7 +124,7 @@ class ImportResult:
 
 @frozen
 class MirrorStatus:
-    """A mirror, and how far it is.
+    """The settings of a mirror, and how far its target lags behind.
 
     :ivar folder: ``*`` for a mirror of all buckets.
     :ivar user: who may run it, besides admins.
@@ -170,7 +175,7 @@ class RoundResult:
 
     @property
     def is_complete(self) -> bool:
-        """Whether the target has the folder as it was then."""
+        """Whether the target has the whole folder as it was at ``time_ms``."""
         return self.finished and not self.refused
 
 

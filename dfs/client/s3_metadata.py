@@ -1,4 +1,4 @@
-"""The headers of an S3 object as the properties of its file, and back.  The gateway and sync share this.
+"""Translates the headers of an S3 object into the properties of its file, and back.  The gateway and sync share this.
 
 ``x-amz-meta-KEY`` is the own property KEY.  What only S3 knows has keys that begin with ``dfs.s3.``.
 """
@@ -36,7 +36,7 @@ _TOKEN = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 
 
 class ReservedKey(BadRequest):
-    """A key of the metadata is one of ours."""
+    """A key of the user's metadata begins with ``dfs.``, which is reserved."""
 
 
 class BadTags(BadRequest):
@@ -44,7 +44,7 @@ class BadTags(BadRequest):
 
 
 class MetadataTooLarge(BadRequest):
-    """The properties of a file have no room for it."""
+    """The metadata and tags exceed the limits of a file's properties."""
 
 
 @lru_cache(256)
@@ -67,10 +67,12 @@ def properties_of(info: FileInfo) -> Properties:
 
 
 def etag_of(info: FileInfo) -> str:
-    """A file without an MD5 gets the form of a multipart ETag, which no client compares with the bytes.
+    """The S3 ETag of a file.  One without an MD5 gets the form of a multipart ETag, which no client compares with the
+    bytes.
 
     A rename leaves a stand-in behind, which has another digest.  An ETag must not change, so it is made of the digest
-    that the bytes were stored with."""
+    that the bytes were stored with.
+    """
     if etag := info.properties and info.properties.get(ETAG):
         return etag
     return f"{(info.origin_digest or info.digest)[:16].hex()}-1"
@@ -123,7 +125,7 @@ def _text(value: str) -> str:
 
 
 def header_value(text: str) -> str:
-    """UTF-8, or RFC 2047 where the text has control characters."""
+    """Encode text for an HTTP header: as UTF-8, or by RFC 2047 if it has control characters."""
     if text.isascii() and text.isprintable():
         return text.strip(" ")
     if re.search("[\x00-\x08\x0a-\x1f\x7f]", text):

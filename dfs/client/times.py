@@ -1,4 +1,4 @@
-"""Times as people type them: ``10m``, ``2 hours ago``, ``yesterday``, ``2026-03-01T12:00``."""
+"""Parses times as people type them: ``10m``, ``2 hours ago``, ``yesterday``, ``2026-03-01T12:00``."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def parse_time(text: str, now: datetime) -> datetime:
 
 
 def age_of(text: str) -> timedelta | None:
-    """How long ago, if the text is a duration such as ``7d``.  Raises BadTime."""
+    """The duration that a text such as ``7d`` names, or None if it names a fixed time.  Raises BadTime."""
     one = datetime(2020, 1, 1, tzinfo=UTC)
     other = datetime(2020, 1, 1, 0, 0, 1, tzinfo=UTC)
     age = one - parse_time(text, one)
@@ -63,7 +63,7 @@ def age_of(text: str) -> timedelta | None:
 
 
 def with_zone(time: datetime) -> datetime:
-    """A time without a zone is taken as local time.  Raises BadTime where that is not exactly one moment."""
+    """Give a time without a zone the local zone.  Raises BadTime if a change of the clocks skips or repeats it."""
     if time.tzinfo is not None:
         return time
     first = time.replace(fold=0).astimezone()

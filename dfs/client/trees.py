@@ -1,4 +1,4 @@
-"""Many files up, down or away with one call: what ``--recursive`` does."""
+"""Uploads, downloads, deletes or renames many files with one call, as ``--recursive`` does."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ class Trees:
         :param skip_same: a name that is there with the same bytes is as good as uploaded; with other bytes it
             is replaced, or fails with FileExists, as without.
         :param replace: replace files that are there, each in one step.
-        :raises Unavailable: no progress for the patience given; files that were not told of may be there or not.
+        :raises Unavailable: no progress for the patience given; files that were not reported may be there or not.
         """
         at_once = PARALLEL_FILES if parallel is None else parallel
         check_parallel(at_once)
@@ -100,12 +100,13 @@ class Trees:
         progress: Observer | None = None,
         real_path: Callable[[str], str] = os.path.realpath,
     ) -> None:
-        """Fetch every file below a prefix, verified, into the folder ``out``; ``told`` hears what became of each.
+        """Download and verify every file below a prefix, into the folder ``out``.  ``told`` is called with the outcome
+        of each.
 
         A name that would lead out of the folder is refused.  Each file has its name only when it is whole.
 
         :param force: overwrite files that are there; ``skip_same``: but not those with the same bytes.
-        :param sync: each file is durable before ``told`` hears of it; see :meth:`dfs.client.api.Client.download`.
+        :param sync: each file is durable before ``told`` is called for it; see :meth:`dfs.client.api.Client.download`.
         :param files: fetch these, whose names begin with the prefix, and not all.
         :param real_path: resolves links; see :class:`LocalFolder`.
         :raises Unavailable: as :meth:`upload`.

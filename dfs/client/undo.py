@@ -40,7 +40,7 @@ MAX_MEMORY = 16 << 20  # bytes of them; more go to a temporary file
 
 
 class Names(Protocol):
-    """What an undo uses of :class:`dfs.client.api.Client`."""
+    """The part of :class:`dfs.client.api.Client` that an undo uses."""
 
     async def delete(self, name: str, *, if_version: int) -> FileInfo: ...
 
@@ -74,7 +74,9 @@ class Difference:
 
 
 class Differences:
-    """A list that only grows, in bounded memory: an undo of millions of names knows all its steps before the first."""
+    """An append-only list of differences that spills to a temporary file, so an undo of millions of names fits in
+    memory.
+    """
 
     def __init__(self) -> None:
         self._file = SpooledTemporaryFile(MAX_MEMORY)  # noqa: SIM115 - see close
@@ -82,7 +84,7 @@ class Differences:
         self._last: list[Difference] = []
 
     def append(self, difference: Difference) -> None:
-        """Raises LocalFileError."""
+        """Add a difference.  Raises LocalFileError if the temporary file cannot be written."""
         self._last.append(difference)
         if len(self._last) == BATCH_SIZE:
             try:
@@ -132,9 +134,8 @@ def differs(found: Difference) -> bool:
 
 @frozen
 class Undo:
-    """
-    Restores names to what they were at an earlier moment.  ``on_done`` is called after each name, with the error if it
-    failed.
+    """Restores names to what they were at an earlier moment.  ``on_done`` is called after each name, with the error if
+    it failed.
     """
 
     _context: Context
@@ -232,5 +233,6 @@ def _properties(info: FileInfo | None) -> Properties:
 
 
 def _comparable(info: FileInfo | None) -> Properties | None:
-    """Checksums follow the bytes, so they are no difference between files that have the same."""
+    """A file's properties without its checksums.  Those follow from the bytes, so they are no difference of their
+    own."""
     return with_checksums(_properties(info), None)

@@ -8,7 +8,7 @@ a path                             has a manifest, so it can be resumed
 anything else, and every part      is streamed once, chunk by chunk
 =================================  =====================================================================
 
-A batch and a stream each carry copies or shards.  Beside the chunk servers both go through shared memory instead.
+A batch and a stream each carry copies or shards.  On the servers' machine both use shared memory instead.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ def check_source(source: object) -> None:
 async def _upload_held(
     requests: SharedRequests, content: bytes, options: UploadOptions, progress: Observer | None
 ) -> UploadResult:
-    """A medium file, which is coded here if its folder is."""
+    """Upload a medium file from memory, in a batch.  The client erasure-codes it if its folder is coded."""
     options = await with_scheme(requests.context, options, len(content))
     return await _upload_batched(requests, content, options, progress)
 
@@ -89,8 +89,9 @@ def _upload_batched(
 async def _upload_buffered(
     context: Context, stream: StreamSource, options: UploadOptions, progress: Observer | None
 ) -> UploadResult:
-    """A program may have hundreds of streams open, and each gathers a chunk in memory.  So only a few get large
-    chunks."""
+    """Upload a stream, which gathers each chunk in memory.  A program may have hundreds open, so only a few get large
+    chunks.
+    """
     permits = context.long_streams
     has_permit = False
 

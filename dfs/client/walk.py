@@ -1,4 +1,4 @@
-"""The files of a folder of this machine, as they are found.
+"""Walks a local folder for the files to upload, and yields them as they are found.
 
 Links, unfinished downloads, what is no regular file, folders of clusters and servers, and mounts of the cluster itself
 are named and passed over.  Nothing is held but the folders that are open and one page of names.
@@ -25,8 +25,9 @@ PAGE_SIZE = 256
 
 @record
 class Skipped:
-    """A path whose files are not uploaded, and why; ``failed``: files are missing that nobody left out on purpose,
-    and ``hint`` says what to do."""
+    """A path that is not uploaded, and why.  With ``failed`` it was not left out on purpose, and ``hint`` says what to
+    do.
+    """
 
     path: str
     why: str
@@ -43,14 +44,16 @@ OWNERS = {
 
 
 def local_kind(path: str) -> str:
-    """``folder``, ``file`` (whatever else is there) or "".  Blocks."""
+    """Classify a local path: ``folder``, ``file`` for anything else that exists and for ``-``, or "" if it is missing.
+    Blocks.
+    """
     if path == "-" or os.path.lexists(path):
         return "folder" if os.path.isdir(path) else "file"
     return ""
 
 
 def mount_source(cluster_id: bytes, prefix: str) -> str:
-    """What the kernel's table of mounts shows as the source of a mount."""
+    """The source that a mount of this cluster and prefix has in the kernel's mount table."""
     return f"dfs:{cluster_id.hex()[:16]}/{quote(prefix)}"
 
 
@@ -78,7 +81,7 @@ def _unescaped(field: bytes) -> str:
 
 
 def owner_of(folder: str, mounts: Collection[str]) -> str:
-    """What of ours works in a folder, "" for nothing."""
+    """Name the part of dfs that uses a local folder, such as "a local cluster", or return "" if none does."""
     if mounts and os.path.realpath(folder) in mounts:
         return "a mount of this cluster"
     for owner, names in OWNERS.items():
@@ -88,9 +91,9 @@ def owner_of(folder: str, mounts: Collection[str]) -> str:
 
 
 class Walk:
-    """The regular files below a folder, in no order; blocks.
+    """Lists the regular files below a local folder, in no order.  It blocks.
 
-    :param skipped: told of paths that are links or no regular files, and of folders that cannot be read.
+    :param skipped: called with paths that are links or no regular files, and with folders that cannot be read.
     :param mounts: those of the cluster; they are left out where they lie below the folder.
     :ivar empty: folders with nothing in them.
     """
@@ -103,7 +106,7 @@ class Walk:
         self._files = self._walk()
 
     def page(self) -> list[str]:
-        """The next paths; none at the end."""
+        """The next paths, at most PAGE_SIZE.  Empty at the end."""
         return list(islice(self._files, PAGE_SIZE))
 
     def _walk(self) -> Iterator[str]:

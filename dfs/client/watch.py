@@ -24,7 +24,7 @@ QUIET_STAMPS = 10_000_000
 
 @frozen
 class FileEvent:
-    """A change of a name.
+    """One change of a name, from the feed of its top folder.
 
     :ivar kind: ``PUT`` (a new file, or new properties), ``DELETED``, or ``ERASED``: an older version is gone, and
         the name has what it had.
@@ -63,8 +63,10 @@ def events_of(page: ChangePage, prefix: str = "") -> list[FileEvent]:
 async def batches(
     history: History, reactor: Any, folder: str, after: int | None, follow: bool = True
 ) -> AsyncIterator[tuple[list[FileEvent], int]]:
-    """Events below a folder, and the position behind them.  The first batch comes at once, even if it is empty.  Later
-    ones may be empty too: the position also passes changes that lie elsewhere, or that the user may not see.
+    """Yield batches of the events below a folder, each with the feed position behind it.
+
+    The first batch comes at once, even if it is empty.  Later ones may be empty too: the position also passes changes
+    that lie elsewhere, or that the user may not see.
 
     :param follow: wait for more at the end of the feed.
     :raises HistoryGone: the feed does not reach back to the position, or a recovery has come in between.

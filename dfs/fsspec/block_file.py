@@ -10,7 +10,7 @@ from dfs.client.blocking import BlockingFile
 
 
 class BlockFile(AbstractBufferedFile):  # type: ignore[misc]
-    """Reads ranges of the version that ``file`` has open."""
+    """An fsspec buffered file that reads its ranges from ``file``, and so always from the same version."""
 
     def __init__(self, fs: Any, path: str, file: BlockingFile, block_size: int | None) -> None:
         self._file = file

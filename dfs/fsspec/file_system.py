@@ -1,4 +1,4 @@
-"""fsspec's view of a cluster.
+"""The fsspec file system for ``dfs://`` URLs.
 
 - Names in the cluster are flat.  A folder is there while a name begins with ``folder/``; an empty one is kept by an
   empty file ``folder/``, its marker, as S3 tools keep it.
@@ -53,7 +53,7 @@ _ADDRESSES = re.compile(r"[^/]*:\d+(,[^/]*:\d+)*")
 
 
 def split_url(url: str) -> tuple[str, str]:
-    """The metadata nodes that a URL names, "" where it names none, and the name of the file.
+    """Split a URL into its metadata addresses, "" if it names none, and the name of the file.
 
     ``dfs:///10:30/x`` is the file ``10:30/x``.
     """
@@ -68,7 +68,9 @@ def _client(meta: tuple[str, ...], patience: float, login: str | None) -> blocki
 
 
 class _Surroundings:
-    """What decides which cluster is taken where none is named: a file system of another one is not this one."""
+    """A descriptor that gives DFS_META and the current folder, which choose the default cluster, for fsspec's instance
+    cache.
+    """
 
     def __get__(self, instance: object, owner: type) -> tuple[str | None, str]:
         return os.environ.get("DFS_META"), os.getcwd()
@@ -79,7 +81,7 @@ def _folder(name: str) -> dict[str, Any]:
 
 
 def _entry(info: Any) -> dict[str, Any]:
-    """As fsspec describes a file or folder."""
+    """Describe a file or a folder as the dict that fsspec's ``info`` and ``ls`` return."""
     if isinstance(info, Folder) or info.name.endswith("/"):
         return _folder(info.name.removesuffix("/"))
     return {
@@ -93,7 +95,7 @@ def _entry(info: Any) -> dict[str, Any]:
 
 
 class _Compressed(io.BufferedIOBase):
-    """A compressor that closes the file below it too, as none of Python's does."""
+    """Wraps a compressor so that closing it also closes the file below, which Python's compressors do not."""
 
     def __init__(self, compressor: Any, file: Any) -> None:
         super().__init__()
@@ -113,17 +115,19 @@ class _Compressed(io.BufferedIOBase):
             super().close()
 
     def __del__(self) -> None:
-        """What is dropped is not published: see :class:`OutputFile`."""
+        """Do not close on garbage collection, which would store an unfinished file; see :class:`OutputFile`."""
 
     def _dealloc_warn(self, source: object) -> None:
         self._file._dealloc_warn(source)
 
 
 class _Transaction(Transaction):  # type: ignore[misc]
-    """Publishes its files side by side, each in one step."""
+    """An fsspec transaction that commits its files in parallel, each atomically."""
 
     def complete(self, commit: bool = True) -> None:
-        """End it.  When one cannot be published the others that were not yet are given up."""
+        """Commit or discard the transaction's files.  If one cannot be committed, those not yet committed are
+        discarded.
+        """
         try:
             if commit:
                 with ThreadPoolExecutor(PARALLEL_FILES) as threads:
@@ -133,7 +137,8 @@ class _Transaction(Transaction):  # type: ignore[misc]
 
 
 class _Instances(type(AbstractFileSystem)):  # type: ignore[misc]
-    """fsspec reuses a file system with the same options, but ``at="10m"`` means another moment each time."""
+    """A metaclass that skips fsspec's instance cache for ``at=``, because ``at="10m"`` means another moment each
+    time."""
 
     def __call__(cls, *arguments: Any, **options: Any) -> Any:
         if options.get("at") is not None:
@@ -142,7 +147,9 @@ class _Instances(type(AbstractFileSystem)):  # type: ignore[misc]
 
 
 def _fixed(at: Past | None) -> Past | None:
-    """A time such as ``10m`` is fixed at once.  Any other text is the label of a snapshot."""
+    """Resolve a relative time such as ``10m`` to a datetime now.  Text that is no time stays, as the label of a
+    snapshot.
+    """
     try:
         return parse_time(at, datetime.now(UTC)) if isinstance(at, str) else at
     except BadTime as error:
@@ -184,12 +191,12 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
         self._past = dict[str, blocking.BlockingClient]()
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """The same cluster for whoever gets it, wherever it runs."""
+        """Pickle with the resolved addresses, so that a worker anywhere reaches the same cluster."""
         return _again, (",".join(self._meta), self._patience, self._login, self._at)
 
     @property
     def _client(self) -> blocking.BlockingClient:
-        """The client for changes."""
+        """The client that makes changes.  Raises OSError if this file system shows the past."""
         if self._at is not None:
             raise OSError(errno.EROFS, "a file system with at= shows the past, which cannot be changed")
         return _client(self._meta, self._patience, self._login)
@@ -221,7 +228,9 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
         return {"meta": meta} if meta else {}
 
     def unstrip_protocol(self, name: str) -> str:
-        """A URL that leads here from anywhere.  ``::`` would part it in two for fsspec."""
+        """The full URL of a name, with the cluster's addresses.  IPv6 is written out, because fsspec splits URLs at
+        ``::``.
+        """
         meta = re.sub(r"(?<=\[).*?(?=])", lambda found: ip_address(found[0]).exploded, ",".join(self._meta))
         return f"{PREFIX}{meta}/{self._strip_protocol(name)}"
 
@@ -248,7 +257,9 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
         raise FileNotFound(f"there is no file or folder {name!r}")
 
     def _type(self, path: str) -> str:
-        """That of :meth:`info`, or "" where nothing is.  A cluster that does not answer is an error, not an absence."""
+        """The type of a path: "file", "directory", or "" if it is missing.  A cluster that does not answer raises an
+        error.
+        """
         try:
             return str(self.info(path)["type"])
         except FileNotFoundError:
@@ -264,7 +275,9 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
         return self._type(path) == "file"
 
     def _below(self, name: str, listing: Callable[[str], Sequence[Any]]) -> Sequence[Any]:
-        """What is below a name.  Nothing is below a file, so that needs no right to list."""
+        """Call ``listing`` for the names below ``name``.  For a file it returns nothing, even without the right to
+        list.
+        """
         try:
             return listing(under(name))
         except PermissionDenied:
@@ -273,7 +286,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
             raise
 
     def ls(self, path: str, detail: bool = True, **kwargs: Any) -> list[Any]:
-        """One level of a folder, or the one file."""
+        """List one level of a folder.  For a file, list that file."""
         name = self._strip_protocol(path)
         entries = [_entry(each) for each in self._below(name, self._reader(name).level) if each.name != under(name)]
         if not entries and (entry := self.info(name))["type"] == "file":
@@ -303,7 +316,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
     def du(
         self, path: str, total: bool = True, maxdepth: int | None = None, withdirs: bool = False, **kwargs: Any
     ) -> Any:
-        """Bytes of all files below a folder, or of each."""
+        """The total size of the files below a folder, or with ``total=False`` the size of each."""
         found = self.find(path, maxdepth=maxdepth, withdirs=withdirs, detail=True)
         sizes = {name: entry["size"] for name, entry in found.items()}
         return sum(sizes.values()) if total else sizes
@@ -313,15 +326,15 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
         return self._file_info(path)["created"]  # type: ignore[no-any-return]
 
     def modified(self, path: str) -> datetime:
-        """The same: other bytes are another file."""
+        """The same time as :meth:`created`, because a file's bytes never change: writing makes a new file."""
         return self.created(path)
 
     def checksum(self, path: str) -> int:
-        """The digest of its bytes, as a number."""
+        """The digest of a file's bytes, as a number."""
         return int(self._file_info(path)["digest"].partition(":")[2], 16)
 
     def ukey(self, path: str) -> str:
-        """Its id, which never means other bytes, and its digest, for another cluster has the same ids."""
+        """A key that changes with the file's bytes: its id, and its digest because another cluster has the same ids."""
         info = self._file_info(path)
         return f"{info['file_id']}-{info['digest']}"
 
@@ -334,8 +347,9 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
     # ---- reading ---------------------------------------------------------------------------
 
     def open(self, path: str, mode: str = "rb", **options: Any) -> Any:
-        """See fsspec.  A file for writing has its name once it is closed, not before, and not if an exception leaves
-        the ``with``; ``x`` refuses a name that is taken."""
+        """Open a file, as fsspec does.  A written file appears when it is closed, but not if an exception leaves its
+        ``with``.  Mode ``x`` refuses a name that is taken.
+        """
         compression = options.pop("compression", None)
         if compression is None or "b" not in mode:
             return super().open(path, mode, compression=compression, **options)
@@ -383,7 +397,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
         on_error: str = "return",
         **kwargs: Any,
     ) -> list[Any]:
-        """Ranges of files, fetched side by side; each file is opened once."""
+        """Read ranges of files in parallel.  Each file is opened once."""
         names = [self._strip_protocol(path) for path in paths]
         starts = starts if isinstance(starts, Iterable) else [starts] * len(names)
         ends = ends if isinstance(ends, Iterable) else [ends] * len(names)
@@ -423,7 +437,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
     def get_file(
         self, rpath: str, lpath: Any = None, callback: Any = DEFAULT_CALLBACK, outfile: Any = None, **kwargs: Any
     ) -> None:
-        """Fetch a file, verified; the local one has its name when it is whole."""
+        """Download and verify a file.  The local file appears only when it is whole."""
         if outfile is not None or isfilelike(lpath):
             super().get_file(rpath, lpath, callback=callback, outfile=outfile, **kwargs)
             return
@@ -499,7 +513,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
                 self._client.folders.remove_emptied(name)
 
     def _delete(self, names: Iterable[str], missing_ok: bool = True) -> None:
-        """Many with one request."""
+        """Delete these names in parallel, so that they share requests."""
 
         async def delete(client: api.Client, name: str) -> None:
             try:
@@ -511,7 +525,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
         self._client.each(delete, names, PARALLEL_FILES)
 
     def rm_file(self, path: str) -> None:
-        """Raises FileNotFoundError."""
+        """Delete one file.  Raises FileNotFoundError."""
         self._client.delete(self._strip_protocol(path))
 
     def rm(self, path: Any, recursive: bool = False, maxdepth: int | None = None) -> None:
@@ -557,7 +571,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
         self.makedirs(name)
 
     def makedirs(self, path: str, exist_ok: bool = False) -> None:
-        """The same; folders above it are there with it."""
+        """Store the marker of an empty folder.  The folders above it then exist too, without markers of their own."""
         name = self._strip_protocol(path)
         there = self._type(name)
         if there == "file" or (there and not exist_ok):
@@ -580,7 +594,7 @@ def _again(meta: str, patience: float, login: str | None = None, at: Past | None
 
 
 def _progress(callback: Any) -> Callable[[Any], None]:
-    """Tells a callback of fsspec what an observer of the client is told."""
+    """Adapt an fsspec callback to a progress observer of the client."""
 
     def report(progress: Any) -> None:
         callback.set_size(progress.total)

@@ -1,4 +1,4 @@
-"""The audit log as one list, oldest line first, and where it has gaps (doc/adr/audit.md).
+"""Reads the audit log as one list, oldest line first, and reports where it has gaps (doc/adr/audit.md).
 
 The changes come from the tables of the member that has applied most.  All other lines come from the files of the member
 that answered the request.  The files also have copies of changes, which count only where the tables lack them.
@@ -26,7 +26,7 @@ END_POSITION = (1 << 64) - 1  # above every position
 
 
 class GapKind(enum.Enum):
-    """Why lines may be missing."""
+    """The reason why lines may be missing from the audit log."""
 
     NOT_RECORDED = "not recorded"  # a server was of an older release, or the log was off
     RECOVERY = "recovery"
@@ -56,7 +56,9 @@ _KINDS = {m.GapCause.NOT_RECORDED: GapKind.NOT_RECORDED, m.GapCause.RECOVERY: Ga
 
 
 class AuditReader:
-    """One reading of the audit log.  See :meth:`dfs.client.admin.users.Users.audit` for the parameters."""
+    """Merges the audit lines of all members into one list, for one query.  See
+    :meth:`dfs.client.admin.users.Users.audit` for the parameters.
+    """
 
     def __init__(
         self,
@@ -112,7 +114,7 @@ class AuditReader:
     # ---- the tables
 
     async def _spans(self, members: Sequence[m.MetaMember]) -> list[tuple[m.MetaMember, m.AuditedChangePage]]:
-        """Which changes each member has that answers."""
+        """Ask each member which range of audited changes its tables hold.  Members that do not answer are left out."""
         spans = []
         for member in members:
             try:
@@ -129,7 +131,7 @@ class AuditReader:
         return page
 
     async def _changes(self, member: m.MetaMember, span: m.AuditedChangePage) -> AsyncIterator[Line]:
-        """The lines of the changes that a member had when it told its span."""
+        """Yield the audit lines of the changes in a member's tables, up to the end of the ``span`` that it reported."""
         position = 0
         previous: datetime | None = None
         while position < span.end:
@@ -207,7 +209,7 @@ class AuditReader:
 
 
 def _parsed(text: bytes) -> Line | None:
-    """None for what a crash has left of a line."""
+    """Parse one line of an audit file.  Returns None if it is invalid, as when a crash has cut it short."""
     try:
         line = json.loads(text)
     except ValueError:
@@ -224,7 +226,9 @@ def _time_of(head: bytes) -> datetime | None:
 
 
 def names_of(line: Line) -> list[str]:
-    """The names that a line is about.  An admin's change of a bucket has that among its arguments."""
+    """The file or folder names that an audit line is about.  An admin's change of a bucket has the bucket in its
+    arguments.
+    """
     folder = line.get("arguments", {}).get("folder")
     return line.get("names") or ([folder] if folder else [])
 

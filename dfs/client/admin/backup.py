@@ -65,7 +65,7 @@ class MetadataBackups:
         return await self.state()
 
     async def _check_free_space(self) -> None:
-        """A backup takes no space that would end the trash early, or that uploads need."""
+        """Raise ClusterFull if a backup would take space that uploads need, or make the trash erase files early."""
         size = (await self.state()).size
         policy = await self._context.policies.of(m.BACKUP_NAME)
         alive = await self._alive_nodes()
@@ -110,7 +110,9 @@ class MetadataBackups:
                 return
 
     async def _read_back(self, info: m.FileInfo, opened: m.TablesOpened) -> int:
-        """Download and verify a backup before an older one ends for it.  Returns the length of the snapshot stream."""
+        """Download the new backup and verify it, before it replaces an older one.  Returns the length of the snapshot
+        stream.
+        """
         from dfs.client.admin.backup_check import BackupCheck  # here, because it delays every command
 
         context = evolve(self._context, is_proof=True)

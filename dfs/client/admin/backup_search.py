@@ -44,7 +44,7 @@ class _Probe:
 
 
 class BackupSearch:
-    """Every call may raise DFSError."""
+    """Searches the chunk servers for backups of the metadata, the newest first.  Every call may raise DFSError."""
 
     def __init__(self, runtime: Runtime, lists: ReplicaLists, outline: Outline, progress: ProgressLog) -> None:
         self._runtime = runtime
@@ -73,7 +73,7 @@ class BackupSearch:
                 return None
 
     async def _plan(self, ids: range) -> list[_Probe]:
-        """A probe for each of these files, spread evenly over the servers."""
+        """Choose one replica of each of these files whose footer is to be read, spread evenly over the servers."""
         holders: dict[int, dict[Server, int]] = {}  # by file: the index of a replica at each server
         async for span in self._lists.index(ids):
             for server, rows in span.rows.items():
@@ -131,7 +131,8 @@ class BackupSearch:
 
 
 async def _may_be_backup(probe: _Probe) -> bool:
-    """If the footer cannot be read, the file's other replicas have to tell."""
+    """Whether the probed footer is that of a backup.  Also true if it cannot be read: the other replicas then
+    decide."""
     replicas, _ = await probe.server.footers(probe.position - 1, probe.position, 1)
     return not replicas or any(map(_is_of_backup, replicas))
 

@@ -1,4 +1,5 @@
-"""What a rebuild has read in the footers, until it is recorded.  Everything here blocks.
+"""The temporary database in which a rebuild keeps the files that it has found, until it records them.  Everything here
+blocks.
 
 A file's name is known only once all newer files have been seen, and reading the footers again would take hours.  So
 files, names and recipes are kept in a temporary SQLite database, which has no name and ends with the process.  It stays
@@ -43,7 +44,8 @@ Naming = tuple[str, str]
 
 @frozen
 class PlainFile:
-    """A file with chunks of its own.  ``is_nameless``: it comes back only within composed files."""
+    """A found file that has chunks of its own.  With ``is_nameless`` it is recovered only as a part of composed
+    files."""
 
     candidate: Candidate
     naming: Naming
@@ -52,14 +54,16 @@ class PlainFile:
 
 @frozen
 class ComposedFiles:
-    """The files of one extent list, and a naming for each."""
+    """The composed files that share one extent list, and the name under which each is to be recovered."""
 
     composition: Composition
     namings: Sequence[Naming]
 
 
 class _TemporaryStore:
-    """The calls of a key-value store that the catalog needs.  Raises LocalFileError."""
+    """A key-value store in a temporary SQLite database, with only the calls that the catalog needs.  Raises
+    LocalFileError.
+    """
 
     def __init__(self) -> None:
         import sqlite3  # here, because some Pythons lack it
@@ -99,7 +103,7 @@ class _TemporaryStore:
 
 
 class _SealedStore:
-    """Keeps any objects, encrypted."""
+    """Stores any Python objects by key, pickled and encrypted."""
 
     def __init__(self, secret: bytes) -> None:
         self._store = _TemporaryStore() if is_installed(SQLITE) else MemoryStore()
@@ -115,7 +119,7 @@ class _SealedStore:
         return None if sealed is None else self._opened(key, sealed)
 
     def values(self, prefix: bytes) -> Iterator[object]:
-        """In the order of their keys."""
+        """Yield the objects whose keys begin with ``prefix``, in the order of their keys."""
         start = prefix
         while pairs := self._store.scan(start, prefix_end(prefix), PAGE_SIZE):
             yield from (self._opened(*pair) for pair in pairs)
@@ -155,8 +159,9 @@ def _pair(numbers: tuple[int, int]) -> bytes:
 
 
 class Catalog:
-    """First add all files and recipes, then :meth:`compose`, and then take the plain files before the composed ones.
-    Every call may raise LocalFileError.
+    """Holds the files that a rebuild has found, and decides the name of each.
+
+    First add all files and recipes, then :meth:`compose`, and then take the plain files before the composed ones.
 
     :param secret: 64 random bytes.
     :param knew: whether the metadata knows all about the file with this id.  Such a file is not handed out, but it may
@@ -200,18 +205,18 @@ class Catalog:
         return self._new_lists.values()
 
     def lacking(self, ids: Sequence[int]) -> list[int]:
-        """Those of these files that were not added."""
+        """The ids among ``ids`` whose files have not been added to the catalog."""
         return [file_id for file_id in ids if self._files.get((file_id, 0)) is None]
 
     def lacking_content(self, extents: int) -> list[int]:
-        """The files that the recipes of a list show, and that were not added."""
+        """The ids of the content that the recipes of an extent list refer to, and that has not been added."""
         return self.lacking(_contents(self._recipes_of(extents)))
 
     def _recipes_of(self, extents: int) -> dict[FileId, Recipe]:
         return dict(self._recipes.values(_number(extents)))
 
     def compose(self, extents: int) -> None:
-        """Find the files of one of the new lists, and the content that they hide."""
+        """Work out the composed files of one extent list, and mark the content that needs no name of its own."""
         recipes = self._recipes_of(extents)
         contents = (self._files.get((content, 0)) for content in _contents(recipes))
         digests = {file.file_id: file.digest for file in contents if file is not None and file.whole}
@@ -234,7 +239,9 @@ class Catalog:
     # ---- what is to be recorded
 
     def plain_files(self) -> Iterator[PlainFile]:
-        """In the order of their ids.  Backups of the metadata are among them, whatever their ids."""
+        """Yield the plain files that are to be recorded, by id.  Backups of the metadata are among them, whatever their
+        ids.
+        """
         for candidate in self._files.values():
             file_id = candidate.file_id
             if self._knew(file_id) and candidate.part != BACKUP_PART:
@@ -248,7 +255,8 @@ class Catalog:
             yield PlainFile(candidate, (name, why), is_nameless)
 
     def composed_files(self) -> Iterator[ComposedFiles]:
-        """The rows of their pages say which content has got no name of its own."""
+        """Yield the composed files that are to be recorded, by extent list.  Their rows say which content got no
+        name."""
         for composition in self._compositions.values():
             pages = []
             for content, page in composition.pages:

@@ -1,4 +1,4 @@
-"""Whether files are whole: what metadata records of each, and on demand the bytes of every replica.
+"""Checks whether files are whole, for fsck: by their metadata, and on demand by the bytes of every replica.
 
 From the record alone: every chunk is there, in order; their lengths add up to the file's size, their hashes to its
 digest; and each has as many readable replicas as the file asks for.  ``deep`` reads every replica and verifies it.
@@ -68,7 +68,7 @@ class Finding:
 
 
 class RecordCheck:
-    """Folds the parts of all files; see the module.
+    """Checks the metadata of files for consistency and redundancy, one part of the survey at a time.
 
     :ivar files: looked at, with ``chunks`` and ``bytes``.
     """
@@ -79,7 +79,7 @@ class RecordCheck:
         self._hashes = hashlib.sha256()
 
     def take(self, part: Part) -> list[Finding]:
-        """What the record says against these chunks."""
+        """Check the metadata of the next chunks of a file, and return the findings."""
         found = []
         for chunk in part.chunks:
             if chunk.index != self._next:
@@ -130,7 +130,7 @@ class RecordCheck:
 
 
 def on_suspect_servers(part: Part) -> list[Finding]:
-    """The replicas on suspect servers that their chunks cannot do without."""
+    """A finding for each replica on a suspect server, if its chunk would be short of copies without such servers."""
     found = []
     info = part.info
     for chunk in part.chunks:
@@ -143,7 +143,7 @@ def on_suspect_servers(part: Part) -> list[Finding]:
 
 
 class DeepCheck:
-    """Reads replicas and throws the bytes away.
+    """Verifies replicas by reading them from their servers.  The bytes are thrown away.
 
     :param report: tell metadata of what is corrupt, which then re-reads, sets aside and replaces it.
     :param confirm: whether a finding still holds.  It is asked right after the read, because a node soon reports the
@@ -160,7 +160,7 @@ class DeepCheck:
         self.replicas = 0
 
     async def take(self, batch: Sequence[Part]) -> list[list[Finding]]:
-        """What is wrong with the replicas of each part.  The readers share the work of all parts."""
+        """Verify the replicas of these parts in parallel, and return the findings of each part."""
         found: list[list[Finding]] = [[] for _ in batch]
         jobs = ((at, read) for at, part in enumerate(batch) for read in self._reads(part))
 
@@ -229,7 +229,7 @@ class DeepCheck:
     async def _read(
         self, part: Part, chunk: SurveyedChunk, node: SurveyedNode, destination: Destination
     ) -> DFSError | None:
-        """What was wrong with one replica, None if nothing was."""
+        """Read one replica into ``destination``.  Returns the error, or None if the replica is sound."""
         context = self._context
         identity = chunk_id(context.caller.cluster, FileId(part.info.file_id), chunk.index)
         replica = Replica(node.name, node.address, node.state)
@@ -249,7 +249,7 @@ class DeepCheck:
 
 
 class NullDestination:
-    """The destination of bytes that nobody keeps."""
+    """A download destination that discards all bytes."""
 
     def write(self, offset: int, pieces: Sequence[memoryview]) -> None:
         """Drop the bytes."""

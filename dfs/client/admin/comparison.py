@@ -1,4 +1,4 @@
-"""The files that the metadata has, beside the replicas that the chunk servers' indexes have.  No footer is read."""
+"""Compares the files in the metadata with the replicas in the chunk servers' indexes.  No footer is read."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ Ask = Callable[[object], Awaitable[object]]
 
 @frozen
 class RecordedFile:
-    """:ivar is_past: it was deleted or replaced, and only the trash or the history keeps it.
+    """A file that the metadata has, with the generations of its chunks.
+
+    :ivar is_past: it was deleted or replaced, and only the trash or the history keeps it.
     :ivar generations: of its chunks, by index.
     """
 
@@ -53,7 +55,7 @@ class ComparedFile:
 
 
 async def compared_files(ask: Ask, lists: ReplicaLists, ids: range) -> AsyncIterator[ComparedFile]:
-    """Each of these ids that either side has, in order.  Raises DFSError.
+    """Yield each file id in ``ids`` that the metadata or a chunk server has, in order.  Raises DFSError.
 
     :param ask: sends a request to the leader.
     """
@@ -75,7 +77,8 @@ async def compared_files(ask: Ask, lists: ReplicaLists, ids: range) -> AsyncIter
 
 
 async def _recorded_files(ask: Ask, ids: range) -> AsyncIterator[RecordedFile]:
-    """A long file goes on over several pages of the survey, and is yielded once."""
+    """Yield the metadata's files with these ids.  A long file spans several pages of the survey, but is yielded
+    once."""
     after = (position(ids.start, 0) - 1).to_bytes(12) if ids.start else b""
     current = None
     while True:

@@ -1,4 +1,4 @@
-"""Which composed files can be rebuilt from the recipes and the content that chunk servers hold.  Pure.
+"""Decides which composed files can be rebuilt from the recipes and the content that chunk servers hold.  Pure.
 
 A composed file is whole when recipes give each of its rows, the content of each row is whole, and all that gives the
 file's digest.  Of the states of a growing file only the last whole one is recovered, and later ones are reported.
@@ -29,7 +29,7 @@ class ComposedFile:
 
     @property
     def candidate(self) -> Candidate:
-        """This file as a Candidate for its name."""
+        """This file as a Candidate, so that it competes for its name like a plain file."""
         file = self.recipe.file
         shape = file.size, file.chunk_size, file.replication, file.created_ms
         return Candidate(file.file_id, file.name, not self.shortage, *shape, (), (), False, ())
@@ -37,7 +37,7 @@ class ComposedFile:
 
 @frozen
 class Composition:
-    """A list of extents: the recipes that have the rows of its whole files, in order, and the files that show it."""
+    """One extent list: the files that use it, and in order the recipes that hold the rows of those that are whole."""
 
     pages: tuple[Stored, ...]
     files: tuple[ComposedFile, ...]

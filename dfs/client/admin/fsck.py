@@ -21,13 +21,13 @@ from dfs.protocol.messages import ChunkPage, FileInfo, GetFile, GetStatus, ListC
 from dfs.protocol.values import FileId, NodeState, When
 
 CORRUPT = frozenset((Damage.UNSOUND, Damage.LOST, Damage.BROKEN, Damage.CORRUPT, Damage.MISSING))
-"""What is more than a lack of copies."""
+"""The kinds of damage that are worse than a lack of copies."""
 
 UNCOUNTED = frozenset((NodeState.DEAD, NodeState.DRAINED))
 """Holders that stay on record after their replica has been replaced."""
 
 CHUNKS_PER_READER = 8
-"""Chunks for each reader of a deep check, after which the findings are told."""
+"""Chunks for each reader of a deep check, after which the findings are reported."""
 
 
 @define
@@ -65,7 +65,7 @@ async def check_files(
     parallel: int = 4,
     progress: Callable[[Report], None] | None = None,
 ) -> Report:
-    """Look at every file whose name starts with ``prefix``; ``found`` is told of each finding as it is confirmed.
+    """Check every file whose name starts with ``prefix``, and call ``found`` with each finding once it is confirmed.
 
     :param deep: read and verify every replica too, ``parallel`` at once.
     :param repair: with ``deep``, report bad replicas, so that they are set aside and replaced.
@@ -130,10 +130,10 @@ async def _read(
 
 
 async def _still(context: Context, part: Part, finding: Finding) -> bool:
-    """Whether a finding holds, or whether its file has gone or its replica has moved since the survey.
+    """Whether a finding still holds.  It does not if the file was deleted, or the replica was moved, since the survey.
 
-    A node reports the fault that our read has shown it, so the replica may be struck off by now.  Wrong bytes are told
-    of all the same.  So is a missing replica that has left its chunk short, which a move never does.
+    A node reports the fault that our read has shown it, so the replica may be struck off by now.  Wrong bytes are
+    reported all the same.  So is a missing replica that has left its chunk short, which a move never does.
     """
     file_id = FileId(finding.file_id)
     try:
@@ -163,5 +163,5 @@ async def _still(context: Context, part: Part, finding: Finding) -> bool:
 
 
 async def _file(context: Context, file_id: FileId) -> FileInfo:
-    """Finds also a file that only the history keeps."""
+    """Look up a file by its id, also if only the history keeps it.  Raises FileNotFound."""
     return await context.ask(GetFile(None, file_id, when=When()), FileInfo)

@@ -32,7 +32,7 @@ async def make_invitation(users: Users, runtime: Runtime) -> Login:
 
 
 def invitation_line(login: Login) -> str:
-    """What `dfs serve --join` takes."""
+    """Format an invitation as the text that `dfs serve --join` takes."""
     return PREFIX + login.line().removeprefix(LOGIN_PREFIX)
 
 

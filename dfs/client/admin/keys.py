@@ -74,7 +74,9 @@ class Rotation:
         return await self._spread(ring.switched())
 
     async def retire(self, force: bool = False) -> KeyState:
-        """End the older keys; with ``force`` also if that shuts out nodes that do not answer."""
+        """Revoke the keys that are older than the current one.  Without ``force`` this is refused while a node is
+        silent.
+        """
         state = await self.update()
         if state.ring.keys[0].number == state.ring.current:
             return state

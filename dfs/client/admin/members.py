@@ -37,7 +37,7 @@ class NoSuchMember(DFSError):
 
 
 class MemberExists(DFSError):
-    """Another address is known for the name."""
+    """A member of this name exists already, at another address."""
 
     exit_code = 4
 
@@ -69,7 +69,7 @@ class Membership:
         return await self._change(MemberChange.ADD, name, address)
 
     async def caught_up(self, name: str, watch: Watch = lambda member, last_index: None) -> None:
-        """Wait until a learner holds what the others hold.
+        """Wait until a learner has caught up with the leader's log.
 
         :param watch: called with what the leader knows of it and the end of the log, whenever that was asked.
         :raises Unavailable: it got no further for as long as the client's patience lasts.
@@ -135,7 +135,7 @@ class Membership:
         return joined.ring, joined.name
 
     async def _removed_before(self, found: Members, name: str) -> Members:
-        """The cluster remembers removed names, and refuses one that it never knew."""
+        """Repeat the removal of a former member.  Raises NoSuchMember if the cluster never had one of this name."""
         try:
             return await self._change(MemberChange.REMOVE, name)
         except BadRequest:

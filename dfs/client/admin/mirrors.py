@@ -1,4 +1,4 @@
-"""The records of a cluster's mirrors: which there are, and how far each is.  dfs.client.sync.mirror copies."""
+"""Reads and changes the metadata's records of mirrors and their lag.  dfs.client.sync.mirror does the copying."""
 
 from __future__ import annotations
 
@@ -129,11 +129,14 @@ class MirrorRecords:
         raise FileNotFound(f"there is no mirror named {name!r} that you may see", "an admin runs `dfs mirror add`")
 
     async def buckets(self, name: str, start: str = "", only: bool = False) -> m.MirrorBucketPage:
-        """For `dfs mirror run`: the buckets in which a mirror of all buckets has work, or ``only`` one bucket."""
+        """For `dfs mirror run`: list the buckets that a mirror of all buckets has yet to copy, or ``only`` one
+        bucket."""
         return await self._context.ask(m.ListMirrorBuckets(name, start, only), m.MirrorBucketPage)
 
     async def sealed_users(self, name: str, known: bytes) -> tuple[m.SealedUsers, bytes]:
-        """For `dfs mirror run`: the users, sealed.  The bytes are empty if the users have the ``known`` digest."""
+        """For `dfs mirror run`: fetch the users, encrypted for the backup.  The bytes are empty if their digest is
+        ``known``.
+        """
         first = await self._context.ask(m.GetSealedUsers(name, known, 0), m.SealedUsers)
         data = bytearray(first.piece)
         while first.digest != known and len(data) < first.length:
@@ -144,7 +147,7 @@ class MirrorRecords:
         return first, bytes(data)
 
     async def restore_account(self, user: m.User, terms: m.UserTerms, key: m.SavedKey | None) -> None:
-        """For `dfs mirror restore`: bring a user back, and with it one key."""
+        """For `dfs mirror restore`: restore a user from a backup, and one of the user's keys if it is given."""
         await self._context.mutate(lambda operation: m.RestoreAccount(operation, user, terms, key), m.Done)
 
     async def restore_provider(self, saved: m.Registration) -> None:

@@ -1,4 +1,4 @@
-"""One look at a whole cluster, for Prometheus, `dfs top` and the console.
+"""Collects the status, health and counters of a whole cluster, for Prometheus, `dfs top` and the console.
 
 Nothing here waits for an election or for a dead server: what does not answer within seconds is left out.
 """
@@ -93,7 +93,7 @@ class Snapshot:
 async def gather_facts(
     runtime: Runtime, look: Look, via: Via, counts: bool = True, replication: int | None = None
 ) -> Facts:
-    """Ask the leader what a look does not tell.
+    """Collect the Facts for a health assessment: the members' status in ``look``, and further answers of the leader.
 
     :param counts, replication: see :meth:`Monitor.health`.
     """
@@ -160,7 +160,7 @@ class Monitor:
         :param counts: have the chunks of a large cluster counted anew after files have changed.  Pass False if you ask
             all day and need only the problems.
         :param replication: the copies that your uploads ask for, if they name a number.  What is said of new files
-            and of the room then holds for those.
+            and of the free space then holds for those.
         """
         return await self._assess(await self.look(), counts, replication)
 
@@ -169,7 +169,7 @@ class Monitor:
         return (await self.look()).document()
 
     async def look(self) -> Look:
-        """For `dfs serve`: the answers of which :meth:`status` makes its document."""
+        """For `dfs serve`: ask all members for their status, and return the typed answers behind :meth:`status`."""
         context = self._context
         via = context.caller if context.search.is_over else None
         found = await look(context.runtime, list(context.caller.addresses), via)
@@ -185,11 +185,11 @@ class Monitor:
         return assess(await gather_facts(self._context.runtime, found, self._context.caller, counts, replication))
 
     async def overview(self) -> Overview:
-        """How many chunks there are, and who copies to whom."""
+        """The number of chunks, and the repairs that are under way between servers."""
         return await self._context.ask(GetOverview(), Overview)
 
     async def space(self) -> SpaceUse:
-        """What holds the space of the disks, and the one step that would free the most."""
+        """A breakdown of the used disk space, and the one step that would free the most."""
         return await self._context.ask(GetSpace(), SpaceUse)
 
     async def trends(self) -> Trends:
@@ -197,7 +197,9 @@ class Monitor:
         return await self._context.ask(GetTrends(), Trends)
 
     async def used_space(self) -> int | None:
-        """For gateways: the bytes of a sample.  None while a disk is silent, or the leader counts what is missing."""
+        """For gateways: the used bytes, for :meth:`record_space`.  None while a disk is silent or the leader still
+        counts.
+        """
         healing = await self._context.ask(GetRedundancy(), Redundancy)
         status = await self._context.ask(GetStatus(), Status)
         layout = layout_of(status, [status])
@@ -209,15 +211,16 @@ class Monitor:
         await self._context.ask(RecordSpace(sample), Done)
 
     async def report_disks(self, report: ReportDisks) -> None:
-        """For `dfs serve`: tell the leader how the disks of this machine are found, and which folders are not used."""
+        """For `dfs serve`: report this machine's disks to the leader, and the folders that are not used."""
         await self._context.ask(report, Done)
 
     async def lineage(self) -> LineageReport:
-        """For `dfs serve` and mirrors: from which states the served one descends."""
+        """For `dfs serve` and mirrors: the lineage of the served metadata, that is, the states from which it
+        descends."""
         return await self._context.ask(GetLineage(), LineageReport)
 
     async def report_witness(self, witness: Fork) -> None:
-        """For `dfs serve`: tell the leader of a state that may have changes which it lacks."""
+        """For `dfs serve`: report fork evidence to the leader: a state that may have changes which the leader lacks."""
         await self._context.ask(ReportWitness(witness), Done)
 
     async def report(self, report: ReportGateway) -> None:

@@ -1,4 +1,4 @@
-"""What operators ask of a cluster: nodes and their states, rebalancing, events."""
+"""``fs.operator``: the states of chunk servers, decommissioning, rebalancing, and the cluster's events."""
 
 from __future__ import annotations
 
@@ -82,7 +82,10 @@ class Operator:
             after = page.events[-1].sequence
 
     async def _with_wall_times(self, events: tuple[Event, ...]) -> tuple[Event, ...]:
-        """A leader of 0.5.0 tells only cluster time.  Counted back from now, that is late by each outage since."""
+        """Add the wall time to events of a 0.5.0 leader, which have only cluster time.
+
+        It is counted back from now, so it is late by the length of each outage since.
+        """
         if all(event.wall_ms for event in events):
             return events
         offset_ms = int(1000 * self._context.runtime.wall_time()) - await self.cluster_time_ms()

@@ -28,7 +28,7 @@ def label(target: m.NotifyTarget) -> str:
 
 
 def check_target(target: m.NotifyTarget) -> None:
-    """Raises BadRequest."""
+    """Raise BadRequest unless the name, token and URL or command of a notification target are valid."""
     if target.name and not re.fullmatch(TARGET_NAME, target.name):
         raise BadRequest(f"{target.name!r} cannot be the name of a target", "use up to 64 letters, digits, _ and -")
     if target.name and (target.is_command or target.is_heartbeat):
@@ -91,7 +91,7 @@ class Notify:
         return await self._context.ask(m.GetNotifications(test=False), m.Notifications)
 
     async def test(self) -> m.Notifications:
-        """Have the gateway send a test to every target, and return what became of it."""
+        """Have the gateway send a test notification to every target, and return the outcomes."""
         reactor = self._context.runtime.reactor
         end = reactor.seconds() + TEST_TIMEOUT
         found = await self._context.ask(m.GetNotifications(test=True), m.Notifications)
@@ -109,13 +109,16 @@ class Notify:
         return (await self.subscriptions(folder)).in_force
 
     async def set_rules(self, folder: str, rules: Sequence[m.EventRule]) -> None:
-        """Replace those rules.  It takes the right ``manage``.  A new rule begins with the next change."""
+        """Replace the notification rules of a top folder.  Needs the right ``manage``.  A new rule begins with the next
+        change.
+        """
         checked = check_all(rules)
         await self._context.mutate(lambda operation: m.SetEventRules(operation, under(folder), checked), m.Done)
 
     async def skip(self, target: str, event: m.EventId) -> None:
-        """Pass over the event that :meth:`list` gives as ``stuck`` for the target of this name.  The target never gets
-        it, and the later events of its bucket go on."""
+        """Skip the event that :meth:`list` shows as ``stuck`` for the named target.  The target never gets it, and the
+        later events of its bucket go on.
+        """
         await self._context.ask(m.SkipEvent(target, event), m.Done)
 
     async def subscriptions(self, folder: str) -> m.Subscriptions:

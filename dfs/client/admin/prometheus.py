@@ -49,14 +49,14 @@ Sample = tuple[Labels, float]
 
 @frozen
 class Family:
-    """Gauges, or counters where ``name`` ends in ``_total``.  It goes without the prefix ``dfs_``."""
+    """A metric family of gauges, or of counters if ``name`` ends in ``_total``.  ``name`` lacks the prefix ``dfs_``."""
 
     name: str
     help: str
     samples: tuple[Sample, ...]
 
     def text(self) -> str:
-        """The exposition format: HELP, TYPE, a line a sample."""
+        """Render the family in Prometheus' text format: HELP, TYPE, and a line for each sample."""
         name = f"dfs_{self.name}"
         lines = [f"# HELP {name} {self.help}", f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}"]
         lines += [f"{name}{label_text(labels)} {value:.17g}" for labels, value in self.samples]
@@ -83,7 +83,7 @@ class Histograms:
 
 
 def label_text(labels: Labels) -> str:
-    """``{name="value",...}``, with what the format wants escaped; nothing where there are no labels."""
+    """Render labels as ``{name="value",...}``, escaped for Prometheus.  Returns "" if there are none."""
     if not labels:
         return ""
     return "{" + ",".join(f'{name}="{value.translate(ESCAPES)}"' for name, value in labels.items()) + "}"
@@ -95,7 +95,7 @@ def one(name: str, text: str, value: float) -> Family:
 
 
 def exposition(snapshot: Snapshot | None) -> str:
-    """The page that Prometheus scrapes; None: nobody answered."""
+    """Render the page that Prometheus scrapes.  ``snapshot`` is None if no metadata server answered."""
     families: list[Family | Histograms] = [one("up", "Whether any metadata server answers.", snapshot is not None)]
     if snapshot is not None:
         document = snapshot.status
@@ -129,7 +129,7 @@ def _cluster(document: Mapping[str, Any]) -> Iterable[Family]:
 
 
 def _health(health: Health) -> Iterable[Family]:
-    """What is not known has no sample."""
+    """The metrics of a health assessment.  A value that is not known gets no sample."""
     yield one("problems", "Problems that need a person; `dfs status` shows them.", len(health.problems))
     named = tuple(({"kind": each.kind.value, "subject": each.subject}, 1.0) for each in health.problems)
     yield Family("problem", "1 for each problem.", named)

@@ -112,8 +112,11 @@ class Report:
 
     @property
     def exit_code(self) -> int:
-        """0 all under their names; 1 something under lost+found or contradictory, or a server was not asked; 6 a file
-        is not whole."""
+        """The command's exit code.
+
+        0: all files have their names.  1: a file is in lost+found or contradictory, or a server was not asked.  6: a
+        file is not whole.
+        """
         if self.verdicts[Verdict.INCOMPLETE] or self.verdicts[Verdict.REFUSED]:
             return 6
         doubtful = self.verdicts[Verdict.LOST_AND_FOUND] or self.contradictions or self.unreadable or self.absent
@@ -122,7 +125,8 @@ class Report:
 
 @frozen
 class Known:
-    """The files that the metadata knows all about: those with ids below ``below``, but for the ``exceptions``."""
+    """A test of whether the metadata knows all about a file id: it is below ``below``, and none of the
+    ``exceptions``."""
 
     below: int = 0
     exceptions: range = range(0)
@@ -136,13 +140,15 @@ class Known:
 
 
 def _ignore(_: object) -> None:
-    """Nobody listens."""
+    """Do nothing.  This is the default for optional callbacks."""
 
 
 class Rebuild:
-    """:param show: told of each file as its turn comes.
+    """One run of a rebuild: it finds files in the chunk servers' footers, and records them in the metadata.
+
+    :param show: called with the outcome of each file.
     :param log: gets a line of progress every half minute.
-    :param show_gone: told of each file that a base has, and whose chunks the chunk servers lack.
+    :param show_gone: called with each file that a base has, and whose chunks the chunk servers lack.
     """
 
     def __init__(
@@ -176,7 +182,7 @@ class Rebuild:
 
         :param known_below: the metadata was restored from a state that knew all about the files with lower ids.
         :param unknown: the exceptions among those.
-        :param ending: the sides that the restore has gone on without.
+        :param ending: the branches that the restore has gone on without.
         """
         metadata = LeaderCaller(self._runtime, self._lists.identity, self._settings.meta)
         try:
@@ -223,10 +229,12 @@ class Rebuild:
     async def _forks(
         self, metadata: LeaderCaller, ending: EndForks, known_below: int | None
     ) -> tuple[tuple[Fork, ...], int]:
-        """The forks whose files this adds, and the id from which on it merges them, or 0.
+        """Choose the forks whose files this run adds.  Returns them, and the file id from which on it merges them, or
+        0.
 
         A restore leaves a fork open that has a member.  It adds newer files anyway, so it merges only if its base has
-        left a side behind."""
+        left a branch behind.
+        """
         served = None if self._settings.dry_run else await self._ask_leader(metadata, GetLineage())
         if not isinstance(served, LineageReport):
             return (), 0
@@ -250,7 +258,11 @@ class Rebuild:
         return tuple(forks[:MAX_FORKS]), (first_id if needs_merge else 0)
 
     async def _has_unknown_replicas(self, metadata: LeaderCaller) -> bool:
-        """They may be of a side that no witness has shown, because a position is written only now and then."""
+        """Whether the leader has an alarm about replicas that belong to no file.
+
+        They may be of a branch of which there is no fork evidence, because servers write their position only now and
+        then.
+        """
         status = await self._ask_leader(metadata, GetStatus())
         alarms = status.typed_alarms if isinstance(status, Status) else ()
         return any(alarm.kind == ProblemKind.UNKNOWN_REPLICAS for alarm in alarms)
@@ -297,7 +309,8 @@ class Rebuild:
     # ---- what they hold
 
     async def _fill(self, metadata: LeaderCaller, catalog: Catalog) -> None:
-        """Fill the catalog with the files that the metadata may lack, and with all that decides how they come back."""
+        """Fill the catalog with the files that the metadata may lack, and with those that may compete for their
+        names."""
         first = await self._find_oldest_lost(metadata, catalog) if self._known.below else 0
         if first is not None:  # any newer file may have its name
             await self._read_footers(catalog, range(first, ALL_IDS.stop))
@@ -326,7 +339,9 @@ class Rebuild:
         return oldest
 
     async def _check_known(self, metadata: LeaderCaller) -> None:
-        """Go over the files below all that the metadata may lack.  Only backups are recovered among those."""
+        """Compare the files that the metadata should know with the indexes: report those that are gone, and recover
+        backups.
+        """
         if not self._known.first_unknown:
             return
         async for file in self._compared(metadata, range(self._known.first_unknown)):
@@ -337,7 +352,8 @@ class Rebuild:
                             await self._recover_backup(metadata, candidate)
 
     async def _compared(self, metadata: LeaderCaller, ids: range) -> AsyncIterator[ComparedFile]:
-        """Compare these files with the indexes, and show those that are gone."""
+        """Yield the comparison of these files with the chunk servers' indexes, and report those whose chunks are
+        gone."""
         count = 0
         async for file in compared_files(partial(self._ask_leader, metadata), self._lists, ids):
             if file.recorded is not None and file.is_gone:
@@ -347,7 +363,7 @@ class Rebuild:
             yield file
 
     async def _read_older_rows(self, metadata: LeaderCaller, catalog: Catalog, extents: int) -> None:
-        """A new recipe may build on older ones, and show older content.  Read the footers of just those."""
+        """Add to the catalog the older recipes and content that the new recipes of an extent list build on."""
         first_row: int | None = 0
         while first_row is not None:
             page = await self._ask_leader(metadata, ListRecipes(extents, first_row))
@@ -363,7 +379,9 @@ class Rebuild:
         return self._lists.footers(range(file_id, file_id + 1), min(replicas, FOOTER_PAGE))
 
     async def _read_file(self, catalog: Catalog, file_id: int, replicas: int = FOOTER_PAGE) -> list[Candidate]:
-        """Add one file to the catalog.  Returns it, with its rivals."""
+        """Read the footers of one file id into the catalog.  Returns its candidates: one for each history that used the
+        id.
+        """
         found: list[Candidate] = []
         async for footers in self._footers_of(file_id, replicas):
             await self._note(catalog, footers)
@@ -434,8 +452,11 @@ class Rebuild:
             await gather(self._runtime.reactor, (self._recover_list(metadata, each) for each in lists))
 
     async def _still_held(self, files: Sequence[PlainFile]) -> Sequence[PlainFile]:
-        """The same files as the indexes have them now.  Hours may have passed since their footers were read, and a file
-        that a client has deleted meanwhile must not return."""
+        """Check these files against the indexes again: drop those that are gone, and mark those that have lost chunks.
+
+        Hours may have passed since their footers were read, and a file that a client has deleted meanwhile must not
+        return.
+        """
         whole = {file.candidate.file_id for file in files if file.candidate.whole}
         if not whole or self._settings.dry_run:
             return files
@@ -580,7 +601,9 @@ class Rebuild:
     # ---- the new cluster
 
     async def _adopt_all(self, founding: bytes) -> None:
-        """Have each server leave the lost cluster; those that did already, or never belonged to one, stay."""
+        """Make each chunk server of the lost cluster join the new one.  Servers that have joined, or never had a
+        cluster, stay.
+        """
         for server in self._lists.servers:
             if server.founding in (b"", founding):
                 continue

@@ -1,4 +1,4 @@
-"""What can be rebuilt of a file from the chunks that chunk servers hold, judged chunk by chunk.  Pure.
+"""Reassembles a file from the chunks that chunk servers hold, and decides whether it is whole.  Pure.
 
 Problem: replicas name their file, but nothing on a chunk server says that the file was committed.  What is known:
 
@@ -56,11 +56,11 @@ from dfs.protocol.values import (
 )
 
 MAX_REPORTED = 20
-"""Missing chunks, and contradictions, that one finding tells of."""
+"""Missing chunks, and contradictions, that one finding lists at most."""
 
 
 class Verdict(enum.Enum):
-    """What became of a file."""
+    """The outcome of a rebuild for one file."""
 
     RECOVERED = "recovered"
     KNOWN = "recovered before"
@@ -71,10 +71,15 @@ class Verdict(enum.Enum):
 
 @frozen
 class Candidate:
-    """A file as its chunks tell of it.  ``name`` is "" where no replica names it; ``whole``: nothing is missing;
-    ``missing`` are the first indexes that are, ``open_end``: nobody knows how many follow.  ``contradictions`` are
-    sentences about chunks of which there is more than one version.  ``rival``: how the file is named that has the id,
-    where that is another one of another history."""
+    """A file as a rebuild has reassembled it from the footers of its chunks.
+
+    :ivar name: "" if no replica names it.
+    :ivar whole: no chunk is missing.
+    :ivar missing: the first indexes of missing chunks.
+    :ivar open_end: no chunk is known to be the last.
+    :ivar contradictions: a message for each chunk of which there is more than one version.
+    :ivar id_taken_by: the name of the file that keeps this id, if that is a file of another history.
+    """
 
     file_id: FileId
     name: str
@@ -136,8 +141,9 @@ class Assembly:
                 self._describe(index, replica.description)
 
     def _add_shards(self) -> None:
-        """A chunk is there if it has a copy, or k shards of one k.  With a copy it counts as stored in copies, because
-        nothing tells whether its shards had been proven."""
+        """Add the chunks that were found as shards.  A chunk is there if it has a copy, or k shards of one k.  With a
+        copy it counts as stored in copies, because nothing tells whether its shards had been proven.
+        """
         chunks = {chunk.index: chunk for chunk in self._chunks}
         for index, replicas in self._shards.items():
             self._add_shards_of(index, replicas, chunks)
@@ -227,7 +233,7 @@ class Assembly:
         )
 
     def _count(self, label: Label) -> int | None:
-        """How many chunks the file has; None where nothing tells."""
+        """The number of chunks that the file should have, or None if no replica tells."""
         if label.size is not None:
             return -(-label.size // label.chunk_size)
         last = self._chunks[-1]
@@ -245,14 +251,14 @@ class Assembly:
         return 0 < chunk.length <= label.chunk_size
 
     def _guess(self) -> Label:
-        """The shape of a file that no replica describes: its first chunk is full, if others follow."""
+        """Make up a label for a file that no replica describes.  Its first chunk is taken as full, if others follow."""
         first = self._chunks[0].length
         full = first if len(self._chunks) > 1 else max(MIN_CHUNK_SIZE, -(-first // PIECE) * PIECE)
         return Label("", None, min(max(full, MIN_CHUNK_SIZE), MAX_CHUNK_SIZE) // PIECE * PIECE, self._copies)
 
 
 class Histories:
-    """Everything that is held under one file id, apart by the histories that issued it."""
+    """Reassembles the replicas of one file id, separately for each history of the metadata that issued this id."""
 
     def __init__(self, file_id: FileId) -> None:
         self.file_id = file_id
@@ -269,7 +275,8 @@ class Histories:
             self._assemblies[history].add(index, some)
 
     def finish(self) -> list[Candidate]:
-        """The first has the id: a whole one if there is any, and of several the one that was stored last."""
+        """Return a Candidate for each history.  The first keeps the id: whole ones come first, and of those the
+        newest."""
         found = [(history, assembly.finish()) for history, assembly in self._assemblies.items()]
         found.sort(key=lambda each: (each[1].whole, each[1].created_ms, each[0]), reverse=True)
         first, *others = (candidate for _, candidate in found)
@@ -277,8 +284,10 @@ class Histories:
 
 
 def _best_scheme(shards: Sequence[tuple[int, int]]) -> Scheme | None:
-    """The scheme of which the most shards could be spared, from (index, the parity that its label names).
-    None if no scheme has enough."""
+    """Choose the erasure code with the most spare shards, or None if none has enough shards.
+
+    :param shards: the index of each shard, and the parity that its label names.
+    """
     spare = Counter(data_of(index) for index in {index for index, _ in shards})
     data = max(spare, key=lambda k: (spare[k] - k, k))
     parity = max(parity for index, parity in shards if data_of(index) == data)
@@ -286,7 +295,7 @@ def _best_scheme(shards: Sequence[tuple[int, int]]) -> Scheme | None:
 
 
 def _gaps(good: set[int], count: int) -> tuple[int, ...]:
-    """The first indexes below ``count`` that are not good."""
+    """The first MAX_REPORTED chunk indexes below ``count`` that are not in ``good``."""
     found: list[int] = []
     if len(good) < count:
         for index in range(count):
@@ -306,13 +315,13 @@ class NewestIds(Protocol):
 
 
 class Names:
-    """Which file has which name."""
+    """Decides which recovered file gets a name: the newest one that had it.  The others go to lost+found."""
 
     def __init__(self, newest: NewestIds) -> None:
         self._newest = newest
 
     def note(self, candidate: Candidate) -> None:
-        """Every file, whole or not, before the first question."""
+        """Register a file's claim to its name.  Call this for every file, whole or not, before :meth:`name_of`."""
         if candidate.name and not candidate.id_taken_by and candidate.part is None:
             self._newest[candidate.name] = max(candidate.file_id, self._newest.get(candidate.name) or FileId(0))
 
@@ -337,8 +346,9 @@ def lost_name(candidate: Candidate) -> str:
 
 @frozen
 class Finding:
-    """What became of one file.  ``name`` is the one it is under now, or would be; ``sentence`` says why, or what is
-    missing."""
+    """The outcome of a rebuild for one file.  ``name`` is its name now, or would be; ``sentence`` says why, or what is
+    missing.
+    """
 
     verdict: Verdict
     file_id: FileId
@@ -349,7 +359,7 @@ class Finding:
 
 
 def shortage(candidate: Candidate) -> str:
-    """What an incomplete file lacks."""
+    """Describe which chunks an incomplete file lacks, for the report."""
     parts = []
     if candidate.missing:
         more = ", ..." if len(candidate.missing) == MAX_REPORTED else ""

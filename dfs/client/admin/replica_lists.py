@@ -1,4 +1,4 @@
-"""What the chunk servers hold, merged in the order of file ids.  It needs no metadata.
+"""Lists the replicas of all chunk servers, merged in the order of file ids.  It needs no metadata.
 
 There are two lists.  The *index* comes from the servers' memory and costs no read of a disk.  It has ids, generations
 and lengths.  *Footers* also have names and hashes, and each costs a seek, so callers ask only for the ids that they
@@ -54,17 +54,17 @@ ALL_IDS = range(1 << 64)
 
 
 def position(file_id: int, index: int) -> int:
-    """A chunk's place in the order of the lists.  Its 12 bytes are the position that messages have."""
+    """A chunk's sort key in the lists of replicas.  Messages carry it as 12 bytes."""
     return file_id << 32 | index
 
 
 def _bounds(ids: range) -> tuple[int, int]:
-    """The position before the first of these files, and the last position of the last."""
+    """The position just before the first file of ``ids``, and the last position of the last file."""
     return max(0, position(ids.start, 0) - 1), position(ids.stop, 0) - 1
 
 
 class IndexRow(NamedTuple):
-    """A replica as the index of its server has it.  ``number`` is that of its durable add."""
+    """One replica in a chunk server's index.  ``number`` is the sequence number with which the server added it."""
 
     file_id: FileId
     index: int  # type: ignore[assignment]  # as in HeldReplica; nobody searches in this tuple
@@ -95,7 +95,7 @@ def missing_chunks(generations: Mapping[int, int], rows: Iterable[IndexRow]) -> 
 
 
 class ProgressLog:
-    """Passes a message on every half minute, so that short work says nothing."""
+    """Logs the progress of long work at most every half minute, so that short work logs nothing."""
 
     def __init__(self, runtime: Runtime, log: Callable[[str], None]) -> None:
         self._seconds = runtime.reactor.seconds
@@ -103,7 +103,10 @@ class ProgressLog:
         self._logged_at = self._seconds()
 
     def report(self, what: str, done: int, total: int) -> None:
-        """:param total: 0 if it is not known."""
+        """Log that ``done`` items are done, if it is time for a line.
+
+        :param total: 0 if it is not known.
+        """
         if self._seconds() - self._logged_at >= PROGRESS_INTERVAL:
             self._logged_at = self._seconds()
             of_total = f" of {total:,} ({100 * done // total} %)" if total else ""
@@ -111,7 +114,7 @@ class ProgressLog:
 
 
 class Server:
-    """A connection to one chunk server, which reconnects and retries until the patience runs out.
+    """A connection to one chunk server, which reconnects and retries each request for ``retry_timeout`` seconds.
 
     :ivar remaining: how many replicas lay behind the last page of an open-ended list of footers.
     :ivar unreadable: how many footers it could not read.
@@ -155,7 +158,9 @@ class Server:
             await pause(clock, 0.2)
 
     async def greet(self) -> None:
-        """Learn who it is.  This reads one footer, because a server whose disk has failed still lists its index."""
+        """Learn the server's name and cluster.  This reads one footer, because a server with a failed disk still lists
+        its index.
+        """
         await self.footers(*_bounds(ALL_IDS), limit=1)
 
         # Only the lists that are asked for count.
@@ -177,7 +182,9 @@ class Server:
         return wanted, min(upto, int.from_bytes(page.upto))
 
     async def index(self, after: int, upto: int) -> tuple[list[IndexRow], int]:
-        """As :meth:`footers`, from the index.  A server of 0.5.0 has to read the footers for that."""
+        """Like :meth:`footers`, but returns rows of the server's index.  A server of 0.5.0 has to read footers for
+        that.
+        """
         if self._level < INDEX_LEVEL:
             replicas, covered = await self.footers(after, upto)
             fields = attrgetter(*IndexRow._fields)
@@ -188,7 +195,7 @@ class Server:
         return list(map(IndexRow._make, INDEX_ROW.iter_unpack(page.rows))), int.from_bytes(page.upto)
 
     def close(self) -> None:
-        """Let go of the connection."""
+        """Close the connection.  The next request opens another."""
         if self._connection is not None:
             self._connection.close()
             self._connection = None
@@ -205,7 +212,7 @@ class Span(Generic[Row]):
 
 @define
 class _Cursor(Generic[Row]):
-    """Where a merge is in one server's list.  ``rows`` have been fetched and not passed on yet."""
+    """The position of a merge in one server's list.  ``rows`` have been fetched and not passed on yet."""
 
     fetch: Callable[[int, int], Awaitable[tuple[list[Row], int]]]
     covered: int
@@ -224,7 +231,7 @@ class _Cursor(Generic[Row]):
 
 @frozen
 class Footers:
-    """Some replicas with their servers, and the files whose last replicas have been seen by now."""
+    """A batch of replicas whose footers were read, with their servers, and the files that this batch has completed."""
 
     replicas: Sequence[tuple[Server, DescribedReplica]]
     files: Sequence[Candidate]
@@ -232,7 +239,9 @@ class Footers:
 
 @frozen
 class Outline:
-    """The highest file id and generation of all replicas, and ranges of ids that each have a page or so of them."""
+    """A summary of all replicas: the highest file id and generation, and ranges of ids with about a page of replicas
+    each.
+    """
 
     file_id: FileId
     generation: Generation
@@ -292,7 +301,7 @@ class ReplicaLists:
         return max((server.founding for server in self.servers), default=b"")
 
     async def answers(self, name: str, address: str) -> bool:
-        """Whether a further chunk server of the same cluster is there."""
+        """Whether the chunk server ``name`` answers at ``address``, and belongs to the same cluster as the others."""
         server = Server(self._runtime, self.identity, address, min(5.0, self._retry_timeout))
         with suppress(DFSError):
             await server.greet()
@@ -313,7 +322,7 @@ class ReplicaLists:
         return self._merged(cursors, ids, INDEX_PAGE, attrgetter("position"))
 
     async def indexed_files(self, ids: range) -> AsyncIterator[tuple[FileId, list[IndexRow]]]:
-        """Each of these files that has a replica, with its rows at all servers."""
+        """Yield each file id in ``ids`` that has a replica, with its index rows from all servers."""
         current: list[IndexRow] = []
         async for span in self.index(ids):
             for file_id, rows in groupby(sorted(chain(*span.rows.values())), itemgetter(0)):
@@ -391,7 +400,7 @@ class ReplicaLists:
 
 
 def _by_position(span: Span[DescribedReplica]) -> list[list[tuple[Server, DescribedReplica]]]:
-    """The replicas of each chunk or shard, in order."""
+    """Group the replicas of a span by chunk or shard, in order."""
     found: dict[int, list[tuple[Server, DescribedReplica]]] = {}
     for server, replicas in span.rows.items():
         for replica in replicas:

@@ -1,4 +1,6 @@
-"""The status document: all metadata servers are asked, also those that only others name; what comes in time counts.
+"""Asks all metadata servers for their status, and merges the answers into the document of `dfs status`.
+
+Members that only others name are asked too, and only answers that come in time count.
 
 It needs no leader: during an election ``leader`` is null and the rest is what the
 nodes last knew.
@@ -87,8 +89,9 @@ async def ask(runtime: Runtime, address: str, request: object, kind: type[Answer
 async def ask_all(
     runtime: Runtime, addresses: list[str], problems: dict[str, str] | None = None, via: Via = None
 ) -> list[Status]:
-    """The views of those that answer: all are asked at once, then the members that they name and nobody asked;
-    stragglers are not waited for long.  Raises Unavailable if none answers, or the reason of a refusal.
+    """Ask all addresses for their status at once, and then the other members that those name.  Returns the answers.
+
+    Stragglers are not waited for long.  Raises Unavailable if none answers, or the reason of a refusal.
 
     :param problems: takes by address why a node gave no answer.
     """
@@ -150,13 +153,13 @@ def leader_of(views: Sequence[Status]) -> str | None:
 
 
 def best_view(views: Sequence[Status]) -> Status:
-    """The leader's view where there is one, else that of the highest term."""
+    """The status that counts: the leader's if it answered, else that of the member with the highest term."""
     leader = leader_of(views)
     return max(views, key=lambda view: (view.node == leader, view.term, view.applied))
 
 
 def followed_by(views: Sequence[Status]) -> str | None:
-    """The leader that these members follow, if it is not among them."""
+    """The name of the leader that these members follow, if that leader has not answered itself.  Else None."""
     named = best_view(views).leader if views and leader_of(views) is None else None
     return None if any(view.node == named for view in views) else named
 
@@ -273,7 +276,9 @@ def alarms_of(views: Sequence[Status]) -> tuple[Alarm, ...]:
 
 
 def outages_of(views: Sequence[Status]) -> tuple[ServeOutage, ...]:
-    """What the machines have reported.  That with the newest metadata is first: a recovery must run there."""
+    """The outages that the machines have reported.  The machine with the newest metadata is first: a recovery must run
+    there.
+    """
     applied: dict[str, int] = {}
     for view in views:
         for host in (host_of(member.address) for member in view.members if member.name == view.node):
@@ -283,7 +288,7 @@ def outages_of(views: Sequence[Status]) -> tuple[ServeOutage, ...]:
 
 
 def with_redundancy(document: dict[str, Any], found: Redundancy) -> dict[str, Any]:
-    """The document with what the leader knows of healing."""
+    """A copy of the status document with the leader's figures on missing copies and their repair."""
     debt = {"chunks": found.chunks, "bytes": found.bytes, "single_copy": found.single, "no_copy": found.lost}
     healing = {
         "counting": found.counting,
@@ -301,7 +306,10 @@ def with_redundancy(document: dict[str, Any], found: Redundancy) -> dict[str, An
 
 
 def schemes(coding: Coding) -> dict[str, Any]:
-    """``folders`` has the scheme of each top folder with a policy, and of ``/``, as `dfs redundancy` takes it."""
+    """The ``redundancy`` part of the status document.
+
+    Its ``folders`` has the scheme of each top folder with a policy, and of ``/``, as `dfs redundancy` takes it.
+    """
     return {
         "folders": {each.folder or "/": each.policy.scheme.word for each in coding.policies if each.policy},
         "advised": safe_scheme(coding.machines).word,
@@ -314,7 +322,7 @@ def schemes(coding: Coding) -> dict[str, Any]:
 
 @frozen
 class Look:
-    """What the members said.  A field is None where it was not told.
+    """The answers to one status poll of all members.  A field is None if its question was not answered.
 
     :ivar silences: by address, why a member gave no answer.
     :ivar is_protected: None where the member went away meanwhile.
@@ -356,7 +364,7 @@ class Look:
 
 
 async def look(runtime: Runtime, addresses: list[str], via: Via = None) -> Look:
-    """Ask all members, and then the leader.  Raises Unavailable, PermissionDenied."""
+    """Poll the status of all members, and then ask the leader for details.  Raises Unavailable, PermissionDenied."""
     silences: dict[str, str] = {}
     views = await ask_all(runtime, addresses, silences, via)
     if followed_by(views):  # it is slow, or has just died: then the others have noticed that by now
@@ -379,5 +387,5 @@ async def look(runtime: Runtime, addresses: list[str], via: Via = None) -> Look:
 
 
 def status(runtime: Runtime, addresses: list[str], via: Via = None) -> Deferred[dict[str, Any]]:
-    """The merged document.  Fails with Unavailable, PermissionDenied."""
+    """Poll all members, and return the document of ``dfs status --json``.  Fails with Unavailable, PermissionDenied."""
     return Deferred.fromCoroutine(look(runtime, addresses, via)).addCallback(Look.document)

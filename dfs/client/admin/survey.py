@@ -1,4 +1,4 @@
-"""All files that can be read, deleted ones included, with where their chunks lie, a page at a time.
+"""Lists all files that can be read, deleted ones included, with the locations of their chunks, a page at a time.
 
 A long file comes in several parts, one after the other; nothing here keeps more than a page.
 """
@@ -20,7 +20,7 @@ MAX_SEEN = 200_000  # ids that are remembered, so that shared content is shown o
 
 @frozen
 class Part:
-    """Some chunks of a file and the nodes that they name.
+    """Consecutive chunks of one file, and the chunk servers that hold them.
 
     :ivar last: no further part of this file comes.
     :ivar is_past: it was deleted or replaced, and only the trash or the history keeps it.
@@ -38,7 +38,7 @@ class Part:
         return chunk.stripe.scheme if chunk.stripe else Scheme.copies(self.info.replication)
 
     def stored(self, chunk: SurveyedChunk) -> list[SurveyedChunk]:
-        """The chunk as chunk servers know it: itself, or its shards by position."""
+        """The pieces in which a chunk is stored: the chunk itself if it has copies, or else its shards by position."""
         if chunk.stripe is None:
             return [chunk]
         shards = zip(chunk.stripe.scheme.indexes(chunk.index), chunk.stripe.shards, strict=True)
@@ -48,7 +48,7 @@ class Part:
         ]
 
     def live(self, chunk: SurveyedChunk, is_lost: Callable[[SurveyedNode], bool] = lambda node: False) -> int:
-        """How many of its copies or shards can be read, without the nodes that ``is_lost`` picks."""
+        """Count the readable copies or shards of a chunk, leaving out the nodes for which ``is_lost`` is true."""
         counts = [sum(not is_lost(node) for node in self.readable(each)) for each in self.stored(chunk)]
         return sum(map(bool, counts)) if chunk.stripe else counts[0]
 
@@ -65,9 +65,11 @@ class Part:
 
 
 async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
-    """Every part of every file, or of those whose name starts with ``prefix`` and of the content that these show.  A
-    file that comes or goes meanwhile may be shown or not, or in part; one that is renamed is shown whole or not at
-    all."""
+    """Yield the parts of all files, or of those whose name starts with ``prefix`` and of the content that they share.
+
+    A file that is stored or deleted meanwhile may be yielded in part or not at all.  One that is renamed is yielded
+    whole or not at all.
+    """
     nodes: dict[int, SurveyedNode] = {}
     held: Part | None = None
     seen: set[int] = set()

@@ -82,7 +82,7 @@ def _show_permit(permit: m.Permit) -> str:
 
 
 async def principal_of(users: Users) -> Principal:
-    """The rights of a client, for a door that foresees the cluster's answer."""
+    """The rights of the calling user, so that a front end can predict whether the cluster will allow a request."""
     return Principal.of(await users.whoami())
 
 
@@ -142,11 +142,13 @@ class Users:
         return await self._context.ask(m.GetAccess(), m.Access)
 
     def only(self, name: str) -> Users:
-        """These calls as they see one user.  So a user who is no admin can list, add, change and revoke their keys."""
+        """Restrict these calls to one user.  With that, a user who is no admin can list, add, change and revoke their
+        own keys.
+        """
         return Users(self._context, name)
 
     async def whose(self, name: str) -> tuple[str, int | None]:
-        """The user and the key that a name or an access key stands for, for :meth:`why`."""
+        """Resolve a user name or an access key to the user and the key number that :meth:`why` takes."""
         own = (await self.whoami()).user
         if not own.admin or name == m.GUEST.name:
             return "" if name == own.name else name, None
@@ -169,8 +171,9 @@ class Users:
 
         :param user: only the lines of this user or access key.
         :param name: only those about names that begin so.
-        :param missed: is told of a server that does not answer.  By default its error is raised.
-        :param gap: is told of each span in which lines may be missing for good: its ``kind``, ``start`` and ``end``.
+        :param missed: is called for a server that does not answer.  By default its error is raised.
+        :param gap: is called with each span in which lines may be missing for good: its ``kind``, ``start`` and
+            ``end``.
         """
         return AuditReader(self._context, since, missed, gap).lines(user, name)
 
@@ -258,8 +261,8 @@ class Users:
     async def temporary_key(
         self, lifetime: float | None = None, allow: Allow | bytes | None = None, label: str = ""
     ) -> Login:
-        """A key with this client's rights to files, for an hour unless you say otherwise.  Any user may ask.  It cannot
-        manage anything or create keys, and ends with the key of this client.
+        """Create a temporary key with this client's rights to files, for an hour unless you say otherwise.  Any user
+        may ask.  It cannot manage anything or create keys, and ends with the key of this client.
 
         :param allow: rules, or the bytes of an IAM document.  The key may do only what these allow too.
         :param label: appears in the audit log.
@@ -275,7 +278,10 @@ class Users:
         settings: m.KeySettings,
         replaces: m.KeyInfo | None = None,
     ) -> Login:
-        """:param terms: of a user who is to be created."""
+        """Create a key for a user, and return its login.
+
+        :param terms: of a user who is to be created.
+        """
         is_new = terms is not None
         more = (terms or m.UserTerms(), settings, replaces)
         chosen = m.ChosenKey(s3_keys[0], s3_keys[1].encode()) if s3_keys else None
@@ -431,7 +437,7 @@ class Users:
         await self._context.mutate(lambda operation: m.RemoveGroup(operation, name), m.Done, False)
 
     async def import_notes(self, prefix: str) -> dict[str, str]:
-        """For `dfs import`: the values of its notes, by the rest of their subjects."""
+        """For `dfs import`: its stored notes whose subjects begin with ``prefix``, by the rest of the subject."""
         found = dict[str, str]()
         after = prefix
         while after.startswith(prefix):
@@ -458,11 +464,13 @@ class Users:
         await self._context.mutate(lambda operation: m.Protect(operation, on), m.Done)
 
     async def guests(self) -> tuple[m.Guest, ...]:
-        """The machines that came without a login since the metadata servers started, the latest first."""
+        """The machines that have connected without a login since the metadata servers started, the latest first."""
         return (await self._context.ask(m.ListGuests(True), m.Guests)).guests
 
     async def public(self) -> builtins.list[Rule]:
-        """What anyone may do through a gateway without a key, in the top folders that this user may list."""
+        """The rules of public access: what anyone may do through a gateway without a key, in the top folders that this
+        user may list.
+        """
         found: builtins.list[Rule] = []
         start = ""
         while True:
@@ -518,7 +526,9 @@ class Users:
         return (await self.signer(access_key_id, day, region, service))[1]
 
     async def signer(self, access_key_id: str, day: str, region: str, service: str = "s3") -> tuple[str, bytes]:
-        """For gateways: the id for ``acting_as``, which differs where the user chose the key, and the signing key."""
+        """For gateways: like :meth:`signing_key`, but returns the key's id for ``acting_as`` too, which differs for a
+        chosen key.
+        """
         scope = access_key_id, day, region, service
         now: float = self._context.runtime.reactor.seconds()
         until, given, key = self._signing_keys.get(scope, (now, "", b""))

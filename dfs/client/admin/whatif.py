@@ -1,4 +1,4 @@
-"""What would be lost with some chunk servers.  Only reads.
+"""Computes which files would be lost with some chunk servers, for `dfs whatif`.  It changes nothing.
 
 A lost server never comes back, nor do its disks.  Replicas on servers that are dead already do not count.
 """
@@ -20,7 +20,7 @@ MAX_NAMED_FILES = 100
 
 @define
 class Losses:
-    """What a loss would cost.
+    """The files and chunks that losing some chunk servers would destroy or leave short of copies.
 
     :ivar lost: chunks (and their bytes) that could not be read any more, of those that can be read now.
     :ivar single: chunks that could not lose another copy or shard.
@@ -44,7 +44,7 @@ class Losses:
 
 
 class WhatIf:
-    """The loss of the nodes that ``loses`` picks.
+    """Adds up the cost of losing the chunk servers for which ``loses`` is true, over a survey of all files.
 
     :param places: nodes that would be left to have copies.
     :param drains: they are emptied, not lost: they can be read until everything is copied.
@@ -60,7 +60,7 @@ class WhatIf:
         self.backups = self.backups_left = 0
 
     def take(self, part: Part) -> None:
-        """Fold a part in."""
+        """Add the chunks of one part of the survey to the totals."""
         losses = self.losses
         for chunk in part.chunks:
             scheme = part.scheme(chunk)
@@ -100,14 +100,14 @@ class WhatIf:
 
 @frozen
 class Pair:
-    """Two nodes, by number, the smaller first."""
+    """Two chunk servers by their numbers, the smaller first."""
 
     one: int
     other: int
 
 
 class AllLosses:
-    """The loss of each node alone, and of each two, in one pass.
+    """Adds up the cost of losing each chunk server alone, and each pair of them, in one pass over a survey.
 
     :ivar lost: chunks that the loss of a node, or of a pair, would end.
     :ivar single: chunks that the loss of a node would leave with one copy.
@@ -124,7 +124,7 @@ class AllLosses:
         self.already_lost = 0
 
     def take(self, part: Part) -> None:
-        """Fold a part in."""
+        """Add the chunks of one part of the survey to the totals."""
         for chunk in part.chunks:
             scheme = part.scheme(chunk)
             holders = part.readable(chunk)

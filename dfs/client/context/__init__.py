@@ -1,4 +1,4 @@
-"""What the operations of one client share, and how they ask metadata.
+"""The state that the operations of one client share, and how they send requests to the metadata servers.
 
 - :mod:`~dfs.client.context.context`: one request, or one change; the connections to chunk servers;
 - :mod:`~dfs.client.context.session`: a change that is asked for again is not made twice;

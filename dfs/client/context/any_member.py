@@ -1,4 +1,4 @@
-"""Where this client's reads of names and chunk lists go: to the leader, or to any metadata member.
+"""Follower reads: lets any metadata member answer this client's lookups of names and chunks, not only the leader.
 
 Any member's answer is as new as the leader's (it asks the leader how far to read), and says what it had applied.  The
 highest of these goes with each further read, so a client never sees an older state than before, whoever answers (R49).
@@ -45,7 +45,8 @@ class AnyMember:
     seen: int = 0
 
     async def ask(self, request: object, retry_timeout: float) -> object:
-        """The answer of a member that is as far as any that answered before.  Raises DFSError."""
+        """Send a read to any member that has applied at least as much as those that answered before.  Raises
+        DFSError."""
         wrapper, expected = FOLLOWER_READS[type(request)]
         at_least = self.seen
         found: Any = await cancellable(

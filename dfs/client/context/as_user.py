@@ -1,4 +1,4 @@
-"""A gateway's requests in the name of one of its users: they share its connections, and metadata checks the rights."""
+"""Lets a gateway send requests on behalf of a user.  They share its connections, and the metadata checks the rights."""
 
 from __future__ import annotations
 

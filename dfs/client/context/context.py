@@ -1,4 +1,4 @@
-"""What every operation of a client shares, and how it asks metadata."""
+"""The state that all operations of one client share, and how they send requests to the metadata servers."""
 
 from __future__ import annotations
 
@@ -73,7 +73,8 @@ HELLO_SECONDS = 0.02  # seconds that a server may need for Hello, besides the ro
 
 @define
 class Obstacle:
-    """Why something is tried again: the latest reason, for how long it had been so, and when that was noted."""
+    """The latest reason why a call is being retried, for how long the call had been failing, and when that was
+    noted."""
 
     reason: str = ""
     lasted: float = 0.0
@@ -97,19 +98,22 @@ def in_the_past(request: object, when: When) -> object:
 
 @frozen
 class Context:
-    """``patience``: seconds without any progress after which an operation gives up.
-    ``idle_timeout``: seconds without progress after which one transfer is given up and another replica tried.
-    ``any_member``: whom reads of names and chunk lists go to instead of the leader.
-    ``local_files``, ``shared_memory``: the short circuits to the chunk servers on this machine.
-    ``renewed``: by file, grants to read that replace those in the chunk lists of files that are open for long.
-    ``shunned``: by chunk server, until when its shards are asked for last.
-    ``decoding_memory``: what the reads share that decode a range, of DECODING_MEMORY bytes.
-    ``upload_memory``: what uploads share, of UPLOAD_MEMORY bytes.
-    ``short_memory``: a reserve beside it for medium files, so that they never wait for long chunks.
-    ``long_streams``: places for streams with large chunks.
-    ``coders``: places for chunks that are being coded.  Coding all at once would leave the disks idle meanwhile.
-    ``short_coders``: the same for chunks of up to MAX_MEDIUM bytes.
-    ``hedge_after``: seconds without an answer after which a second replica is asked beside the first."""
+    """The connections, settings, caches and limits that all operations of one client share.
+
+    :ivar patience: seconds without any progress after which an operation gives up.
+    :ivar idle_timeout: seconds without progress after which one transfer is given up and another replica tried.
+    :ivar hedge_after: seconds without an answer after which a second replica is asked too.
+    :ivar any_member: if set, it sends lookups of names and chunks to any member instead of the leader.
+    :ivar local_files, shared_memory: the short circuits to the chunk servers on this machine.
+    :ivar renewed: by file, read grants that replace those in the chunk lists of files that are open for long.
+    :ivar shunned: by chunk server, until when its shards are asked for last.
+    :ivar decoding_memory: limits the reads that decode a range to DECODING_MEMORY bytes.
+    :ivar upload_memory: limits the chunks of all uploads to UPLOAD_MEMORY bytes.
+    :ivar short_memory: a further reserve for medium files, so that they never wait for long chunks.
+    :ivar long_streams: limits the streams with large chunks.
+    :ivar coders: limits the chunks that are being coded.  Coding all at once would leave the disks idle meanwhile.
+    :ivar short_coders: the same for chunks of up to MAX_MEDIUM bytes.
+    """
 
     runtime: Runtime
     disk: IDisk
@@ -153,7 +157,8 @@ class Context:
         return Policies(self.runtime.reactor.seconds, partial(Context.ask, proxy(self)))  # a cycle would be freed late
 
     def coders_for(self, length: int) -> Semaphore:
-        """The places for coding a chunk of this length.  A short one does not wait for long ones."""
+        """The semaphore to hold while erasure-coding a chunk of this length.  Short chunks do not wait for long
+        ones."""
         return self.short_coders if length <= MAX_MEDIUM else self.coders
 
     async def log_in(self) -> None:
@@ -167,7 +172,7 @@ class Context:
         self._latest.noted = self.runtime.reactor.seconds()
 
     def obstacle(self, after: float) -> str:
-        """Why something has not been done for more than ``after`` seconds, "" where nothing waits."""
+        """The reason why a call has been waiting for more than ``after`` seconds, or "" if none is waiting."""
         latest = self._latest
         if latest.lasted > after and self.runtime.reactor.seconds() - latest.noted < OBSTACLE_TTL:
             return latest.reason
@@ -178,7 +183,10 @@ class Context:
         return self._ask(request, answer, self.any_member)
 
     def ask(self, request: object, answer: type[A]) -> Coroutine[Deferred[Any], Any, A]:
-        """Metadata's answer, which is of this class.  Raises what metadata says, Unavailable after ``patience``."""
+        """Send a request to the leader, and return its answer, which is of the class ``answer``.
+
+        Raises the leader's error, or Unavailable after ``patience``.
+        """
         return self._ask(request, answer, None)
 
     async def _ask(self, request: object, answer: type[A], any_member: AnyMember | None) -> A:
@@ -200,14 +208,16 @@ class Context:
         return found
 
     def connect_early(self, servers: Sequence[ChunkServerInfo]) -> None:
-        """Connect to the chunk servers of a small cluster far away, while metadata is asked for the first file."""
+        """If the cluster is small and far away, start connecting to its chunk servers, to save round trips later."""
         if self.caller.is_far and len(servers) <= FEW_SERVERS:
             for server in servers:
                 if server.state is NodeState.ALIVE:
                     self.pool.explore(server.address, server.name)
 
     async def find_nearest(self, servers: Mapping[str, str]) -> None:
-        """Wait until ``pool.paths`` knows the nearest of these servers, which are names by address."""
+        """Wait briefly until ``pool.paths`` has measured which of these servers is nearest.  ``servers`` has names by
+        address.
+        """
         pool = self.pool
         reactor = self.runtime.reactor
         tries = [each for server in servers.items() if (each := pool.explore(*server)) is not None]
@@ -219,12 +229,15 @@ class Context:
         await wait_at_most(reactor, wait, DeferredList(map(after, tries), consumeErrors=True))
 
     def mtu_error(self, addresses: Iterable[str]) -> Unavailable | None:
-        """The error to tell where large packets are known to be lost on the way to one of these chunk servers."""
+        """The error to raise if large packets are known to be lost on the way to one of these chunk servers, or
+        None."""
         return next(map(large_messages_lost, filter(self.pool.paths.probes.loses_large, addresses)), None)
 
     async def put_at(self, server: Target, put: Callable[[IConnection], Coroutine[Deferred[Any], Any, A]]) -> A:
-        """Do this with a connection of its own to a chunk server.  It is used again, unless the put timed out: then the
-        next one would wait behind what the server does not take."""
+        """Call ``put`` with a pooled connection to a chunk server.
+
+        The connection is reused afterwards, unless the put timed out: the next put would then wait behind unsent bytes.
+        """
         connection = await cancellable(self.pool.acquire(server.address, server.name), self.pool.release)
         try:
             result = await put(connection)
@@ -238,11 +251,12 @@ class Context:
         return result
 
     async def cluster_time_ms(self) -> int:
-        """The leader's reckoning of cluster time, in which events are told."""
+        """Ask the leader for the cluster time in milliseconds.  The times of events refer to it."""
         return (await self.ask(ListNodes(0, 1), NodePage)).cluster_time_ms
 
     async def mutate(self, make: Callable[[Operation], object], answer: type[A], repeatable: bool = True) -> A:
-        """Ask for a change, exactly once; ``make`` puts the operation into the request.
+        """Send a change to the leader, so that it is applied exactly once.  ``make`` builds the request from an
+        operation id.
 
         :param repeatable: doing it twice does no harm, so a session that was forgotten meanwhile is no reason to fail.
         """

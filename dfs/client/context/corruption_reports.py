@@ -1,4 +1,4 @@
-"""Tells metadata which replicas look corrupt (S11), while the read goes on with another one."""
+"""Reports replicas that look corrupt to the leader (S11), while the read goes on with another replica."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ CLOSE_TIMEOUT = 1.0  # seconds that a client that is closed waits for those on t
 
 
 class Reports:
-    """The reports of one client."""
+    """Sends one client's reports of corrupt replicas in the background."""
 
     def __init__(self, reactor: Any, caller: LeaderCaller) -> None:
         self._reactor = reactor

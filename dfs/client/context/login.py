@@ -15,7 +15,7 @@ from dfs.runtime.interfaces import Runtime
 
 
 def with_login(identity: Identity, login: Login | None) -> Identity:
-    """What a client says in Hello."""
+    """A copy of ``identity`` with the login's cluster and credential, which the client presents when it connects."""
     if login is None:
         return identity
     credential = Credential.of_user(login.user, login.key, login.secret, login.token)

@@ -1,4 +1,4 @@
-"""How many copies a new file gets: what its writer asks for, or else what the policy of its folder says."""
+"""Decides how many copies a new file gets: what its writer asks for, or else what the policy of its folder says."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ NO_POLICY = FolderPolicy("", None)
 
 
 class Policies:
-    """The policies of the folders that a client writes to.
+    """A cache of the redundancy policies of the folders that a client writes to.
 
     :ivar fast_shards: as in the latest answer.
     """
@@ -31,7 +31,9 @@ class Policies:
         self.fast_shards = False
 
     async def copies(self, name: str, asked: int | None) -> tuple[int, FileSpec | None]:
-        """The copies of a new file, and a spec that says who chose them where the cluster would guess it wrongly."""
+        """The number of copies for a new file, and a FileSpec that says who chose it if the cluster would guess that
+        wrongly.
+        """
         if asked is not None and not follows_policy(asked, None):
             return asked, None
         if (policy := await self.of(name)) is None:

@@ -32,7 +32,7 @@ MAX_JOB_LENGTH = 256 << 10
 
 @define(eq=False)
 class _Read:
-    """A piece that is wanted.  The thread sets ``content`` once that is verified."""
+    """One queued read of a copy or a shard.  The disk's thread sets ``content`` once that is verified."""
 
     disk: IDisk
     place: ReplicaPlace
@@ -42,8 +42,7 @@ class _Read:
 
 
 class ReadQueue:
-    """
-    The reads that wait for one disk.
+    """Batches the short-circuit reads that wait for one disk into jobs for its thread.
 
     :param timeout: seconds for which a read waits.
     :param on_trouble: called with the reason after an error or a timeout.

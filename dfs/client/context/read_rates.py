@@ -1,4 +1,5 @@
-"""How fast each chunk server has lately given bytes to this client, whatever the cause: link, disk or load."""
+"""Tracks how fast each chunk server has lately delivered bytes to this client, whatever the cause: link, disk or
+load."""
 
 from __future__ import annotations
 

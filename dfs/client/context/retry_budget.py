@@ -1,4 +1,4 @@
-"""Trying again: how long something has failed, and the pauses between the tries."""
+"""Retries with exponential backoff: how long an operation has been failing, and the pause before the next attempt."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MAX_BACKOFF = 2.0
 
 
 class RetryBudget:
-    """Of one thing that is tried until it works, or until it has failed for ``context.patience`` seconds.
+    """Limits the retries of one operation: it is given up once it has failed for ``context.patience`` seconds.
 
     The seconds since the first failure count, but those in which bytes moved.  So a slow link with interruptions is
     endured, and what fails whenever all was sent ends by the pauses between the tries.
@@ -30,7 +30,7 @@ class RetryBudget:
         self.start_anew()
 
     def start_anew(self) -> None:
-        """What failed before counts no more: something like it has worked."""
+        """Reset the budget, because a similar operation has succeeded."""
         self.lasted = 0.0
         self._since: float | None = None  # the last failure, or the last bytes after it
         self._moves = False
@@ -45,9 +45,9 @@ class RetryBudget:
             self._moves = True
 
     def is_over(self, reason: object) -> bool:
-        """
-        Record a failure, and return whether the failures have outlasted the patience.  If not, the reason is what the
-        client waits for (:meth:`dfs.client.api.Client.obstacle`).
+        """Record a failure, and return whether the budget is used up.
+
+        If it is not, :meth:`dfs.client.api.Client.obstacle` reports ``reason`` meanwhile.
         """
         now = self._seconds()
         if self._since is not None:
@@ -60,6 +60,6 @@ class RetryBudget:
         return False
 
     def pause(self) -> Deferred[None]:
-        """Fires when it is time for the next try."""
+        """Wait before the next attempt, with exponential backoff and jitter."""
         runtime = self._context.runtime
         return pause(runtime.reactor, full_jitter(runtime.random, self._first_pause, MAX_BACKOFF)(next(self._pauses)))

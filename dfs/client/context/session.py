@@ -1,4 +1,4 @@
-"""Exactly once: the client's half (R44).
+"""Idempotency: gives each change an id, so that the metadata applies it exactly once despite retries (R44).
 
 A session is 8 bytes of cluster time, by which an expired one can be told from a
 new one, and 8 random bytes.  Every mutating request takes a sequence number and
@@ -27,14 +27,17 @@ IDLE_MS = 3_600_000
 
 
 def is_dated(operation: Operation, time_ms: int) -> bool:
-    """Whether its session was born after the first Hello, and not in the future of this cluster time, as it is after
-    an outage.  Metadata takes no other, so it has applied nothing of it."""
+    """Whether the operation's session has a plausible birth time: not 0, and not in the future of ``time_ms``.
+
+    It is 0 before the first Hello, and may lie in the future after an outage.  The metadata refuses such a session, so
+    it has applied none of its operations.
+    """
     return 0 < int.from_bytes(operation.session[:8]) <= time_ms + FUTURE_MS
 
 
 @define
 class _Numbers:
-    """One session and the numbers that it gave out."""
+    """One session and the sequence numbers that it has issued."""
 
     session: bytes
     used_ms: int = 0
@@ -43,17 +46,18 @@ class _Numbers:
 
     @property
     def floor(self) -> int:
-        """The oldest open one."""
+        """The sequence number of the oldest operation that has not ended."""
         return next(iter(self.open))
 
     @property
     def is_within_window(self) -> bool:
-        """The next operation would be within the window."""
+        """Whether the next sequence number would be less than SEQUENCE_WINDOW above the floor."""
         return not self.open or self.last + 1 - self.floor < SEQUENCE_WINDOW
 
 
 class Session:
-    """Issues operations.  ``cluster_time_ms`` is read when the first one is asked for."""
+    """Issues the operation ids of one client's changes.  ``cluster_time_ms`` is first called for the first
+    operation."""
 
     def __init__(self, entropy: Callable[[int], bytes], cluster_time_ms: Callable[[], int]) -> None:
         self._entropy = entropy
@@ -63,7 +67,7 @@ class Session:
 
     @contextmanager
     def operation(self, fence: int = 0) -> Iterator[Operation]:
-        """An operation to carry in one request and all its retries; ended with the block."""
+        """Issue the operation id for one request and all its retries.  The operation ends with the ``with`` block."""
         now = self._cluster_time_ms()
         self._sessions = [each for each in self._sessions if each.open or now - each.used_ms < IDLE_MS]
         numbers = next((each for each in self._sessions if each.is_within_window), None)
@@ -80,7 +84,10 @@ class Session:
             del numbers.open[sequence]
 
     def expire(self, time_ms: int) -> None:
-        """Begin a new session with the next operation (the former one was refused as expired), born by the leader's
-        reckoning: cluster time stands while nobody leads, and ours went on, perhaps beyond what metadata takes."""
+        """Make the next operation begin a new session, after the metadata has refused the former one as expired.
+
+        The new session is dated by the leader's ``time_ms``.  Cluster time stands still while nobody leads, so the
+        client's estimate may have run further ahead than the metadata accepts.
+        """
         self._ahead_ms = max(0, self._cluster_time_ms() - time_ms)
         self._sessions.clear()

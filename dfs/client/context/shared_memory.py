@@ -1,4 +1,5 @@
-"""The one memory from which the chunk servers of its machine store a client's uploads (doc/adr/short-circuit.md).
+"""Short-circuit writes: the shared memory from which this machine's chunk servers store uploads
+(doc/adr/short-circuit.md).
 
 Each chunk has a slot in it while it is under way.  New pages cost as much as a copy, so the memory is kept until the
 client is idle.  After a put that did not succeed, a disk may still be written from its slot.  So that memory gives out
@@ -33,7 +34,9 @@ def pages(length: int) -> int:
 
 @define(eq=False)
 class Slot:
-    """``view`` lies at ``offset`` of the memory with this ``address``."""
+    """The part of the shared memory that holds one chunk: ``view`` lies at ``offset`` of the memory with this
+    ``address``.
+    """
 
     address: str
     offset: int
@@ -41,8 +44,10 @@ class Slot:
 
 
 class SharedMemory:
-    """:ivar size: the bytes that the chunks in flight hold at most.
-    :ivar is_offered: the leader's latest answer said that the chunk servers are beside it.
+    """Allocates slots for the chunks of uploads, in memory that is shared with this machine's chunk servers.
+
+    :ivar size: the bytes that the chunks in flight hold at most.
+    :ivar is_offered: the leader's latest answer said that the chunk servers run on its machine.
     """
 
     def __init__(self, reactor: Any, machine: IMachine, size: int) -> None:
@@ -62,8 +67,10 @@ class SharedMemory:
         return self.is_offered and not self._is_closed and self._reactor.seconds() >= self._held_off
 
     def take(self, length: int) -> Slot | None:
-        """A slot, or None if the chunk has to go over sockets.  Short slots lie at the end, so they split no gap that a
-        long one needs."""
+        """Allocate a slot, or return None if the chunk has to go over sockets.
+
+        Short slots lie at the end, so they split no gap that a long one needs.
+        """
         if not self.is_usable or self._is_spoiled:
             return None
         memory = self._memory or self._open()
@@ -85,7 +92,10 @@ class SharedMemory:
         return Slot(memory.address, offset, memory.view[offset : offset + length])
 
     def give_back(self, slot: Slot, is_done: bool) -> None:
-        """:param is_done: no thread and no server uses it any more."""
+        """Free a slot.  Unless ``is_done``, the memory gives out no more slots and is released with the last one.
+
+        :param is_done: no thread and no server uses it any more.
+        """
         self._in_use -= 1
         self._used = self._reactor.seconds()
         self._is_spoiled |= not is_done

@@ -104,11 +104,13 @@ class ChunkMap:
             self._keep(each.extent.content.file_id, (*known.values(), *each.chunks))
 
     def walk(self, offset: int = 0, end: int | None = None) -> ChunkWalk:
-        """The chunks of a range of the file, or of all of it."""
+        """A ChunkWalk over the chunks of a range of the file, by default of all of it."""
         return ChunkWalk(self, offset, self.info.size if end is None else end)
 
     async def locate(self, offset: int, end: int) -> tuple[Extent, ChunkRange]:
-        """The beginning of a range, as far as one chunk holds it, and the extent in which it lies."""
+        """Find the chunk that holds the byte at ``offset``.  Returns its extent, and the range of the chunk up to
+        ``end``.
+        """
         if not _covers(self._extents, offset):
             self._extents = await self._list_extents(offset)
         extent = self._extents[bisect_right(self._extents, offset, key=lambda each: each.start) - 1]
@@ -160,7 +162,7 @@ class ChunkWalk:
         self._digest = NO_DIGEST  # the digest of a composed file
 
     async def take(self) -> tuple[int, ChunkRange] | None:
-        """The offset in the file and the part of the next chunk that lies in the range.  None at the end."""
+        """The next chunk's range that lies within the walk, with its offset in the file.  None at the end."""
         return await locked(self._chunks.lock, self._take) if self._offset < self._end else None
 
     async def _take(self) -> tuple[int, ChunkRange] | None:
@@ -176,6 +178,8 @@ class ChunkWalk:
         return start, part
 
     def check(self) -> None:
-        """After a walk over the whole file: raises ChunkUnreadable unless its chunks give the committed digest."""
+        """Raise ChunkUnreadable unless the chunks give the file's committed digest.  Call it after a walk over the
+        whole file.
+        """
         if (self._digest if is_composed(self.info) else self._hashes.digest()) != self.info.digest:
             raise ChunkUnreadable(f"the chunks of {self.info.name!r} do not give the digest that was committed")

@@ -1,4 +1,4 @@
-"""A download: chunks in parallel into a temporary file that gets its name when it is whole.
+"""Downloads a file: its chunks are fetched in parallel into a temporary file, which is renamed when it is whole.
 
 The temporary file lies beside the target, named after the file's id, so that a
 download that was killed finds it again: each chunk in it is hashed, what matches
@@ -65,19 +65,19 @@ def chunk_is_there(file: IDiskFile, start: int, chunk: ChunkInfo) -> bool:
 
 
 def partial_path(path: str, file_id: int) -> str:
-    """Where a download lies until it is whole."""
+    """The path of the temporary file that holds a download until it is whole."""
     folder, base = posixpath.split(path)
     short = base.encode(errors="surrogateescape")[:MAX_BASE_LENGTH].decode(errors="ignore")
     return posixpath.join(folder, f".{short}.{file_id:016x}.dfs-part")
 
 
 def is_partial(base: str) -> bool:
-    """Whether :func:`partial_path` gives such names."""
+    """Whether a file name is that of an unfinished download; see :func:`partial_path`."""
     return re.fullmatch(r"\..*\.[0-9a-f]{16}\.dfs-part", base, re.DOTALL) is not None
 
 
 def unwritable(path: str, error: DiskError) -> LocalFileError:
-    """What the user is told: of the file that was asked for, not of the temporary one."""
+    """The error for a download that cannot be written, with a hint.  It names the target, not the temporary file."""
     hint = "check the folder and its permissions"
     if isinstance(error, DiskFull):
         hint = "free some space, then run the same command again"
@@ -105,7 +105,7 @@ class NoLock:
 
 
 def restore_properties(disk: IDisk, path: str, properties: Properties | None) -> None:
-    """The time and the permissions that the file was stored with, where the file system takes them.  Blocks."""
+    """Give a downloaded file its stored modification time and mode, if the file system allows that.  Blocks."""
     if properties is not None:
         with suppress(DiskError):  # FAT has no permissions, and some file systems let nobody set them
             disk.restore(path, properties.modified_ns, properties.mode)
@@ -130,7 +130,7 @@ def check_replaceable(disk: IDisk, path: str) -> None:
 
 
 class FileDownload:
-    """Into a file of this machine."""
+    """Downloads one file to a local path, and resumes from the temporary file of an interrupted download."""
 
     def __init__(
         self,
@@ -174,8 +174,9 @@ class FileDownload:
             raise unwritable(self._path, error) from error
 
     async def _fill(self, parallel: int, known: bool) -> None:
-        """Every chunk into the temporary file, which then gets the name; with ``sync`` each of these is durable
-        before the next."""
+        """Fetch every chunk into the temporary file, and rename that.  With ``sync`` each step is durable before the
+        next.
+        """
         file = await self._threads.run(self._disk.open, self._partial, True)
         try:
             await self._threads.run(file.truncate, self._info.size)
@@ -246,8 +247,8 @@ async def stream_chunks(
     memory: int | None = None,
     borrow: Borrow | None = None,
 ) -> None:
-    """Chunks in order to ``write``, at most ``parallel`` of them fetched ahead.  Each is verified before its first byte
-    is written.  A long coded chunk counts as several, see :func:`_portions`.
+    """Pass chunks to ``write`` in order, with a read-ahead of at most ``parallel``.  Each is verified before its first
+    byte is written.  A long coded chunk counts as several; see :func:`_portions`.
 
     :param memory: the most bytes that are held.  None takes ``parallel`` chunks of CHUNK_SIZE, or two larger ones.
     :param borrow: is asked before each read ahead, which may then exceed ``memory``.

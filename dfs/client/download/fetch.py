@@ -1,4 +1,4 @@
-"""One chunk, or a range of it, from whichever replica gives it soundly.
+"""Reads one chunk, or a range of it, from the best replica that works, with hedged reads and failover.
 
 Replicas are tried by health, speed and distance; of equals, the one with the fewest reads of ours first.  For a medium
 file it is the first one that is recorded, which has it in the kernel's cache.
@@ -43,7 +43,7 @@ MIN_SPEEDUP = 4  # another replica must promise the whole so many times sooner t
 
 @define
 class Tries:
-    """What went wrong so far while one chunk was read.
+    """The failures so far in reading one chunk, over all rounds of retries.
 
     :ivar moved: called whenever bytes come.
     :ivar failed: the error of each node that failed.
@@ -70,7 +70,7 @@ class Fetch:
         self.local = 0
 
     async def run(self, destination: Destination) -> bool:
-        """Whether the range is written now.  Raises LocalFileError."""
+        """Read the range into ``destination``.  Returns False if every replica failed.  Raises LocalFileError."""
         replicas = self._wanted.chunk.replicas
         if self._wanted.length >= LARGE_TRANSFER and len(replicas) > 1:
             alive = {each.address: each.node for each in replicas if each.state is NodeState.ALIVE}
@@ -89,7 +89,7 @@ class Fetch:
         return False
 
     async def _short_circuit(self, replicas: list[Replica], destination: Destination) -> bool:
-        """Whether the whole chunk came from the file of a chunk server on this machine."""
+        """Try to read the whole chunk from the file of a chunk server on this machine.  Returns whether that worked."""
         context = self._context
         wanted = self._wanted
         files = self._context.local_files
@@ -163,7 +163,10 @@ class Fetch:
         return rate
 
     def _leave_if_slow(self, opened: Opened, began: float, others: list[Replica]) -> None:
-        """A healthy replica of unknown speed is worth a try while less than half has come, unless it is far."""
+        """Abort a slow read, at most once, if another replica promises to finish sooner.
+
+        A healthy replica of unknown speed is worth a try while less than half has come, unless it is far.
+        """
         context = self._context
         length = self._wanted.length
         rest = length - opened.sink.received
@@ -184,7 +187,7 @@ class Fetch:
                 return
 
     def _note(self, node: str, error: BaseException) -> None:
-        """Remember what was tried where; report what looks corrupt."""
+        """Record a node's failure, and report its replica to the leader if it looks corrupt."""
         self._tries.failed[node] = error
         if isinstance(error, ReplicaCorrupt):
             chunk = self._wanted.chunk

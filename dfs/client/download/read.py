@@ -1,4 +1,4 @@
-"""The one place where a stored chunk becomes the bytes of a file.
+"""Reads a range of a chunk, verified and with retries.  Downloads and open files all pass through here.
 
 A chunk is read from one of its copies, or from its shards.  When that fails its locations are looked up again, until
 the client's patience ends.  The new answer may name another scheme, because chunks are converted while they are read.
@@ -68,7 +68,8 @@ async def read_chunk(context: Context, wanted: ChunkRange) -> bytearray:
 
 
 def _raise_if_hopeless(context: Context, wanted: ChunkRange, tries: Tries, budget: RetryBudget, rounds: int) -> None:
-    """Raise ChunkUnreadable when there is no sense in another round."""
+    """Raise ChunkUnreadable if the retry budget is used up, or all replicas were repeatedly found corrupt or
+    missing."""
     tried = sorted(tries.failed.items())
     unreachable = any(not isinstance(error, ReplicaCorrupt | ReplicaNotFound) for _, error in tried)
     all_bad = bool(tried) and not unreachable and rounds >= ROUNDS_OF_CORRUPTION
@@ -90,7 +91,7 @@ def _raise_if_hopeless(context: Context, wanted: ChunkRange, tries: Tries, budge
 
 
 async def _look_up(context: Context, wanted: ChunkRange, tries: Tries) -> ChunkInfo:
-    """Where the chunk is now; a new grant comes with it.  Raises FileGone, PermissionDenied."""
+    """Ask the metadata for the chunk's present locations and a new read grant.  Raises FileGone, PermissionDenied."""
     found: list[ChunkInfo] = []
     with suppress(FileNotFound):
         page = await context.read(ListChunks(wanted.file_id, wanted.chunk.index, 1, wanted.shown_by), ChunkPage)

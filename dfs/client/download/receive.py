@@ -1,4 +1,4 @@
-"""One replica's stream of a chunk into a destination, verified on the way.
+"""Receives one replica's stream of a chunk into a destination, and verifies it on the way, with backpressure.
 
 Checksums, hashing and writing run on a thread a batch at a time; the stream is
 paused while more than HIGH_WATER bytes wait.
@@ -32,9 +32,12 @@ HIGH_WATER = 4 << 20
 
 @record
 class Expected:
-    """What a stream must bring: bytes ``start`` to ``end`` at least, none at or beyond ``limit`` (the chunk's length);
-    ``sha256`` of all of them when a whole chunk is read, b"" for a range (checksums only).  ``fast_hash`` is
-    as in :class:`Comparison`."""
+    """The range and the hashes against which a replica's stream is checked.
+
+    It must bring the bytes from ``start`` to at least ``end``, and none at or beyond ``limit``, the chunk's length.
+    ``sha256`` is that of a whole chunk, or b"" for a range, which is checked by its CRCs only.  ``fast_hash`` is as in
+    :class:`Comparison`.
+    """
 
     node: str
     start: int
@@ -46,7 +49,7 @@ class Expected:
 
 @implementer(IBlockSink)
 class ChunkSink:
-    """Feeds a destination.
+    """Receives the blocks of one replica's stream, verifies them, and writes them to a destination.
 
     :ivar moved: called whenever bytes came.
     """
@@ -71,11 +74,11 @@ class ChunkSink:
 
     @property
     def is_writing(self) -> bool:
-        """Whether the destination is at work."""
+        """Whether blocks are being verified and written to the destination now."""
         return self._busy
 
     def attach(self, stream: IIncomingStream) -> None:
-        """The hold on the stream, for flow control."""
+        """Attach the incoming stream, so that the sink can pause, resume or refuse it."""
         self._stream = stream
 
     async def finished(self) -> None:

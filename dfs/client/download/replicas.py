@@ -1,5 +1,6 @@
-"""Which replica is read: one on a healthy, fast and near server.  One is asked, and a second one beside it if the
-first does not answer.
+"""Ranks the replicas of a chunk by health, speed and distance, and opens the best one with a hedged read.
+
+One replica is asked, and a second one too if the first does not answer.
 
 Whoever answers later is told to stop before its first block came, so two
 replicas never write to one destination.
@@ -63,7 +64,9 @@ class ChunkRange:
         return self.offset == 0 and self.length == self.chunk.length
 
     def expected_of(self, node: str) -> Expected:
-        """Whole pieces come; a chunk that is read whole is held against its committed hash."""
+        """The range and hash that a read from ``node`` must deliver.  Servers send whole pieces, and only a whole chunk
+        has a hash.
+        """
         start = self.offset - self.offset % PIECE
         sha256 = self.chunk.sha256 if self.whole else b""
         return Expected(node, start, self.offset + self.length, self.chunk.length, sha256, self.chunk.fast_hash)
@@ -71,7 +74,7 @@ class ChunkRange:
 
 @frozen(eq=False)
 class Opened:
-    """A replica that answered; its blocks are about to come."""
+    """A replica whose server has answered a read, and is about to send its blocks."""
 
     node: str
     address: str
@@ -80,7 +83,9 @@ class Opened:
 
 
 async def open_replica(context: Context, wanted: ChunkRange, destination: Destination, replica: Replica) -> Opened:
-    """Ask one replica.  Raises DFSError; ReplicaCorrupt where it says that it holds something else."""
+    """Start reading from one replica.  Raises DFSError, or ReplicaCorrupt if its length or hash is not the committed
+    one.
+    """
     chunk = wanted.chunk
     connection = await cancellable(context.pool.acquire(replica.address, replica.node), context.pool.release)
     try:
@@ -109,8 +114,12 @@ async def open_first(
     remaining: list[Replica],
     failed: Callable[[str, BaseException], None],
 ) -> Opened | None:
-    """Ask the first of ``remaining``, and the next after ``hedge_after`` seconds without an answer; who answers or
-    fails is taken off the list.  None when all that were asked failed; ``failed`` is told of each."""
+    """Start a hedged read: ask the first of ``remaining``, and the next too after ``hedge_after`` seconds without an
+    answer.
+
+    Replicas that answer or fail are taken off the list, and ``failed`` is called for each failure.  Returns None if all
+    that were asked failed.
+    """
     race = _Race(context, failed)
     asked: list[Replica] = []
 
@@ -174,7 +183,7 @@ class _Race:
                 self.result.callback(None)
 
     def end(self, hedge: Any) -> None:
-        """Nobody else is asked or waited for."""
+        """End the race: cancel the hedge timer and the requests that are still open."""
         if hedge.active():
             hedge.cancel()
         for opening in list(self._running.values()):

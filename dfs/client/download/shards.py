@@ -41,7 +41,7 @@ Reader = Callable[[Moved], Coroutine[Deferred[Any], Any, Pieces | None]]
 
 
 def shard_of(chunk: ChunkInfo, stripe: Stripe, position: int) -> ChunkInfo:
-    """A shard, as the chunk that its server holds."""
+    """Describe one shard as a ChunkInfo, so that it can be read from its server like a chunk."""
     shard = stripe.shards[position]
     length = -(-chunk.length // stripe.scheme.data)
     index = stripe.scheme.indexes(chunk.index)[position]
@@ -51,7 +51,7 @@ def shard_of(chunk: ChunkInfo, stripe: Stripe, position: int) -> ChunkInfo:
 
 
 def is_sound(context: Context, replicas: tuple[Replica, ...]) -> bool:
-    """Whether some server that holds one of them is expected to answer."""
+    """Whether the server of at least one of these replicas is expected to answer."""
     shunned = context.shunned
     now = context.runtime.reactor.seconds()
     return any(
@@ -77,7 +77,9 @@ class ShardFetch:
         self.local = 0
 
     async def run(self, destination: Destination) -> bool:
-        """Whether the range is written now.  Raises LocalFileError, ChunkUnreadable."""
+        """Read the range into ``destination``.  Returns False if too few shards came.  Raises LocalFileError,
+        ChunkUnreadable.
+        """
         wanted = self._wanted
         if wanted.whole:
             found = await self._enough(0, self._length, self._by_health(), self._tries.moved)
@@ -93,8 +95,9 @@ class ShardFetch:
         return await self._write(destination, wanted.offset, [piece for pieces in slices for piece in pieces])
 
     def _parts(self) -> list[tuple[int, int, int]]:
-        """Position, start and end of what the range needs of each data shard.  The last one is read with its padding,
-        so that it can be whole."""
+        """Split the range by data shard, into (position, start, end).  The last shard is read with its padding, so that
+        it can be whole.
+        """
         wanted = self._wanted
         length = self._length
         start = wanted.offset
@@ -104,7 +107,9 @@ class ShardFetch:
         return [(at, max(0, start - at * length), min(length, end - at * length)) for at in positions]
 
     async def _slice(self, position: int, start: int, end: int) -> Pieces:
-        """A range of one data shard, from its server or else from the others.  It is empty if both fail."""
+        """Read a range of one data shard from its server, or else decode it from other shards.  Returns [] if both
+        fail.
+        """
         ways: list[tuple[int, Reader]] = [
             (position, partial(self._read, position, start, end)),
             (DECODED, partial(self._recover, position, start, end)),
@@ -135,7 +140,7 @@ class ShardFetch:
         return pieces
 
     async def _enough(self, start: int, end: int, positions: Iterable[int], moved: Moved) -> dict[int, Pieces]:
-        """The same range of k of these shards, or of fewer if that fails."""
+        """Read the same range from k of the shards at these positions.  Returns fewer if too many fail."""
         return await self._collect({at: partial(self._read, at, start, end) for at in positions}, self._k, moved)
 
     def _shard(self, position: int, start: int, end: int) -> ChunkRange:
@@ -151,8 +156,11 @@ class ShardFetch:
         return sorted(held, key=lambda position: (position in self._failed, not self._is_sound(position)))
 
     async def _collect(self, readers: Mapping[int, Reader], count: int, on_moved: Moved) -> dict[int, Pieces]:
-        """What ``count`` of the readers get, by position, or fewer if that fails.  The next reader is begun when one
-        fails or all are silent."""
+        """Run readers until ``count`` of them have succeeded, and return their bytes by position, or fewer if too many
+        fail.
+
+        A further reader is started when one fails, or when all are silent.
+        """
         reactor = self._context.runtime.reactor
         spare = list(readers)
         found: dict[int, Pieces] = {}

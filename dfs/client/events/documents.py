@@ -46,7 +46,7 @@ def s3_record(event: FileEvent, name: str, rule: str, key: str | None = None) ->
 
 
 def minio_record(event: FileEvent, rule: str, key: str) -> Document:
-    """The same with what MinIO has otherwise, or besides."""
+    """An item of ``Records`` as MinIO sends it: :func:`s3_record` with MinIO's changed and additional fields."""
     record = s3_record(event, name_of(event), rule or "Config", key)
     record |= {"eventVersion": "2.0", "eventSource": "minio:s3", "source": {"host": "", "port": "", "userAgent": ""}}
     described = record["s3"]["object"]
@@ -61,11 +61,13 @@ def minio_record(event: FileEvent, rule: str, key: str) -> Document:
 
 
 def for_webhook(event: FileEvent, rule: str) -> Document:
-    """The body of a POST.  As at MinIO, the key in the record is URL-encoded, even its slashes."""
+    """The JSON body that is posted to a webhook for one event.  As at MinIO, the record's key is URL-encoded, even its
+    slashes.
+    """
     record = minio_record(event, rule, quote_plus(event.name.partition("/")[2]))
     return {"EventName": record["eventName"], "Key": event.name, "Records": [record]}
 
 
 def for_listener(event: FileEvent) -> Document:
-    """A line for `mc watch`.  As at MinIO, its key is not encoded."""
+    """The JSON line that `mc watch` gets for one event.  As at MinIO, its key is not encoded."""
     return {"Records": [minio_record(event, "", event.name.partition("/")[2])]}

@@ -44,7 +44,7 @@ _log = Logger()
 
 
 class Posted(NamedTuple):
-    """How many documents a receiver took, and why it did not take the next one, or "".
+    """The outcome of posting events: how many the receiver took, and why it did not take the next one, or "".
 
     :ivar blames_event: the answer says that this very event is wrong, so another try would not help.
     """
@@ -58,7 +58,7 @@ class Receiver(Protocol):
     """The connection to a target.  Its methods block."""
 
     def post(self, documents: Iterable[Document], seconds: float) -> Posted:
-        """Post one after the other, until one fails or so much time has passed."""
+        """Post the documents one after the other, until one fails or ``seconds`` have passed."""
 
     def close(self) -> None: ...
 
@@ -67,7 +67,7 @@ Connect = Callable[[m.NotifyTarget], Receiver]
 
 
 class _Due(NamedTuple):
-    """An event that a rule asks for.  ``order`` is that of an EventId."""
+    """An event that is to be sent, with the rule that matches it.  ``order`` is as in an EventId."""
 
     order: tuple[int, int]
     event: FileEvent
@@ -76,7 +76,7 @@ class _Due(NamedTuple):
 
 @define
 class _Bucket:
-    """What is remembered of a bucket while events of it wait.
+    """The delivery state of one bucket for one target, while events of it wait.
 
     :ivar last: the order of the last event that was taken.  A position cannot say that within a step that changes many
         names.
@@ -94,7 +94,7 @@ class _Bucket:
     not_before: float = 0.0
 
     def note(self, due: Sequence[_Due], posted: Posted, now: float) -> None:
-        """Remember what became of an attempt to post these events, and when the next one may be made."""
+        """Record the outcome of an attempt to post these events, and the backoff until the next attempt."""
         if posted.taken:
             self.last = due[posted.taken - 1].order
         self.failure = posted.failure
@@ -118,10 +118,10 @@ class _Bucket:
 
 
 class Sender:
-    """The loops of all targets.
+    """Runs one delivery loop for each notification target.
 
     :param client: gives one with a gateway's rights.
-    :param report: is told what became of each attempt.
+    :param report: is called with the outcome of each attempt.
     """
 
     def __init__(
@@ -170,7 +170,7 @@ class Sender:
 
 
 class _Loop:
-    """The turns of one target."""
+    """Delivers the events of all buckets to one target.  The buckets take turns."""
 
     def __init__(self, runtime: Runtime, target: m.NotifyTarget, receiver: Receiver) -> None:
         self._reactor = runtime.reactor
@@ -184,7 +184,7 @@ class _Loop:
 
     @property
     def delivery(self) -> m.Delivery:
-        """The failure of the first bucket that has one."""
+        """The target's delivery status: the failure of the first bucket that has one, or no failure."""
         failed = (m.Delivery(self._target, each.failure, each.stuck) for each in self._buckets.values() if each.failure)
         return next(failed, m.Delivery(self._target))
 
@@ -194,7 +194,8 @@ class _Loop:
         _ = self._executor.stop()
 
     async def round(self, client: BaseClient) -> bool:
-        """A turn for each bucket with new changes.  Returns whether more could be posted at once."""
+        """Give each bucket with new changes one turn to post its events.  Returns whether more could be posted at
+        once."""
         self._buckets = {each: self._buckets.get(each) or _Bucket() for each in await client.notify.backlog(self._name)}
         has_more = False
         for folder, bucket in self._buckets.items():
@@ -239,7 +240,9 @@ class _Loop:
         return posted
 
     async def _look_ahead(self, bucket: _Bucket, later: Sequence[_Due]) -> bool:
-        """Post the events behind the stuck one while the receiver blames them too.  Returns whether it took one."""
+        """Post the events behind the stuck one, for as long as the receiver rejects each as wrong.  Returns whether it
+        took one.
+        """
         for each in later:
             posted = await self._post([each])
             if posted.taken:
@@ -251,7 +254,8 @@ class _Loop:
         return False
 
     async def _skip(self, client: BaseClient, bucket: _Bucket) -> None:
-        """Pass over the stuck event.  It is tried again if the cluster cannot record that, so no loss goes untold."""
+        """Skip the stuck event.  It is tried again if the cluster cannot record the skip, so no loss goes
+        unreported."""
         assert bucket.stuck is not None
         await client.notify.skip(self._name, bucket.stuck)
         bucket.not_before = 0.0
@@ -263,14 +267,16 @@ class _Loop:
         )
 
     async def _subscription(self, client: BaseClient, folder: str) -> tuple[list[m.DatedRule], m.FeedPosition]:
-        """This target's rules in a folder, and its position."""
+        """This target's notification rules in a folder, and its position in the folder's feed."""
         found = await client.notify.subscriptions(folder)
         stored = next((each for each in found.positions if each.target == self._name), m.FeedPosition(self._name, 0))
         return [each for each in found.rules if each.rule.target == self._name], stored
 
 
 def _due_in(page: m.ChangePage, rules: Sequence[m.DatedRule]) -> Iterator[_Due]:
-    """The events of a page that a rule asks for.  A page has all changes of a stamp, so their places never differ."""
+    """Yield the events of a feed page that a rule matches.  A page has all changes of a stamp, so their order is
+    stable.
+    """
     for stamp, events in groupby(events_of(page), lambda event: event.stamp):
         for place, event in enumerate(events):
             if rule := _rule_for(rules, event, page.offset):
@@ -278,5 +284,5 @@ def _due_in(page: m.ChangePage, rules: Sequence[m.DatedRule]) -> Iterator[_Due]:
 
 
 def _rule_for(rules: Iterable[m.DatedRule], event: FileEvent, offset: int) -> m.EventRule | None:
-    """The first one that asks for the event.  A target gets an event once, however many do."""
+    """The first rule that matches the event, or None.  A target gets an event once, however many rules match."""
     return next((each.rule for each in rules if each.covers(event.stamp - offset) and asks_for(each.rule, event)), None)

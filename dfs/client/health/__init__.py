@@ -4,18 +4,18 @@ All of it is pure.  dfs.client.admin.monitor asks the cluster for the facts.
 
 ::
 
-    answer     Health and its parts
-    facts      what the cluster said
+    answer      Health and its parts
+    facts       what the cluster said
     assessment  the one function from the facts to the Health
-    layout     the disks, members and machines, and what people call them
-    survival   which losses the bytes and the names survive
-    capacity   how much more fits, whether uploads work, and when the disks will be full
-    problems   what is wrong: one problem for one event
-    advice     what to do: the one source of it
-    commands   completes the `dfs serve` commands of advice for a machine
-    outages    the problem of a `dfs serve` that serves nothing, for each cause
-    verdict    the headline and its detail
-    words      numbers and lists in sentences
+    layout      the disks, members and machines, and what people call them
+    survival    which losses the bytes and the names survive
+    capacity    how much more fits, whether uploads work, and when the disks will be full
+    problems    what is wrong: one problem for one event
+    advice      what to do: the one source of it
+    commands    completes the `dfs serve` commands of advice for a machine
+    outages     the problem of a `dfs serve` that serves nothing, for each cause
+    verdict     the headline and its detail
+    words       numbers and lists in sentences
 """
 
 from dfs.client.health.answer import Advice, Capacity, Health, Losses, Problem, Survival, Tone, Verdict

@@ -1,4 +1,4 @@
-"""What to do about the health of a cluster.  Pure.
+"""The advice for each health problem: what the owner should do, and with which commands.  Pure.
 
 The advice is for owners of `dfs serve`.  Where it does not fit servers that were started otherwise, they get one
 general sentence.  An alarm states only a fact, because its server does not know what started it; `for_alarm` adds the
@@ -147,12 +147,13 @@ def wait(why: str, reason: str = "") -> Advice:
 
 
 def needs_owner(problem: Problem) -> bool:
-    """Whether waiting is not enough."""
+    """Whether a problem needs a person to act, that is, its advice is not just to wait."""
     return [each.is_wait for each in problem.advice] != [True]
 
 
 def is_mended_with(problem: Problem, others: Iterable[Problem]) -> bool:
-    """Whether it is only a result of full disks, and has the same cure."""
+    """Whether this is a problem of the trash that results from full disks, and one of ``others`` has the same
+    advice."""
     is_same = (each.kind is ProblemKind.FULL and each.advice == problem.advice for each in others)
     return problem.kind is ProblemKind.TRASH and any(is_same)
 
@@ -163,7 +164,9 @@ def add_disk(layout: Layout, text: str = "Add a disk.", reason: str = "") -> Adv
 
 
 def make_free_space(facts: Facts) -> tuple[Advice, ...]:
-    """The first step erases nothing of dfs, because a notice has only that one."""
+    """Advise how to free space on full disks.  The first step erases nothing of dfs, because a notice shows only that
+    one.
+    """
     space = facts.space
     layout = facts.layout
     holders = f"What holds the space: {space.holders}." if space else ""
@@ -192,7 +195,7 @@ def make_free_space(facts: Facts) -> tuple[Advice, ...]:
 
 
 def keep_trash(facts: Facts, cause: TrashCause) -> tuple[Advice, ...]:
-    """What makes the trash keep its files for their time."""
+    """Advise how to stop the trash from erasing files before their time."""
     if cause is TrashCause.SETTING:
         text = f"{RESTORE_NOW} To keep more, raise or unset DFS_TRASH_FILES on all machines, and restart."
         return (Advice(text),)
@@ -216,7 +219,9 @@ def _disks_named(disks: Sequence[Disk], layout: Layout) -> str:
 
 
 def mend_disk(disk: Disk, layout: Layout, is_needed: bool, why_unused: str = "") -> Advice:
-    """:param is_needed: some files may not be readable without it.
+    """Advise how to bring back or replace a disk that is missing, failed or read-only.
+
+    :param is_needed: some files may not be readable without it.
     :param why_unused: why `dfs serve` does not use what is at its mount point now.  It may name the cure.
     """
     which = disk.hardware and f"The disk is: {disk.hardware}."
@@ -258,14 +263,15 @@ def _what_if_lost(disks: Sequence[Disk], layout: Layout) -> tuple[str, ...]:
 
 
 def _mount_again(disk: Disk, layout: Layout) -> tuple[str, str]:
-    """Where a disk is to be mounted, and what follows.  A container never sees a later mount of its host."""
+    """The phrase for where to mount a disk, and the sentence on what to do then.  A container never sees a later
+    mount."""
     if layout.platform(disk.host):
         return f"at the host's folder for {disk.path or 'it'}", "Then type `docker compose restart`."
     return f"at {disk.path}" if disk.path else "in its place", "Neither needs a restart."
 
 
 def take_out(disk: Disk, layout: Layout) -> list[Advice]:
-    """What follows :func:`mend_disk` for a disk that can still be read."""
+    """Advise how to take out a read-only disk, as the step after :func:`mend_disk`.  Empty for other disks."""
     if disk.condition is not DiskState.READ_ONLY or disk.is_lost:
         return []
     otherwise = "If files would be lost, leave it until they are copied. Add a disk if the others cannot take them."
@@ -284,7 +290,7 @@ def take_out(disk: Disk, layout: Layout) -> list[Advice]:
 
 
 def place_pieces(layout: Layout, obstacle: RepairObstacle) -> Advice:
-    """For copies and shards that no disk can take."""
+    """Advise to add a disk or free space, for copies and shards that no disk can take."""
     text = f"Add a {layout.noun}."
     reason = f"Each copy or shard of a file must be on a different {layout.noun}."
     if obstacle is RepairObstacle.NO_FREE_SPACE:
@@ -293,7 +299,8 @@ def place_pieces(layout: Layout, obstacle: RepairObstacle) -> Advice:
 
 
 def after_replacement(layout: Layout, can_read: bool | None, obstacle: RepairObstacle | None) -> Advice:
-    """A new disk is filled from the others, so what only the old one held does not come back by itself.
+    """Advise what to do after a disk was replaced.  The new one is filled from the others, so what only the old one
+    held stays lost.
 
     :param obstacle: why no disk can take some of the missing pieces; None if all have a place.
     """
@@ -315,7 +322,7 @@ def start_machine(host: str, layout: Layout) -> Advice:
 
 
 def _start_again(servers: Sequence[Disk | Member], reason: str) -> Advice:
-    """For servers that `dfs serve` did not start."""
+    """Advise to restart servers that `dfs serve` did not start."""
     how = "Use what started the servers: systemd, `twistd` or `dfs cluster up`."
     return Advice(f"Start {listed([each.name for each in servers])} again.", joined(how, reason))
 
@@ -334,30 +341,35 @@ def await_disks(silent: Sequence[Disk], layout: Layout) -> Advice:
 
 
 def reach_leader(why: str) -> Advice:
-    """:param why: the message of the error."""
+    """Advise what to check when the others follow a leader that does not answer this client.
+
+    :param why: the message of the error.
+    """
     return Advice("If this lasts, check the network and its load.", sentence_of(why))
 
 
 def reach_cluster(layout: Layout, why: str) -> list[Advice]:
-    """No metadata server answers.  ``layout`` has no members if none ever did."""
+    """Advise what to do when no metadata server answers.  ``layout`` has no members if none ever did."""
     start = regain_majority(layout) if layout.members else [Advice("Start `dfs serve`, or the metadata servers.")]
     return [*start, Advice("If they run, check the network.", sentence_of(why))]
 
 
 def recovery(layout: Layout) -> str:
-    """What goes on from a member that has survived the majority."""
+    """The name, for use in a sentence, of the step that restarts the cluster from a surviving member after a lost
+    majority.
+    """
     return "`dfs serve --recover`" if layout.starter is Starter.SERVE else "a recovery"
 
 
 def find_names(layout: Layout) -> str:
-    """What brings the names of the files back after all members were lost."""
+    """The clause that says which command brings the names of the files back after all members were lost."""
     if layout.starter is Starter.SERVE:
         return "`dfs serve --recover` restores the names from a backup, or from the chunks"
     return "only `dfs rebuild` finds the files again"
 
 
 def after_all_members(layout: Layout, backups: int, backups_left: int) -> str:
-    """What could be recovered if all members were lost, but not all disks.
+    """Describe what could be recovered if all metadata servers were lost, but not all disks.
 
     :param backups: of the metadata; ``backups_left`` of them could still be read.
     """
@@ -373,7 +385,9 @@ def after_all_members(layout: Layout, backups: int, backups_left: int) -> str:
 
 
 def regain_majority(layout: Layout) -> list[Advice]:
-    """While the cause is not known.  Only a `dfs serve` that has looked for it offers a recovery."""
+    """Advise how to get a leader again while the cause is unknown.  Only a `dfs serve` that has searched for it offers
+    a recovery.
+    """
     voters = [member for member in layout.members if member.is_voter]
     missing = [member for member in voters if not member.is_up]
     if 2 * len(missing) < len(voters):
@@ -391,7 +405,9 @@ def regain_majority(layout: Layout) -> list[Advice]:
 
 
 def bring_back(places: Sequence[str], reason: str = "") -> Advice:
-    """:param places: disks and machines.
+    """Advise to bring back missing disks and machines.
+
+    :param places: disks and machines.
     :param reason: what is known of them.
     """
     check = "Check that the disks are mounted, and that `dfs serve` runs on each machine."
@@ -399,8 +415,10 @@ def bring_back(places: Sequence[str], reason: str = "") -> Advice:
 
 
 def choose_branch(evidence: str, layout: Layout, leader: str | None) -> list[Advice]:
-    """:param evidence: the subject of a fork.  Only a member's folder has a path.
-    :param leader: its folder has the served state.  Another voter may be of the other side until it is replaced.
+    """Advise how to choose between the two branches of forked metadata.
+
+    :param evidence: the subject of a fork.  Only a member's folder has a path.
+    :param leader: its folder has the served state.  Another voter may be of the other branch until it is replaced.
     """
     holds = "Until you choose, the trash, expiry rules and deletes free no space."
     merges = "Files that only the other metadata has are added. Its renames, deletes, users and settings are not."
@@ -438,14 +456,16 @@ def choose_branch(evidence: str, layout: Layout, leader: str | None) -> list[Adv
 
 
 def free_members(full: Sequence[Member], layout: Layout) -> Advice:
-    """Members that wait for space come back by themselves, so no recovery is offered."""
+    """Advise to free space on the disks of these metadata servers.  They then resume by themselves, so no recovery is
+    offered.
+    """
     places = listed([layout.member_name(member) for member in full])
     reason = f"Remove what other programs have stored there. {HANDS_OFF}"
     return Advice(f"Free space on the disk{'s' * (len(full) > 1)} of {places}.", reason)
 
 
 def forget(disks: Sequence[Disk], facts: Facts) -> list[Advice]:
-    """Only once the other disks hold all that these held."""
+    """Advise to remove these dead disks from the cluster.  Empty until the other disks hold all their data."""
     layout = facts.layout
     healing = facts.healing
     staying = sum(disk.is_working for disk in layout.disks)
@@ -460,7 +480,7 @@ def forget(disks: Sequence[Disk], facts: Facts) -> list[Advice]:
 
 
 def upgrade(where: str) -> Advice:
-    """For servers that are refused as too old."""
+    """Advise to upgrade servers that the others refuse as too old."""
     why = (
         "Install the version that the others run. If several are too old, stop them all before you restart the first. "
         "Keep the disks as they are: dfs then uses them again."
@@ -474,7 +494,10 @@ def announce_maintenance(disks: Sequence[Disk]) -> Advice:
 
 
 def regain_quorum(layout: Layout) -> Advice:
-    """A lower scheme would let uploads in too, but it would take the stored files' redundancy with it."""
+    """Advise to bring back or add a disk, so that uploads reach their write quorum again.
+
+    A lower scheme would let uploads in too, but it would lower the redundancy of the stored files as well.
+    """
     how = "For a new mount point, start `dfs serve` again with that folder as well."
     reason = ""
     if layout.platform():
@@ -485,7 +508,10 @@ def regain_quorum(layout: Layout) -> Advice:
 
 
 def go_on_with_one_disk(layout: Layout) -> list[Advice]:
-    """`dfs serve` takes uploads with one copy only if all other disks are lost, and a read-only one is not."""
+    """Advise to unmount the read-only disks if only one disk works, so that uploads go on with one copy.
+
+    `dfs serve` takes uploads with one copy only if all other disks are lost, and a read-only one is not.
+    """
     others = [disk for disk in layout.disks if not (disk.is_working or disk.is_lost)]
     is_read_only = bool(others) and all(disk.condition is DiskState.READ_ONLY for disk in others)
     is_one_left = sum(disk.is_working for disk in layout.disks) == 1
@@ -503,7 +529,10 @@ def go_on_with_one_disk(layout: Layout) -> list[Advice]:
 
 
 def leave_unsafe_folder(subject: str, layout: Layout) -> list[Advice]:
-    """:param subject: HOST:PATH of a disk, or else of the folder of --metadata."""
+    """Advise how to move the data out of a folder that is not safe for it.
+
+    :param subject: HOST:PATH of a disk, or else of the folder of --metadata.
+    """
     disk = next((disk for disk in layout.disks if subject == f"{disk.host}:{disk.path}"), None)
     if disk is None:
         return [Advice("Start `dfs serve` again, with another folder for --metadata.")]
@@ -531,7 +560,10 @@ def _stop_clone(disk: Disk, layout: Layout) -> Advice:
 
 
 def _check_network(kind: ProblemKind, subject: str, layout: Layout) -> list[Advice]:
-    """:param subject: the name of a chunk server, or two names with a word between them."""
+    """Advise what to check for a broken or slow link, or a wrong MTU.
+
+    :param subject: the name of a chunk server, or two names with a word between them.
+    """
     by_name = {disk.name: disk for disk in layout.disks}
     names = subject.split(" ")
     if names[0] not in by_name or names[-1] not in by_name:
@@ -624,7 +656,7 @@ def _claim_unknown_replicas(subject: str, disk: Disk | None, layout: Layout) -> 
 
 
 def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | None) -> list[Advice]:
-    """Empty if the alarm's own sentence says all that is known."""
+    """The advice for an alarm of this kind and subject.  Empty if the alarm's own message says all that is known."""
     is_served = layout.starter is Starter.SERVE
     disk = next((disk for disk in layout.disks if disk.name == subject), None)
     member = next((member for member in layout.members if member.name == subject), None)
@@ -677,7 +709,7 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
 
 
 def finish_upgrade(layout: Layout) -> list[Advice]:
-    """Nothing while all servers run one version."""
+    """Advise to upgrade the servers that run an older version.  Empty while all run the same."""
     if len(versions := layout.versions) < 2:
         return []
     *older, newest = versions
@@ -723,7 +755,7 @@ def _superseded_metadata(facts: Facts) -> list[Advice]:
 
 
 def _faster_metadata(facts: Facts) -> list[Advice]:
-    """For large tables that the leader reads from a spinning disk."""
+    """Advise to put the metadata on an SSD, if it is large and the leader reads it from a spinning disk."""
     layout = facts.layout
     length = tables_length(facts.files, sum(disk.chunks for disk in layout.disks))
     leading = {member.disk for member in layout.members if member.name == facts.leader}
@@ -739,7 +771,9 @@ def _faster_metadata(facts: Facts) -> list[Advice]:
 
 
 def _better_scheme(facts: Facts) -> list[Advice]:
-    """It must not be less safe in any way, and the stored files must have room in it."""
+    """Advise a safer or smaller redundancy scheme, if one is no less safe in any way and the stored files would fit in
+    it.
+    """
     machines = facts.coding.machines if facts.coding else ()
     present = facts.scheme
     better = safe_scheme(machines) if machines else present

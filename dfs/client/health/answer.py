@@ -1,4 +1,4 @@
-"""Health, and the values that it is made of."""
+"""The Health of a cluster, and the values that it is made of: problems, advice, survival and capacity."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ STARTS = ("serve", "cluster")
 
 
 class Tone(enum.StrEnum):
-    """How bad something is.  MISSING: a disk, a copy or the service is missing now."""
+    """The severity of a problem or a verdict.  MISSING: a disk, a copy or the service is missing now."""
 
     WELL = ""
     DOUBT = "doubt"
@@ -28,7 +28,7 @@ class Tone(enum.StrEnum):
 
 @frozen
 class Advice:
-    """One thing to do.
+    """One step that the owner should take, with its reason and its commands.
 
     :ivar commands: the words of each line to type.
     :ivar link: the page of the console that helps with it.
@@ -52,14 +52,14 @@ class Advice:
         ]
 
     def sentence_for(self, cluster: Sequence[str]) -> str:
-        """All of it in one line, with the flags of :meth:`lines`."""
+        """The text, the reason and the commands in one line.  ``cluster`` is as for :meth:`lines`."""
         commands = " and ".join(f"`{line}`" for line in self.lines(cluster))
         return joined(self.text, self.reason, commands and f"Run {commands}.")
 
 
 @frozen
 class Problem:
-    """Something that needs a person.  ``kind`` and ``subject`` stay the same for as long as it lasts.
+    """A health problem that needs a person.  ``kind`` and ``subject`` stay the same for as long as it lasts.
 
     :ivar summary: what is wrong.
     :ivar effect: what that means for the files, or "".
@@ -76,24 +76,24 @@ class Problem:
 
     @property
     def sentence(self) -> str:
-        """All of it in one line, with the first advice."""
+        """The summary, the effect and the first advice in one line."""
         return self.sentence_for(())
 
     def sentence_for(self, cluster: Sequence[str]) -> str:
-        """The same, with the flags of :meth:`Advice.lines`."""
+        """Like :attr:`sentence`, with the flags ``cluster`` in its commands; see :meth:`Advice.lines`."""
         return joined(self.summary, self.effect, *(step.sentence_for(cluster) for step in self.advice[:1]))
 
     @property
     def message(self) -> str:
-        """All of it in one line, with all advice.  It is for a log."""
+        """The summary, the effect and all advice in one line, for a log."""
         return joined(self.summary, self.effect, *(step.sentence_for(()) for step in self.advice))
 
 
 @frozen
 class Verdict:
-    """What matters most, in ``headline``, and the next few sentences.
+    """The summary of a cluster's health: a ``headline`` with what matters most, and a few sentences of ``detail``.
 
-    :ivar problem: the one that the headline tells of, if any.
+    :ivar problem: the one that the headline is about, if any.
     :ivar safety: how the files stand, as far as ``problem`` does not say it.  Empty without a problem.
     """
 
@@ -104,13 +104,14 @@ class Verdict:
     safety: str = ""
 
     def beside(self, problem: Problem) -> str:
-        """How the files stand, for a reader who has just read ``problem``."""
+        """The text on how safe the files are that goes after ``problem``, without repeating it."""
         return self.safety if problem is self.problem else joined(self.headline, self.detail)
 
 
 @frozen
 class Losses:
-    """Any so many disks, or else any so many machines.  Servers that share a physical disk count as one disk."""
+    """How many lost disks, or else lost machines, are survived.  Servers that share a physical disk count as one
+    disk."""
 
     disks: int
     machines: int
@@ -121,7 +122,7 @@ class Losses:
 
 @frozen
 class Survival:
-    """Which further losses are survived.  Nothing that is silent now is counted on.
+    """The further losses that the cluster would survive.  Servers that are silent now are not counted on.
 
     :ivar files: the bytes of every file are left, also of those in the trash, in versions and in snapshots.
     :ivar names: a metadata server is left.  Going on from it may take a recovery, which may cost the last changes.
@@ -134,13 +135,13 @@ class Survival:
 
     @property
     def total(self) -> Losses:
-        """What the files survive with their names."""
+        """The losses that both the bytes and the names of the files survive."""
         return self.files & self.names
 
 
 @frozen
 class Capacity:
-    """The space for new files in a folder without a setting of its own.
+    """The free space for new files in a folder without a redundancy setting of its own.
 
     :ivar scheme: what they get while all disks work.
     :ivar written: what they get now.
@@ -166,7 +167,7 @@ class Capacity:
 
 @frozen
 class Health:
-    """How safe the files are, and what to do.  A field is None while its answer is not known.
+    """The assessment of a cluster: how safe the files are, and what to do.  A field is None while it is not known.
 
     :ivar problems: the worst first.  Healing that makes progress is no problem, nor is a short silence.
     :ivar advice: what else is worth doing.

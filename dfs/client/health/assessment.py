@@ -1,4 +1,4 @@
-"""From the facts to the Health.  Pure."""
+"""Turns the facts that a cluster has reported into its Health.  Pure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from dfs.protocol.values import NodeState
 
 
 def assess(facts: Facts) -> Health:
-    """How safe the files are."""
+    """Assess a cluster from its facts: how safe the files are, which problems there are, and what to do."""
     space = free_space(facts)
     is_readable = can_read(facts)
     survives = survival(facts)

@@ -1,4 +1,4 @@
-"""How much more fits on the disks, whether uploads work, and when the disks will be full.  Pure."""
+"""Computes the free space for new files, whether uploads work, and when the disks will be full.  Pure."""
 
 from __future__ import annotations
 
@@ -18,13 +18,17 @@ MIN_HOURS = 24  # backups and clean-ups come once a day, so a shorter time says 
 
 
 def tables_length(files: int, pieces: int) -> int:
-    """About the bytes of a member's tables in the largest engine, for so many files and so many copies or shards."""
+    """Estimate the bytes of a member's tables for so many files and so many copies or shards, in the largest storage
+    engine.
+    """
     return 700 * files + 300 * pieces
 
 
 def free_space(facts: Facts) -> Capacity:
-    """No free_space is told while new files are less safe than they should be: fewer copies would make it look
-    larger."""
+    """Compute how many bytes of new files still fit, and how fast the used space grows.
+
+    It reports 0 while new files are less safe than they should be, because fewer copies would make it look larger.
+    """
     layout = facts.layout
     working = [disk for disk in layout.disks if disk.is_working]
     expected = sum(not disk.is_leaving and not (disk.is_lost and layout.successor(disk)) for disk in layout.disks)
@@ -44,31 +48,35 @@ def free_space(facts: Facts) -> Capacity:
 
 
 def _troubled(facts: Facts) -> set[str]:
-    """The disks with an alarm.  One that cannot measure its free space reports none, although it is not full."""
+    """The names of the disks with an alarm.  A disk that cannot measure its free space reports none, although it is not
+    full.
+    """
     return {alarm.subject for alarm in facts.alarms if alarm.kind == ProblemKind.DISK}
 
 
 def _on(scheme: Scheme, disks: int) -> Scheme:
-    """New files get copies while the disks are too few for a scheme."""
+    """The scheme that new files get with so many disks: ``scheme`` itself, or copies if the disks are too few for
+    it."""
     return scheme if disks >= scheme.pieces else Scheme.copies(max(1, min(scheme.written_copies, disks)))
 
 
 def uploads_with(disks: int, scheme: Scheme, quorum: int) -> Literal["whole", "degraded", "refused"]:
-    """What would become of new files with so many working disks."""
+    """Whether new files would be stored whole, degraded or not at all, with so many working disks."""
     if disks < quorum:
         return "refused"
     return "whole" if _on(scheme, disks).parity >= scheme.parity else "degraded"
 
 
 def fitting(scheme: Scheme, disks: Sequence[Disk]) -> int:
-    """Bytes of large files."""
-    return current_capacity(scheme, [(disk.host, disk.drive, disk.free) for disk in disks])
+    """The bytes of large files that still fit on these disks in this scheme."""
+    return room_now(scheme, [(disk.host, disk.drive, disk.free) for disk in disks])
 
 
 def has_too_few_disks(facts: Facts) -> bool:
-    """Whether uploads are refused for that reason.  A silent disk may be back in a moment.
+    """Whether uploads are refused because too few disks work.  A silent disk counts, since it may be back in a moment.
 
-    A cluster without a default scheme may have been meant for fewer copies, which its writers then ask for."""
+    A cluster without a default scheme may have been meant for fewer copies, which its writers then ask for.
+    """
     disks = facts.layout.disks
     is_meant = facts.default is None and len(disks) < facts.write_quorum
     return not is_meant and sum(disk.is_working or disk.is_in_doubt for disk in disks) < facts.write_quorum
@@ -106,7 +114,8 @@ def can_upload(facts: Facts) -> bool | None:
 
 
 def used_space(layout: Layout, to_heal: int) -> int:
-    """What healing will add is counted, so that a dead disk does not look like a clean-up."""
+    """The bytes used on all disks, plus those that healing will add, so that a dead disk does not look like a
+    clean-up."""
     return sum(disk.used for disk in layout.disks if disk.state is not NodeState.DEAD) + to_heal
 
 
@@ -117,7 +126,9 @@ def samples_until_now(facts: Facts) -> list[SpaceSample]:
 
 
 def growth_rate(samples: Sequence[SpaceSample]) -> float | None:
-    """Bytes an hour, by the straight line that fits the last week best.  None if the samples span less than a day."""
+    """The growth of the used space in bytes an hour, by linear regression over the last week.  None for less than a day
+    of samples.
+    """
     recent = [each for each in samples if samples[-1].hour - each.hour <= RATE_HOURS]
     if not recent or recent[-1].hour - recent[0].hour < MIN_HOURS:
         return None

@@ -19,7 +19,9 @@ PLACES = {CONTAINER: "in the container on {}", POD: "in the pod {}"}
 
 
 def line_of(layout: Layout, host: str) -> ServeLine:
-    """What the cluster knows of how `dfs serve` runs on a machine.  It does not know the path of a disk key."""
+    """The folders and flags of `dfs serve` on a machine, as far as the cluster knows them.  It does not know the disk
+    key's path.
+    """
     members = [member for member in layout.members if member.host == host]
     disks = layout.machines.get(host, [])
     servers: list[Disk | Member] = [*disks, *members]

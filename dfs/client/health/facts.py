@@ -1,4 +1,5 @@
-"""What the cluster said of itself.  dfs.client.admin.monitor asks it."""
+"""The input of a health assessment: what the cluster has reported about itself.  dfs.client.admin.monitor collects
+it."""
 
 from __future__ import annotations
 
@@ -14,12 +15,14 @@ from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 
 @frozen
 class Facts:
-    """A field is None or empty if the leader did not tell it: it is away, or the login is no admin's.
+    """The cluster's answers from which its Health is assessed.
+
+    A field is None or empty if the leader did not report it, because it is away or the login is no admin's.
 
     :ivar leader: the member that answered as the leader.
     :ivar followed: the leader that the others follow, if it did not answer.
     :ivar silences: by address, why a member gave no answer.
-    :ivar outages: why there is no leader, as the machines' `dfs serve` have told the members.
+    :ivar outages: why there is no leader, as the machines' `dfs serve` have reported to the members.
     :ivar dead_in_ms: until the first silent disk counts as dead.
     :ivar samples: of the used space, oldest first.
     :ivar hour: now, in hours since 1970.
@@ -70,12 +73,12 @@ class Facts:
 
     @property
     def scheme(self) -> Scheme:
-        """What new files get in a folder without a setting of its own."""
+        """The redundancy scheme of new files in a folder without a setting of its own."""
         return Scheme.copies(self.replication) if self.replication else self.default or Scheme.copies(DEFAULT_COPIES)
 
     @property
     def schemes(self) -> set[Scheme]:
-        """All that are known to be set, or in use."""
+        """All redundancy schemes that are known to be set for a folder, or in use by files."""
         folders = (each.policy.scheme for each in self.coding.policies if each.policy) if self.coding else ()
         return {self.scheme, *folders, *(group.scheme for group in (self.census.groups if self.census else ()))}
 

@@ -30,7 +30,7 @@ Drive = tuple[str, str]
 
 
 class Starter(enum.Enum):
-    """What started the servers."""
+    """The way in which the cluster's servers were started, which decides what advice fits."""
 
     SERVE = "serve"  # `dfs serve`
     OPERATOR = "operator"  # the units of `dfs init`, twistd, or `dfs cluster up`
@@ -51,7 +51,7 @@ class Disk:
     :ivar has_reported: the leader has heard from it.  A new leader calls every disk alive until its time is up.
     :ivar free: bytes that uploads may still take there.
     :ivar size: of its file system, with what other programs store there; 0 if it is not known.
-    :ivar machine: the name that its `dfs serve` has told for its machine, or "".
+    :ivar machine: the name that its `dfs serve` has reported for its machine, or "".
     :ivar version: of its server, or "" if it is not known.
     """
 
@@ -90,7 +90,7 @@ class Disk:
 
     @property
     def is_counted(self) -> bool:
-        """Whether the leader's sums of missing pieces tell the truth about it: it answers, or is dead."""
+        """Whether the leader's counts of missing copies and shards are right for this disk: it answers, or is dead."""
         return self.state is NodeState.DEAD or not (self.is_lost or self.is_in_doubt)
 
     @property
@@ -99,7 +99,7 @@ class Disk:
 
     @property
     def is_working(self) -> bool:
-        """Whether it gets new chunks, if it has room."""
+        """Whether the disk gets new chunks, provided that it has free space."""
         return self.state is NodeState.ALIVE and self.condition is DiskState.SOUND and self.has_reported
 
     @property
@@ -151,7 +151,9 @@ class Layout:
     platforms: frozenset[tuple[str, str]] = frozenset()
 
     def platform(self, host: str = "") -> str:
-        """That of this machine if it is known, or else the one that all machines share."""
+        """The container platform of this host, or else the one that all machines share.  "" for none, and without `dfs
+        serve`.
+        """
         own = {name for at, name in self.platforms if at == host.strip("[]")}
         found = own or {name for _, name in self.platforms}
         return found.pop() if len(found) == 1 and self.starter is Starter.SERVE else ""
@@ -171,7 +173,7 @@ class Layout:
 
     @property
     def noun(self) -> str:
-        """It is "disk", or "server" if some of them share a drive."""
+        """The word for a chunk server in messages: "disk", or "server" if some of them share a drive."""
         return "disk" if len(self.drives) == self.drives.total() else "server"
 
     @property
@@ -193,8 +195,11 @@ class Layout:
         return is_silent and not any(member.is_up for member in self.members if member.host == host)
 
     def _has_live_failed_disk(self, host: str) -> bool:
-        """Whether the server of a failed disk still runs there.  The leader keeps its last report and calls it silent
-        either way.  But `dfs serve` runs a gateway beside it, and elsewhere sound servers would be heard too."""
+        """Whether this host has a failed disk whose chunk server still runs.
+
+        The leader keeps that server's last report and calls it silent either way.  But `dfs serve` runs a gateway
+        beside it, and elsewhere sound servers would be heard too.
+        """
         failed = [disk.condition is DiskState.FAILED for disk in self.machines.get(host, ())]
         is_heard = host.strip("[]") in self.gateway_hosts or (self.starter is not Starter.SERVE and all(failed))
         return any(failed) and is_heard
@@ -213,7 +218,8 @@ class Layout:
 
     @property
     def versions(self) -> dict[str, list[str]]:
-        """Who runs each version, oldest first: machines under `dfs serve`, and else servers."""
+        """The names that run each version of dfs, oldest version first: machines under `dfs serve`, and else
+        servers."""
         servers: list[Disk | Member] = [*(disk for disk in self.disks if not disk.is_lost), *self.members]
         found: dict[str, set[str]] = {}
         for each in servers:
@@ -225,8 +231,12 @@ class Layout:
     # ---- names
 
     def machine_names(self, host: str) -> set[str]:
-        """What a machine may be called: as its `dfs serve` has told, or else as its disks are.  Those have the name of
-        their first machine, and may have been moved.  A name that all disks of another machine have is that one's."""
+        """The possible names of a machine: the one that its `dfs serve` reports, or else those that its disks are named
+        after.
+
+        A disk is named after its first machine, and may have been moved.  A name that all disks of another machine have
+        belongs to that machine.
+        """
         if self.starter is not Starter.SERVE or host not in self.machines:
             return set()
         if reported := [disk for disk in self.machines[host] if disk.machine]:
@@ -248,7 +258,7 @@ class Layout:
         return {host: {machine_of(disk.name) for disk in disks} for host, disks in self.machines.items()}
 
     def machine_name(self, host: str) -> str:
-        """Its address, if its disks leave its name in doubt, or another machine has that name too."""
+        """A machine's name for messages.  It is its address if the name is in doubt, or another machine has it too."""
         return self._unique_names.get(host, host)
 
     @cached_property
@@ -258,13 +268,16 @@ class Layout:
         return {host: name for host, name in names.items() if counts[name] == 1}
 
     def disk_name(self, disk: Disk) -> str:
-        """Users of `dfs serve` know their disks by mount point and machine, and others by the names that they gave."""
+        """A disk's name for messages: its mount point and machine under `dfs serve`, and else the name of its
+        server."""
         if self.starter is not Starter.SERVE or not disk.path:
             return disk.name
         return f"{disk.path} on {self.machine_name(disk.host)}"
 
     def folder_name(self, place: str) -> str:
-        """HOST:PATH in the manner of :meth:`disk_name`.  Anything else stays, and so does a foreign host."""
+        """Format HOST:PATH as "PATH on MACHINE".  Any other text, and a host that is not in the cluster, stays as it
+        is.
+        """
         host, is_folder, path = place.partition(":/")
         return f"/{path} on {self.machine_name(host)}" if is_folder and host in self.machines else place
 
@@ -280,14 +293,15 @@ class Layout:
         return sorted(disks, key=lambda disk: (in_order(self.machine_name(disk.host)), in_order(disk.path)))
 
     def member_name(self, member: Member) -> str:
-        """A member of `dfs serve` is called by its disk."""
+        """A metadata server's name for messages.  Under `dfs serve` it is called by the disk that it lies on."""
         disk = next((disk for disk in self.disks if disk.name == member.disk), None)
         if is_metadata_disk(member.disk):
             return f"{f'{member.path} on' if member.path else 'the SSD of'} {self.machine_name(member.host)}"
         return member.name if disk is None else self.disk_name(disk)
 
     def with_mount_points(self, message: str) -> str:
-        """A server's message, with mount points for the names that `dfs serve` has given.  Commands stay."""
+        """Replace the server names that `dfs serve` has generated by mount points, in a message.  Quoted commands
+        stay."""
         if self.starter is not Starter.SERVE:
             return message
         names = {disk.name: self.disk_name(disk) for disk in self.disks}
@@ -295,7 +309,9 @@ class Layout:
         return _NAME_OR_COMMAND.sub(lambda found: names.get(found[0], found[0]), message)
 
     def names(self, disks: Collection[Disk]) -> list[str]:
-        """All disks of a machine are called by the name of the machine, if there are several machines."""
+        """The names of these disks for messages.  In a cluster of several machines, all disks of one machine go by its
+        name.
+        """
         names = []
         wanted = set(disks)
         for host in dict.fromkeys(disk.host for disk in disks):
@@ -311,12 +327,15 @@ class Layout:
         return listed(names) if len(names) <= MAX_NAMED else f"{len(disks)} {self.noun}s"
 
     def sentence(self, disks: Sequence[Disk], singular: str, plural: str) -> str:
-        """As in "a and b are dead.", or "" without disks."""
+        """A sentence about these disks with the verb in the right number, as in "a and b are dead.".  "" without
+        disks."""
         return f"{self.phrase(disks)} {singular if len(self.names(disks)) == 1 else plural}." if disks else ""
 
 
 def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo] = ()) -> Layout:
-    """:param best: the view that counts.
+    """Build the Layout of a cluster from the status answers of its members.
+
+    :param best: the view that counts.
     :param views: of the members that answered.
     :param heard: what the leader knows of the members.
     """
@@ -363,8 +382,11 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
 
 
 def _new_hosts(disks: Sequence[Disk]) -> dict[str, str]:
-    """The hosts at which silent disks were replaced, by their names.  A pod returns with a new address, and another
-    one may get its former address.  ``disks`` are in the order of their names, so a replacement comes later."""
+    """By the name of each silent disk that was replaced, the host of its replacement.
+
+    A pod returns with a new address, and another one may get its former address.  ``disks`` are in the order of their
+    names, so a replacement comes later.
+    """
     later: dict[tuple[str, str], str] = {}
     found = {}
     for disk in reversed(disks):
@@ -376,8 +398,10 @@ def _new_hosts(disks: Sequence[Disk]) -> dict[str, str]:
 
 
 def _displaced(disks: Sequence[Disk]) -> dict[str, str]:
-    """The silent disks whose address another pod has now, by their names, each with its own pod's host.  The name of
-    a pod stands in for that while it is away.  Only pods never change their names."""
+    """By the name of each silent disk whose address another pod has taken, the host of its own pod.
+
+    The name of a pod stands in for its host while it is away.  Only pods never change their names.
+    """
     hosts = {disk.machine: disk.host for disk in disks if disk.machine and not disk.is_down}
     silent = (disk for disk in disks if disk.machine and disk.is_down and disk.host in hosts.values())
     return {disk.name: hosts.get(disk.machine, disk.machine) for disk in silent}
@@ -388,7 +412,7 @@ def _at(host: str | None, address: str) -> str:
 
 
 def _share(server: ChunkServerInfo, member: MetaMember, own: DiskInfo | None) -> bool:
-    """Whether both lie on one file system, as `--any-folder` allows."""
+    """Whether a chunk server and a metadata server lie on one file system, as `--any-folder` allows."""
     is_near = host_of(server.address) == host_of(member.address)
     return is_near and own is not None and server.disk is not None and server.disk.device == own.device
 

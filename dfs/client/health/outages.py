@@ -1,4 +1,4 @@
-"""The problem of a `dfs serve` that serves nothing: its words and its advice, for each cause.  Pure.
+"""Describes an outage of `dfs serve`, in which it serves nothing: the summary and the advice for each cause.  Pure.
 
 The log, `dfs status`, the console and the notices all show this one problem.  :mod:`dfs.serve.outage` finds the cause.
 
@@ -25,24 +25,27 @@ TRANSIENT_CAUSES = frozenset((Cause.FAILOVER, Cause.OPENING, Cause.REPLACING_TAB
 """The causes that end by themselves."""
 
 SYMPTOMS = frozenset((Cause.MISSING_MEMBERS, Cause.NO_ELECTION))
-"""What is said if no other cause is found.  A restart or an election looks the same for some seconds."""
+"""The causes that are reported if no other cause is found.  A restart or an election looks the same for some
+seconds."""
 
 Description = tuple[str, list[Advice]]
 """The summary and the steps."""
 
 
 def rank(outage: ServeOutage) -> int:
-    """The lower, the more the cause explains."""
+    """The rank of an outage's cause.  A cause with a lower rank explains more."""
     return list(Cause).index(Cause(outage.cause))
 
 
 def root_cause(outages: Iterable[ServeOutage]) -> ServeOutage | None:
-    """Of those that several machines report, the first with the lowest rank."""
+    """Choose the outage that explains most among those that several machines report: the first with the lowest rank."""
     return min((outage for outage in outages if outage.cause in DESCRIBERS), key=rank, default=None)
 
 
 def problem_of(outage: ServeOutage, disks: Sequence[str] = ()) -> Problem:
-    """A cause that needs another step than the symptom is the problem's subject, so it gets a notice of its own.
+    """Turn an outage into a Problem.
+
+    A cause that needs other steps than its symptom becomes the problem's subject, so it gets a notice of its own.
 
     :param disks: see Problem.
     """
@@ -68,7 +71,7 @@ def _read_meanwhile(outage: ServeOutage) -> list[Advice]:
 
 
 def _last_resort(outage: ServeOutage, otherwise: str, reason: str = MAY_LOSE) -> list[Advice]:
-    """Bring back what is missing, look, and only then recover.
+    """The steps that end in a recovery: bring back what is missing, read the files meanwhile, and only then recover.
 
     :param otherwise: the purpose of the recovery if nothing is missing.
     """

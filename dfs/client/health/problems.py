@@ -1,4 +1,4 @@
-"""What needs a person.  Pure.
+"""Finds the problems of a cluster that need a person, from its facts and alarms.  Pure.
 
 One event is one problem.  A dead disk also silences its metadata member, raises alarms and may leave healing without a
 place; a machine takes all its disks, its members and its gateway with it.  So each finder below takes the alarms that
@@ -44,12 +44,12 @@ NO_LOSS = "No file is lost."
 
 
 def problems(facts: Facts, capacity: Capacity, can_read: bool | None) -> tuple[Problem, ...]:
-    """The worst first."""
+    """List the problems of a cluster, the worst first."""
     return tuple(_Finder(facts, capacity, can_read).all())
 
 
 def _loss(facts: Facts, can_read: bool | None) -> str:
-    """What is lost, in one sentence."""
+    """One sentence that says whether files are lost, and how many."""
     if awaited(facts):
         return "Some files cannot be read now."
     if can_read is not False:
@@ -91,7 +91,7 @@ class _Finder:
         return sorted(found, key=lambda problem: problem.tone is not Tone.MISSING)
 
     def _take(self, subject: str, *kinds: Kind) -> str:
-        """The sentences of these alarms, which are then explained."""
+        """Remove these alarms from the unexplained ones, and return their messages, or "" if there are none."""
         return joined(*(sentence_of(self._alarms.pop((kind, subject), "")) for kind in kinds))
 
     def _take_members(self, members: list[Member]) -> None:
@@ -103,13 +103,15 @@ class _Finder:
         return server.name in self._too_old
 
     def _where(self, servers: Iterable[Disk | Member]) -> str:
-        """Their machines under `dfs serve`, and else their names."""
+        """Name these servers for a message: by their machines under `dfs serve`, and else by their own names."""
         layout = self._layout
         names = (layout.machine_name(each.host) if layout.starter is Starter.SERVE else each.name for each in servers)
         return listed(list(dict.fromkeys(names)))
 
     def _refused_as_too_old(self) -> Iterator[Problem]:
-        """These servers run, so nobody is advised to replace them or to go on without them."""
+        """The problem of servers that are refused as too old.  They run, so nobody is advised to replace or remove
+        them.
+        """
         layout = self._layout
         disks = list(filter(self._is_too_old, layout.disks))
         members = list(filter(self._is_too_old, layout.members))
@@ -128,7 +130,9 @@ class _Finder:
     # ---- the metadata
 
     def _reported_outage(self) -> Problem | None:
-        """The cause that `dfs serve` has found.  It replaces its symptoms: silent members, and their alarms."""
+        """The outage whose cause `dfs serve` has found, if any.  It replaces its symptoms: silent members, and their
+        alarms.
+        """
         facts = self._facts
         outage = root_cause(facts.outages)
         if outage is None or facts.leader is not None or facts.followed is not None:
@@ -136,7 +140,9 @@ class _Finder:
         return problem_of(outage, [member.disk for member in self._silent if member.disk])
 
     def _no_leader(self) -> Problem:
-        """Without a leader nobody knows how the disks stand, so they are no problems of their own."""
+        """The problem that no leader answers.  The states of the disks are unknown then, so they are no problems of
+        their own.
+        """
         facts = self._facts
         layout = self._layout
         if leader := next((member for member in layout.members if member.name == facts.followed), None):
@@ -166,7 +172,9 @@ class _Finder:
         return self._facts.silences.get(member.address, "")
 
     def _members(self) -> Iterator[Problem]:
-        """Those whose disk and machine work.  Under `dfs serve` this is often the first sign that the disk does not."""
+        """The problems of silent members whose disk and machine seem to work.  Under `dfs serve` the disk is often
+        failing.
+        """
         disks = {disk.name for disk in self._layout.disks}
         for member in self._silent:
             is_disk_unknown = disks and member.disk and member.disk not in disks
@@ -188,7 +196,7 @@ class _Finder:
             yield Problem(kind, subject, Tone.DOUBT, summary, message, todo, (member.disk,) if member.disk else ())
 
     def _holds_other_state(self, member: Member) -> bool:
-        """Whether the member's disk has the other side of a fork."""
+        """Whether the member's disk holds the other branch of a fork."""
         evidence = (subject for kind, subject in self._alarms if kind is Kind.FORKED)
         return f"{member.host}:{member.path}" in map(dirname, evidence)
 
@@ -281,7 +289,10 @@ class _Finder:
             yield Problem(Kind.UNREADABLE, "", Tone.MISSING, self._loss, effect, todo)
 
     def _stuck(self, is_explained: bool) -> Iterator[Problem]:
-        """:param is_explained: another problem is the reason, and ends this one with it."""
+        """The problem that healing or a conversion cannot go on, if so.
+
+        :param is_explained: another problem is the reason, and ends this one with it.
+        """
         healing = self._facts.healing
         coding = self._facts.coding
         layout = self._layout
@@ -315,7 +326,9 @@ class _Finder:
             yield Problem(Kind.TOO_FEW_DISKS, "", Tone.MISSING, "New files get only one copy.", effect, todo)
 
     def _full(self) -> Iterator[Problem]:
-        """Filling and full disks are one problem, so that getting worse does not look like an end."""
+        """The problem of full or nearly full disks.  Both are one problem, so that getting worse does not look like its
+        end.
+        """
         layout = self._layout
         capacity = self._capacity
         refuses = is_full(self._facts)
@@ -348,7 +361,8 @@ class _Finder:
         yield Problem(Kind.FULL, "", Tone.MISSING if refuses else Tone.DOUBT, summary, effect, todo, names)
 
     def _trash(self) -> Iterator[Problem]:
-        """Disks that only threaten the trash are the problem FULL."""
+        """The problem that the trash erases files early.  Disks that only threaten to cause that are the problem
+        FULL."""
         if (trash := self._facts.trash) is None:
             return
         ended = f"It has erased {count(trash.cut.files, 'file')} too soon." if trash.cut else ""
@@ -368,7 +382,10 @@ class _Finder:
     # ---- the rest
 
     def _backup(self) -> Iterator[Problem]:
-        """Only `dfs serve` makes them by itself.  The time of one that is making progress does not count."""
+        """The problem of an overdue metadata backup.
+
+        Only `dfs serve` makes backups by itself.  The time of one that is making progress does not count.
+        """
         backups = self._facts.backups
         if backups is None or backups.due_ms < 1000 * HOUR or self._layout.starter is not Starter.SERVE:
             return
@@ -389,7 +406,7 @@ class _Finder:
         disks |= {member.name: disks[member.disk] for member in layout.members if member.disk in disks}
         is_forked = any(kind is Kind.FORKED for kind, _ in self._alarms)
         for (kind, subject), message in self._alarms.items():
-            if is_forked and kind in (Kind.UNKNOWN_REPLICAS, Kind.METADATA_DIFFERS):  # the other side explains them
+            if is_forked and kind in (Kind.UNKNOWN_REPLICAS, Kind.METADATA_DIFFERS):  # the other branch explains them
                 continue
 
             names_no_disk = kind in (Kind.MIRROR, Kind.GATEWAY, Kind.PROVIDER, Kind.EVENTS_LATE)
@@ -401,7 +418,7 @@ class _Finder:
                 where = joined(where, NO_LOSS)
 
             todo = tuple(advice.for_alarm(kind, subject, layout, self._facts.leader))
-            if kind is Kind.FORKED:  # a headline, and what each side has
+            if kind is Kind.FORKED:  # a headline, and what each branch has
                 message, _, branches = message.partition(": ")
                 branches = branches.replace(subject, layout.folder_name(subject))
                 where = joined(branches and f"{branches}.", where)
@@ -410,7 +427,7 @@ class _Finder:
 
 
 def _identity(alarm: Alarm) -> tuple[Kind, str]:
-    """A newer server may send a kind that this release does not know."""
+    """The kind and subject that identify an alarm.  A kind that only a newer server knows becomes OTHER."""
     try:
         return Kind(alarm.kind), alarm.subject
     except ValueError:

@@ -1,4 +1,4 @@
-"""Which losses the bytes and the names of the files survive, and how that is said.  Pure."""
+"""Computes which losses of disks and machines the files and their names survive, and puts that into words.  Pure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from dfs.protocol.values import NodeState
 
 
 def can_read(facts: Facts) -> bool | None:
-    """Nothing is promised while it depends on a disk that is silent, or while the leader still counts."""
+    """Whether every file can be read.  None while that depends on a silent disk, or while the leader still counts."""
     healing = facts.healing
     census = facts.census
     disks = facts.layout.disks
@@ -54,7 +54,11 @@ def awaited(facts: Facts) -> list[Disk]:
 
 
 def survival(facts: Facts) -> Survival | None:
-    """By the census.  What is not stored yet will lie as the scheme asks.  An outdated empty count tells nothing."""
+    """Compute which further losses are survived, from the leader's census of the chunks.
+
+    With no chunks stored, the scheme for new files counts.  Returns None without a census, or if it is empty and
+    outdated.
+    """
     if facts.census is None or (facts.census.age_ms and not facts.census.groups):
         return None
     layout = facts.layout
@@ -69,7 +73,7 @@ def survival(facts: Facts) -> Survival | None:
 
 
 def of_scheme(scheme: Scheme, layout: Layout) -> Losses:
-    """What the bytes of a file survive once they lie as a scheme asks, on the disks that work now."""
+    """The losses that a file survives once it is stored in this scheme on the disks that work now."""
     disks = [disk for disk in layout.disks if disk.is_working]
     if len(disks) < scheme.pieces:
         scheme = Scheme.copies(max(1, min(scheme.written_copies, len(disks))))
@@ -82,7 +86,7 @@ def of_names(layout: Layout) -> Losses:
 
 
 def metadata_after(layout: Layout, lost: Collection[str]) -> Literal["serves", "stops", "lost"]:
-    """What becomes of the metadata without these members."""
+    """Whether the metadata would still be served, would stop, or would be lost, without these members."""
     voters = sum(member.is_voter for member in layout.members)
     if 2 * sum(member.name not in lost for member in _voters(layout)) > voters:
         return "serves"
@@ -90,7 +94,9 @@ def metadata_after(layout: Layout, lost: Collection[str]) -> Literal["serves", "
 
 
 def _voters(layout: Layout) -> list[Member]:
-    """Those that can be counted on.  A member may answer for a while after its disk has failed."""
+    """The voting members that are up and whose disk is not lost.  A member may answer for a while after its disk has
+    failed.
+    """
     lost = {disk.name for disk in layout.disks if disk.is_lost}
     return [member for member in layout.members if member.is_voter and member.is_up and member.disk not in lost]
 
@@ -100,7 +106,7 @@ def _places(servers: Collection[Disk | Member]) -> tuple[list[object], list[obje
 
 
 def _leaving(servers: Collection[Disk | Member], needed: int) -> Losses:
-    """The losses that leave so many of these servers."""
+    """How many drives, or machines, can be lost at worst so that ``needed`` of these servers are left."""
 
     def max_losses(places: Iterable[object]) -> int:
         lost = accumulate(sorted(Counter(places).values(), reverse=True))
@@ -114,7 +120,7 @@ def _leaving(servers: Collection[Disk | Member], needed: int) -> Losses:
 
 
 def phrase(losses: Losses, noun: str = "disk") -> str:
-    """What follows "survives"."""
+    """Put losses into the words that follow "survives", as in "the loss of any two disks"."""
     if not losses.disks:
         return f"no lost {noun}"
     machines = f" or {spelled(losses.machines, 'machine')}" if losses.machines else ""
@@ -122,7 +128,7 @@ def phrase(losses: Losses, noun: str = "disk") -> str:
 
 
 def further(losses: Losses, layout: Layout) -> str:
-    """The same for a cluster as it stands, where a disk may be lost already."""
+    """Like :func:`phrase`, but it says "more disks" if the cluster has lost a disk already."""
     if not (losses.disks and layout.has_lost_disks):
         return phrase(losses)
     machines = f" or {spelled(losses.machines, 'machine')}" if losses.machines else ""
@@ -130,7 +136,7 @@ def further(losses: Losses, layout: Layout) -> str:
 
 
 def promise(scheme: Scheme, machines: Sequence[int], layout: Layout) -> str:
-    """What a scheme makes the bytes survive, for somebody who chooses one.  It follows "survives".
+    """Say which losses a scheme would make files survive, for somebody who chooses one.  The words follow "survives".
 
     :param machines: the number of chunk servers in service on each machine.
     """
@@ -147,7 +153,7 @@ def _is_unmet(scheme: Scheme, layout: Layout) -> bool:
 
 
 def limits_of_promise(schemes: Collection[Scheme], layout: Layout) -> str:
-    """Why files may survive less than :func:`promise` says, or ""."""
+    """Explain why files may survive less than :func:`promise` says, or return ""."""
     unmet = ""
     if wanted := [str(scheme) for scheme in dict.fromkeys(schemes) if _is_unmet(scheme, layout)]:
         unmet = f"{listed(wanted)} cannot be met now, with {count(_in_service(layout), layout.noun)} in service."
@@ -164,7 +170,7 @@ def _names_only(layout: Layout) -> str:
 
 
 def metadata_sentence(layout: Layout) -> str:
-    """What keeps the names of the files, and which loss would stop it."""
+    """Say how many metadata servers keep the names of the files, and which loss would stop them."""
     members = len(layout.members)
     running = [member.name for member in layout.members if member.is_up]
     if members == 1 and len(layout.drives) <= 1:
@@ -187,7 +193,7 @@ def metadata_sentence(layout: Layout) -> str:
 
 
 def metadata_fate(layout: Layout, lost: Collection[str], disks_left: int, backups: int, backups_left: int) -> str:
-    """What the loss of these members would mean, or "" if the cluster would go on without a pause.
+    """Say what losing these members would mean for the cluster, or return "" if it would go on without a pause.
 
     :param backups: of the metadata; ``backups_left`` of them could still be read.
     """
@@ -210,7 +216,7 @@ def is_pair(layout: Layout) -> bool:
 
 
 def _pause(found: Survival, layout: Layout) -> str:
-    """Which of the losses that are survived would stop the service, or "" if none is survived."""
+    """Say which of the survivable losses would interrupt the service, or return "" if no loss is survived."""
     total = found.total
     smooth = found.without_pause
     if not total.disks:
@@ -228,7 +234,7 @@ def _pause(found: Survival, layout: Layout) -> str:
 
 
 def limits(found: Survival, layout: Layout) -> str:
-    """What follows a headline that tells ``found.total``."""
+    """The caveats after a headline about ``found.total``: a whole machine, the metadata, and pauses of the service."""
     machine = ""
     if found.total.disks and not found.total.machines and len(layout.machines) > 1:
         what = "The list of the files" if found.files.machines else "Some files"

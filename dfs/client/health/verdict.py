@@ -27,7 +27,10 @@ STILL_STORED = "Stored files stay on the disks."
 
 
 def verdict(facts: Facts, health: Health) -> Verdict:
-    """:param health: complete but for its verdict."""
+    """Choose the headline and the detail that sum up a cluster's health.
+
+    :param health: complete but for its verdict.
+    """
     is_leaderless = facts.leader is None
     main_problem = next((each for each in health.problems if each.kind in HEADLINE_KINDS or is_leaderless), None)
     if main_problem is not None and is_leaderless:
@@ -84,12 +87,14 @@ def _led_by(problem: Problem, facts: Facts, health: Health, shortage: str, reada
 
 
 def _states_losses(problem: Problem) -> bool:
-    """Whether its own sentences say if files are lost."""
+    """Whether the problem's own text already says if files are lost."""
     return problem.tone is Tone.MISSING and problem.kind in (Kind.DISK, Kind.MACHINE, Kind.TOO_OLD, Kind.UNREADABLE)
 
 
 def _split(problem: Problem) -> tuple[str, str]:
-    """The effect belongs to the headline where it is what an owner asks first."""
+    """Split a problem into a headline and its detail.  The effect joins the headline where an owner asks about it
+    first.
+    """
     if problem.tone is Tone.MISSING and problem.kind in (Kind.DISK, Kind.MACHINE, Kind.FULL):
         return joined(problem.summary, problem.effect), ""
     return problem.summary, problem.effect
@@ -99,7 +104,9 @@ def _split(problem: Problem) -> tuple[str, str]:
 
 
 def _is_coded(facts: Facts) -> bool:
-    """With shards the debt counts each missing shard and not its chunk, so its counts are not told."""
+    """Whether any scheme is an erasure code.  The leader then counts missing shards, not chunks, so its counts are not
+    shown.
+    """
     return any(scheme.is_coded for scheme in facts.schemes)
 
 
@@ -115,7 +122,7 @@ def _shortage(facts: Facts) -> str:
 
 
 def _progress(facts: Facts, main_problem: Problem | None = None) -> str:
-    """What dfs does about missing pieces, and for how long."""
+    """Say how the repair of missing copies and shards is going, and how long it will take."""
     healing = facts.healing
     layout = facts.layout
     if healing is None or healing.chunks == healing.lost:
@@ -150,7 +157,9 @@ def _countdown(facts: Facts) -> str:
 
 
 def _doubt(facts: Facts) -> tuple[str, ...]:
-    """A headline and its detail, or nothing."""
+    """The headline and detail for a cluster whose safety is in doubt, as with a silent disk.  Empty if nothing is in
+    doubt.
+    """
     layout = facts.layout
     if silent := [disk for disk in layout.in_state(NodeState.SUSPECT) if not disk.is_lost]:
         return layout.sentence(silent, "is silent", "are silent"), _countdown(facts)
@@ -170,7 +179,10 @@ def _doubt(facts: Facts) -> tuple[str, ...]:
 
 
 def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
-    """A headline and its detail.  Files may have other schemes than their folders, so only the census counts."""
+    """The headline and detail that say which losses the files survive.
+
+    Files may have other schemes than their folders, so only the census counts.
+    """
     layout = facts.layout
     census = facts.census
     if survives is None or census is None:
@@ -212,7 +224,8 @@ def _conversion(facts: Facts) -> str:
 
 
 def further_advice(facts: Facts, health: Health) -> list[Advice]:
-    """While something is wrong only what helps with that, and else precautions."""
+    """The advice besides that of the problems: while something is wrong only what helps with it, and else
+    precautions."""
     healing = facts.healing
     layout = facts.layout
     census = facts.census

@@ -1,4 +1,4 @@
-"""Numbers, lists and estimates in sentences.  Pure."""
+"""Formats numbers, lists and durations for the messages about health.  Pure."""
 
 from __future__ import annotations
 
@@ -20,12 +20,14 @@ _FIGURE = re.compile(r"(?<![\w./:-])\d[\d,]*(\.\d+)?(?![\w:-]|\.\d)( (([KMGTP]i)
 
 
 def joined(*sentences: str) -> str:
-    """Those that are not empty."""
+    """Join the sentences that are not empty, with spaces."""
     return " ".join(filter(None, sentences))
 
 
 def sentence_of(message: str) -> str:
-    """A server's message as a sentence.  Most begin with a name or a path, whose case must stay."""
+    """Turn a server's message into a sentence with a full stop.  Most begin with a name or a path, whose case must
+    stay.
+    """
     is_word = message.partition(" ")[0] in FIRST_WORDS
     return message and f"{message[0].upper() + message[1:] if is_word else message}."
 
@@ -40,12 +42,12 @@ def count(number: int, one: str, more: str = "") -> str:
 
 
 def shell_word(name: str) -> str:
-    """A name as it is typed in a command."""
+    """Quote a name for a shell command."""
     return shlex.quote(name)
 
 
 def spelled(number: int, noun: str) -> str:
-    """As in "two disks"."""
+    """A number with its noun, small numbers in words, as in "two disks"."""
     return f"{NUMBERS.get(number, number)} {noun}{'s' * (number != 1)}"
 
 
@@ -55,18 +57,18 @@ def listed(names: Sequence[str]) -> str:
 
 
 def in_order(name: str) -> list[tuple[int, str]]:
-    """A key by which chunk-2 comes before chunk-10."""
+    """A key for natural sorting, by which chunk-2 comes before chunk-10."""
     return [(int(part), "") if part.isdecimal() else (-1, part) for part in re.split(r"(\d+)", name)]
 
 
 def servers_listed(names: Iterable[str]) -> str:
-    """Their names, or their number if they are many."""
+    """List servers by name for a message, or give their number if there are more than three."""
     known = sorted(set(names), key=in_order)
     return listed(known) if len(known) <= 3 else f"{len(known)} servers"
 
 
 def rounded(seconds: float) -> str:
-    """A duration, no more exact than an estimate is."""
+    """Format an estimated duration coarsely, as in "15 s" or "3 weeks"."""
     if seconds <= 90:
         return f"{5 * max(1, math.ceil(seconds / 5))} s"
     if seconds < 2 * HOUR:
@@ -90,13 +92,13 @@ def scheme_name(scheme: Scheme) -> str:
 
 
 def repair_need(obstacle: RepairObstacle, noun: str = "disk") -> str:
-    """What a repair waits for if no disk can take a copy."""
+    """Name what a blocked repair waits for, such as "another disk" or "free space"."""
     needs = {RepairObstacle.TOO_FEW_DISKS: f"another {noun}", RepairObstacle.NO_FREE_SPACE: "free space"}
     return needs.get(obstacle, f"a {noun} that can take the data")
 
 
 def trash_warning(trash: TrashState) -> str:
-    """What corrects a promise that deleted files can be restored, or "" if the promise holds."""
+    """The warning that the trash may erase deleted files early, or "" if it will keep them for their time."""
     if trash.threat is None:
         return ""
     if trash.threat is TrashCause.DISKS:

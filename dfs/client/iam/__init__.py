@@ -1,4 +1,4 @@
-"""IAM documents as our rights, and back.  Pure.
+"""Translates IAM policy documents into dfs's rights, and back.  Pure.
 
 document   their JSON; the errors
 statement  one statement: exact, or else never wider

@@ -1,4 +1,5 @@
-"""What the policies of users and of buckets share: their JSON, their statements, and why one is refused.  Pure."""
+"""Parses the JSON of IAM policies into statements, for users and buckets alike, and has the errors for bad ones.
+Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ MAX_DEPTH = 16
 
 
 class BadPolicy(BadRequest):
-    """The document is no policy."""
+    """The document is not a valid IAM policy."""
 
 
 class PolicyTooLarge(BadPolicy):
@@ -69,7 +70,9 @@ def json_text(encoded: bytes) -> str:
 
 
 def parse_json(text: bytes) -> Any:
-    """A key that occurs twice is refused, since readers differ on which one counts.  Raises ValueError."""
+    """Parse JSON strictly: deep nesting is refused, and so is a repeated key, since readers differ on which counts.
+    Raises ValueError.
+    """
 
     def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         if len(found := dict(pairs)) < len(pairs):

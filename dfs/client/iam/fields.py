@@ -17,7 +17,10 @@ _KINDS: dict[type[Any], str] = {str: "a string", int: "a whole number", list: "a
 
 
 class Fields:
-    """A missing field and null both read as empty.  The methods raise BadRequest, which never repeats a value."""
+    """Typed access to the fields of a JSON object.
+
+    A missing field and null both read as empty.  The methods raise BadRequest, whose message never repeats a value.
+    """
 
     def __init__(self, values: object, what: str) -> None:
         if not isinstance(values, dict):
@@ -33,7 +36,7 @@ class Fields:
             raise BadRequest(f"{what} is not valid JSON: {error}") from None
 
     def only(self, *known: str) -> Fields:
-        """Refuse any other field that says something."""
+        """Raise BadRequest if any field but the ``known`` ones has a value that is not empty.  Returns this object."""
         if unknown := [key for key, value in self._values.items() if value and key not in known]:
             raise BadRequest(f"dfs does not support the field {shown(unknown[0])}")
         return self
@@ -61,7 +64,8 @@ class Fields:
         return number
 
     def time_ms(self, key: str) -> int:
-        """Wall time.  0 is never, for which MinIO writes the year 1970 or the year 1."""
+        """Read a time as milliseconds since 1970.  0 means never, for which MinIO writes the year 1970 or the year
+        1."""
         try:
             moment = datetime.fromisoformat(text) if (text := self.text(key)) else EPOCH
             return min(max(0, (moment - EPOCH) // timedelta(milliseconds=1)), LAST_DATE_MS)
@@ -69,7 +73,7 @@ class Fields:
             raise self._wrong(key, "a time like 2030-01-01T00:00:00Z") from None
 
     def policy(self, key: str) -> bytes | None:
-        """The text of a policy; None if there is none, and b"" for the blank one that stands for none."""
+        """Read an embedded policy as JSON text.  Returns None if the field is missing, and b"" for a blank policy."""
         if self._values.get(key) is None:
             return None
         document = self._get(key, dict)

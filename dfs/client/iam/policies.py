@@ -1,4 +1,4 @@
-"""The IAM policy of a user as statements, and back.  Pure.
+"""Translates the IAM policy of a user into dfs's statements, and back.  Pure.
 
 Where dfs cannot enforce a document exactly it allows less or denies more, and notes a gap.  `mc` and `dfs user` refuse
 a document with a gap, and an import reports it.
@@ -37,7 +37,9 @@ def exact_policy(name: str, text: bytes) -> NamedPolicy:
 
 
 def nearest_policy(name: str, text: bytes) -> tuple[NamedPolicy, tuple[str, ...]]:
-    """A policy that never allows more than the text, even beside others, and a sentence for each difference."""
+    """Parse an IAM document into a policy that never allows more, even beside other policies.  Returns a message for
+    each gap too.
+    """
     try:
         policy, gaps = _policy(name, [ParsedStatement(*each) for each in statements_of(text)])
     except BadPolicy as error:
@@ -47,7 +49,10 @@ def nearest_policy(name: str, text: bytes) -> tuple[NamedPolicy, tuple[str, ...]
 
 
 def _policy(name: str, parsed: list[ParsedStatement]) -> tuple[NamedPolicy, list[Gap]]:
-    """It has statements only if permits cannot say the same, because gateways of 0.4.0 know only permits."""
+    """Build a named policy from parsed statements, and list what could not be enforced.
+
+    The policy has statements only if permits cannot say the same, because gateways of 0.4.0 know only permits.
+    """
     statements = tuple(each.statement for each in parsed if each.statement)
     allowed, denied, is_exact = as_permits(statements)
 

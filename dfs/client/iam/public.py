@@ -1,4 +1,4 @@
-"""The policy of a bucket as rules or statements for everyone, and back.  Pure.
+"""Translates a bucket policy into rules or statements of public access, and back.  Pure.
 
 It can allow only to get, list, put and delete objects.  A pattern such as ``s3:Get*`` grants those of these actions
 that it matches, and guests reach no version.
@@ -75,7 +75,8 @@ def exact_public(text: bytes, bucket: str) -> PublicPolicy:
 
 
 def nearest_public(text: bytes, bucket: str) -> tuple[PublicPolicy, tuple[str, ...]]:
-    """A policy that never makes more public than the text does, and a sentence for each thing that is left out."""
+    """Parse a bucket policy so that it never makes more public than the text does.  Returns a message for each gap
+    too."""
     try:
         policy, gaps = _policy(text, bucket)
     except BadPolicy as error:
@@ -84,7 +85,9 @@ def nearest_public(text: bytes, bucket: str) -> tuple[PublicPolicy, tuple[str, .
 
 
 def _policy(text: bytes, bucket: str) -> tuple[PublicPolicy, list[Gap]]:
-    """It has statements only if rules cannot say the same."""
+    """Parse a bucket policy, and list what could not be enforced.  The result has statements only if rules cannot say
+    the same.
+    """
     parsed = [ParsedStatement(*each) for each in statements_of(text)]
     statements = tuple(statement for each in parsed for statement in _for_everyone(each, f"{bucket}/"))
     gaps = [gap for each in parsed for gap in each.gaps]
@@ -169,7 +172,9 @@ def _rights(parsed: ParsedStatement) -> int:
 
 
 def render_policy(policy: PublicPolicy, bucket: str) -> str:
-    """The text that was put, or one that means the same, in the form that `mc anonymous` reads."""
+    """A bucket policy as JSON: the text that was stored, or else an equivalent one in the form that `mc anonymous`
+    reads.
+    """
     if policy.text:
         return policy.text
     statements: list[dict[str, Any]] = [

@@ -1,4 +1,4 @@
-"""One statement of an IAM document, for the policies of users and of buckets alike.  Pure."""
+"""Parses and writes one statement of an IAM document, for the policies of users and of buckets alike.  Pure."""
 
 from __future__ import annotations
 
@@ -29,7 +29,9 @@ _MANUAL = "doc/security.md lists what a policy can say"
 
 @frozen
 class Gap:
-    """What cannot be enforced in a statement, what was done about it, and the nearest thing that dfs has."""
+    """A part of an IAM statement that dfs cannot enforce, with what it does instead and the nearest thing that it
+    supports.
+    """
 
     place: str
     what: str
@@ -45,7 +47,9 @@ class Gap:
 
 
 class ParsedStatement:
-    """Raises BadPolicy.  As at MinIO, ``Principal`` means nothing in the policy of a user.
+    """One statement of an IAM document, parsed, with its gaps.  Raises BadPolicy.
+
+    As at MinIO, ``Principal`` means nothing in the policy of a user.
 
     :ivar statement: None if it allows or denies nothing of S3.
     :ivar admin: those of its actions that cover admin calls.
@@ -118,7 +122,10 @@ class ParsedStatement:
         return found | (Action.ERASE.value if erases else 0)
 
     def _pattern(self, resource: str, is_negated: bool) -> Iterator[str]:
-        """A bucket is judged by the name of its folder.  So ``bucket/*`` also names the bucket itself, as at MinIO."""
+        """Translate a Resource into a pattern of names, or into none if it cannot be enforced safely.
+
+        A bucket is matched by the name of its folder.  So ``bucket/*`` also names the bucket itself, as at MinIO.
+        """
         if resource != "*" and not resource.startswith(ARN):
             raise BadPolicy(f"the Resource {shown(resource)} does not begin with {ARN}")
         text = resource.removeprefix(ARN)
@@ -157,7 +164,9 @@ class ParsedStatement:
 
 
 def _known_beginning(text: str) -> str:
-    """The text up to the first thing that no pattern can have."""
+    """The longest beginning of the text that dfs can use in a pattern: no unknown variable or bad character, and not
+    too long.
+    """
     ends = [found.start() for found in _VARIABLE.finditer(text) if found[0] not in _KNOWN_VARIABLES]
     ends += [found.start() for found in re.finditer("[\0\ud800-\udfff]", text)]
     if len(text.encode(errors="replace")) > MAX_TEXT:
@@ -166,12 +175,14 @@ def _known_beginning(text: str) -> str:
 
 
 def _literal(value: str) -> str:
-    """``*`` and ``?`` are plain characters where an operator compares for equality."""
+    """Escape ``*`` and ``?`` in a condition's value.  They are plain characters for operators that compare for
+    equality.
+    """
     return "".join(each if each in _KNOWN_VARIABLES else escaped(each) for each in _VARIABLE.split(value))
 
 
 def check_size(statements: Sequence[Statement]) -> None:
-    """Raises PolicyTooLarge."""
+    """Raise PolicyTooLarge if a policy has too many statements, or they exceed the cluster's limits."""
     if len(statements) > MAX_STATEMENTS:
         raise PolicyTooLarge(f"a policy may have {MAX_STATEMENTS} statements")
     try:
@@ -181,7 +192,7 @@ def check_size(statements: Sequence[Statement]) -> None:
 
 
 def written(statement: Statement) -> dict[str, Any]:
-    """A statement as an IAM document has it."""
+    """Render a statement as the JSON object of an IAM document."""
     names = [each[:-1] if each.find("/") == len(each) - 1 and "*" not in each else each for each in statement.patterns]
     block: dict[str, dict[str, list[str]]] = {}
     for each in statement.conditions:

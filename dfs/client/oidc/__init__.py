@@ -1,4 +1,4 @@
-"""What the command and the gateway both know of OpenID Connect (doc/security.md).
+"""The parts of OpenID Connect single sign-on that the command and the gateway share (doc/security.md).
 
 ::
 

@@ -1,4 +1,4 @@
-"""The rules of a provider, and the person that a token's claims describe.  Pure."""
+"""Maps the claims of an OpenID Connect token to a person and the provider's rules that they meet.  Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Claims = Mapping[str, object]
 
 
 def parse_claim_rule(text: str) -> list[ClaimRule]:
-    """``groups=staff:readonly,reports`` gives a rule for each policy.  Raises BadName."""
+    """Parse a text such as ``groups=staff:readonly,reports`` into one rule for each policy.  Raises BadName."""
     claim, _, rest = text.partition("=")
     value, _, names = rest.rpartition(":")
     policies = [name.strip() for name in names.split(",")]
@@ -33,7 +33,10 @@ def show_claim_rule(rule: ClaimRule) -> str:
 
 
 def person_of(provider: Provider, claims: Claims) -> Person:
-    """Many providers let people type any email address, so only a verified one counts.  Raises PermissionDenied."""
+    """Identify the person in a token's claims, and the rules that they meet.  Raises PermissionDenied.
+
+    Many providers let people type any email address, so only a verified one counts.
+    """
     if claims.get("email_verified") not in (True, "true"):
         claims = {name: value for name, value in claims.items() if name != "email"}
     subject = claims.get("sub")

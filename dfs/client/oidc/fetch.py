@@ -1,4 +1,4 @@
-"""One JSON answer over HTTP, bounded in size and time.  It follows no redirect.  Everything here blocks."""
+"""Fetches one JSON answer over HTTP, bounded in size and time.  It follows no redirect.  Everything here blocks."""
 
 from __future__ import annotations
 
@@ -78,7 +78,10 @@ def tls_context(authority: str) -> ssl.SSLContext:
 def _exchange(
     connection: HTTPConnection, path: str, body: bytes | None, headers: Mapping[str, str], seconds: float
 ) -> Answer:
-    """A socket's timeout begins anew with each byte, so a timer cuts off a server that trickles."""
+    """Send one request and read its answer within ``seconds``.  Raises TimeoutError.
+
+    A socket's timeout begins anew with each byte, so a timer cuts off a server that trickles.
+    """
     connection.connect()
     stream = connection.sock
     was_cut = threading.Event()

@@ -1,4 +1,4 @@
-"""Files of one small chunk, many in one request.
+"""Batching of small files: many files of one small chunk travel in one request.
 
 - :mod:`~dfs.client.small.transfer`: one small file up or down;
 - :mod:`~dfs.client.small.requests`: the requests that they share, gathered by :mod:`~dfs.client.small.coalesce`;

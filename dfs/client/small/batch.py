@@ -19,7 +19,7 @@ Outcome = TypeVar("Outcome")
 
 @record
 class BatchPlacement:
-    """Where a batch of uploads puts its chunks."""
+    """The chunk servers, quorum and redundancy that all uploads of one batch share."""
 
     targets: tuple[Target, ...]
     quorum: int
@@ -43,7 +43,7 @@ class BegunUpload:
 async def put_batch(
     context: Context, connection: IConnection, request: PutChunks, blocks: Sequence[Block]
 ) -> Sequence[ChunkOutcome]:
-    """Send the bytes of all parts; an outcome for each.  Raises DFSError."""
+    """Send a batch of chunks to a server in one stream, and return the outcome of each.  Raises DFSError."""
     stream = connection.open_put(request, context.idle_timeout)
     for block in blocks:
         stream.write(block)

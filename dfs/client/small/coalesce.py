@@ -1,4 +1,4 @@
-"""Many callers, few requests: calls that come while a request is in flight travel together in the next one.
+"""Request batching: calls that come while a request is in flight are sent together in the next one.
 
 The calls of one turn of the reactor are sent at its end, if fewer than ``at_once`` requests are in flight; else when
 one of these ends.  So a single caller never waits, and a hundred callers share.
@@ -25,7 +25,7 @@ Part = TypeVar("Part")
 Outcome = TypeVar("Outcome")
 
 MAX_WAITING = 10_000
-"""Parts that may wait; above it Busy."""
+"""Parts that may wait.  A further one raises Busy."""
 
 LINGER_SECONDS = 0.02
 """Seconds for which a batch gathers at most: the parts ahead of it may be waiting for a disk that hangs."""
@@ -39,7 +39,9 @@ class _Waiting(Generic[Part, Outcome]):
 
 
 class Coalescer(Generic[Part, Outcome]):
-    """:param send: does a batch, with an outcome for each part in order; what it raises each part's caller is told.
+    """Gathers the parts that many callers add into batches, and gives each caller the outcome of its part.
+
+    :param send: sends a batch, and returns an outcome for each part in order.  Its error goes to every caller.
     :param key: parts travel together where their keys are equal.
     :param weigh: bytes of a part, of which ``max_weight`` fit in one batch, and ``max_parts`` parts.
     :param ahead: how many parts are in later steps.  Call :meth:`schedule_flush` when they become fewer.
@@ -85,7 +87,7 @@ class Coalescer(Generic[Part, Outcome]):
         return waiting.done
 
     def schedule_flush(self) -> None:
-        """At the end of this turn, send what can be sent."""
+        """Send the waiting parts at the end of this turn of the reactor, if another request may be in flight."""
         if not self._due and self._waiting and len(self._running) < self._at_once:
             self._due = True
             self._reactor.callLater(0, self._flush)
@@ -122,7 +124,7 @@ class Coalescer(Generic[Part, Outcome]):
         return False
 
     def _next(self) -> list[_Waiting[Part, Outcome]]:
-        """The oldest part, and what may travel with it."""
+        """Take the next batch off the queue: the oldest part, and later ones with the same key as far as they fit."""
         key = self._key(self._waiting[0].part)
         taken: list[_Waiting[Part, Outcome]] = []
         left: deque[_Waiting[Part, Outcome]] = deque()
@@ -139,7 +141,9 @@ class Coalescer(Generic[Part, Outcome]):
         return taken
 
     def _take_older(self, number: int) -> list[_Waiting[Part, Outcome]]:
-        """The parts that came before this batch was sent: they have waited as long, and fail with it."""
+        """Take the parts off the queue that came before batch ``number`` was sent.  They have waited as long, and fail
+        with it.
+        """
         found = [each for each in self._waiting if each.after < number]
         self._waiting = deque(each for each in self._waiting if each.after >= number)
         return found

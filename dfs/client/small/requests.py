@@ -1,4 +1,4 @@
-"""The requests that files share: ids, puts, opens and gets of many small ones in one, deletes of any.
+"""Batches one client's requests: the reservations, puts, opens and gets of small files, and the deletes of any.
 
 A batch that is asked for again, for its answer was lost, is the same operation, so it takes effect once.  Each part has
 its own outcome; one that advises to try again is tried again in a later batch, until patience ends.
@@ -84,7 +84,7 @@ RANKING_TTL = 0.25  # seconds
 
 @record
 class SmallUpload:
-    """An upload to begin.  Its writer has the shards of ``scheme`` at hand."""
+    """A small or medium file whose upload is to begin.  With a ``scheme``, its writer can send shards."""
 
     upload: NewUpload
     chunk_size: int
@@ -103,7 +103,7 @@ class SharedFile:
 
 @record
 class BatchedPut:
-    """A chunk on its way."""
+    """A chunk that waits to be sent in a batch, with its placement and its bytes."""
 
     placement: BatchPlacement
     chunk: SmallChunk
@@ -112,7 +112,7 @@ class BatchedPut:
 
 @record
 class SmallRead:
-    """A small chunk that is wanted, and a replica of it."""
+    """A small chunk to read in a batch, with the replica to ask and the hashes to expect."""
 
     replica: Replica
     chunk: WantedChunk
@@ -122,7 +122,7 @@ class SmallRead:
 
 
 def error_of(refusal: Refusal) -> DFSError:
-    """The error that refuses one part."""
+    """Turn the refusal of one part of a batch into its DFSError."""
     return errors.error_of(refusal.code, refusal.message, refusal.hint)
 
 
@@ -212,7 +212,9 @@ class SharedRequests:
     # ---- what one file asks for
 
     def reserve(self, file: SmallUpload) -> Deferred[BegunUpload | None]:
-        """Begin an upload without a log entry; None if it has to go as a stream."""
+        """Get a reserved file id and a placement, which needs no log entry.  Gives None if the file has to go as a
+        stream.
+        """
         return self._reserves.add(file)
 
     def store(self, file: SharedFile) -> Deferred[tuple[int, FilesStored]]:
@@ -220,7 +222,7 @@ class SharedRequests:
         return self._stores.add(file)
 
     async def put(self, chunk: BatchedPut) -> ChunkOutcome:
-        """One try to store a chunk.  Raises DFSError where it is not known to be durable and committed."""
+        """Try once to store a chunk in a batch.  Raises DFSError unless it is known to be durable and committed."""
         self._under_way += 1  # as under_way does, without its calls
         try:
             outcome = await (self._puts if chunk.chunk.length <= MAX_SMALL else self._medium_puts).add(chunk)
@@ -241,7 +243,9 @@ class SharedRequests:
 
     @contextmanager
     def under_way(self) -> Iterator[None]:
-        """Meanwhile a file is being coded or put.  The more there are, the more files gather for the next ids."""
+        """Count a file as being coded or put during the block.  The more there are, the larger the next batch of
+        reservations.
+        """
         self._under_way += 1
         try:
             yield
@@ -262,7 +266,7 @@ class SharedRequests:
         return outcome
 
     async def open(self, file: GetFile) -> OpenedFile:
-        """A file, with its chunk if it has just one.  Raises FileNotFound."""
+        """Look up a file in a batch with others.  The answer has its chunk if it has just one.  Raises FileNotFound."""
         opened = await self._opens.add(file)
         if opened.info is None:
             which = f"named {file.name!r}" if file.name is not None else f"with id {file.file_id}"
@@ -394,7 +398,7 @@ class SharedRequests:
 
 @implementer(IBlockSink)
 class BatchSink:
-    """The bytes of a batch as they come, at most as many as were committed."""
+    """Collects the bytes of a batched read in memory, and refuses more than were committed."""
 
     def __init__(self) -> None:
         self.whole: Deferred[bytes] = Deferred(lambda _: self._give_up(Cancelled("the reader gave up")))
@@ -447,7 +451,7 @@ def _has_name(outcome: FinishOutcome) -> bool:
 
 
 def _refused(refusal: Refusal | None) -> Refusal:
-    """Why there is nothing else in an outcome."""
+    """Return the refusal of an outcome that has no result.  Raises InternalError if it has neither."""
     if refusal is None:
         raise InternalError("metadata answered a part with nothing")
     return refusal

@@ -1,4 +1,4 @@
-"""The shards of several medium files: each server gets one stream with its shard of every file.
+"""Stores the shards of several medium files at once: each server gets one stream with its shard of every file.
 
 The files were coded and proven as any chunk is (:mod:`dfs.client.upload.stripe`).
 """
@@ -28,7 +28,7 @@ from dfs.protocol.messages import (
 
 @record
 class CodedPut:
-    """A coded file on its way.  ``label`` is the name that its shards are to keep."""
+    """An erasure-coded file that waits to be sent in a batch.  ``label`` is the name that its shards are to keep."""
 
     begun: BegunUpload
     label: str

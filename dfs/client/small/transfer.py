@@ -1,8 +1,8 @@
-"""Small and medium files, which travel together with others that are under way at the same time.
+"""Uploads and reads one small or medium file, in batches with others that are under way at the same time.
 
 Two steps, each shared with whatever else this client does meanwhile: the leader grants a reserved id, and the put makes
 the file (doc/adr/reserved-ids.md).  In a coded folder a medium file is sent as shards, and its writer commits them
-(:mod:`dfs.client.small.shards`).  One step does for an empty file, and for any beside the chunk servers
+(:mod:`dfs.client.small.shards`).  One step does for an empty file, and for any on the chunk servers' machine
 (:mod:`dfs.client.upload.shared`).
 
 After any failure the file is uploaded like a large one, which tries again or finds the reason.
@@ -67,7 +67,8 @@ def _held(content: bytes) -> BufferedBody:
 
 @implementer(ISource)
 class HeldSource:
-    """All of a small file's bytes, in memory: see :class:`dfs.client.upload.sources.ISource`."""
+    """An upload source for a small file whose bytes are all in memory; see
+    :class:`dfs.client.upload.sources.ISource`."""
 
     def __init__(self, content: bytes) -> None:
         self.size: int | None = len(content)
@@ -109,7 +110,7 @@ def _sha256(content: bytes) -> bytes:
 
 
 class SmallWriter:
-    """One try to take a small or medium file to its name.
+    """One attempt to store and commit a small or medium file through batched requests.
 
     :ivar sha256: of its chunk, if it has one.
     :ivar degraded: copies are missing.
@@ -125,7 +126,9 @@ class SmallWriter:
         self.degraded = False
 
     async def write(self) -> int:
-        """The id of the file once it has appeared.  After 0 it never will, so another try cannot make it twice."""
+        """Store the file, and return its id.  0 means that it will never appear, so another attempt cannot make it
+        twice.
+        """
         if not self._content:
             return (await self._requests.store(SharedFile(self._file, "", SharedChunk(0, bytes(32), ()))))[0]
         if (scheme := self._file.scheme) is None:
@@ -170,7 +173,9 @@ class SmallWriter:
         return 0 if begun is None else await self._finish(begun, partial(self._put, begun))
 
     async def _write_coded(self, scheme: Scheme) -> int:
-        """The file is coded before its id is requested, so that files with the same servers stay in one batch."""
+        """Erasure-code the file and store it.  It is coded before its id is reserved, so files with the same servers
+        share a batch.
+        """
         try:
             with self._requests.under_way():
                 self.sha256, shards = await code_on_a_thread(self._context, _held(self._content), scheme)
@@ -184,7 +189,11 @@ class SmallWriter:
         return await self._finish(begun, put_shards if begun.placement.scheme else partial(self._put, begun))
 
     async def _finish(self, begun: BegunUpload, put: Callable[[], Awaitable[bool]]) -> int:
-        """As :meth:`write`.  ``put`` returns whether the file has its name."""
+        """Run ``put``, and then commit or abort the upload if the put has not settled it.  Returns what :meth:`write`
+        does.
+
+        ``put`` returns whether the file has its name.
+        """
         context = self._context
         size = len(self._content)
         try:
@@ -221,15 +230,16 @@ class SmallWriter:
 
 
 async def open_small(requests: SharedRequests, file: GetFile) -> OpenedFile:
-    """A file, with its chunk if it has just one and metadata tells that.  Raises FileNotFound."""
+    """Look up a file.  The answer has its chunk if it has just one and the leader was asked.  Raises FileNotFound."""
     if requests.context.any_member is None:
         return await requests.open(file)
     return OpenedFile(await requests.context.read(file, FileInfo), None)
 
 
 async def read_local(context: Context, info: FileInfo, chunk: ChunkInfo) -> list[bytes] | None:
-    """The verified pieces of a file of one chunk, if they can be read from the files of this machine.  The last may be
-    padded."""
+    """Read a file of one chunk from this machine's disks, as verified pieces, or return None.  The last piece may be
+    padded.
+    """
     if not chunk.places or context.local_files is None or file_digest(chunk.sha256) != info.digest:
         return None
     stripe = chunk.stripe
@@ -238,7 +248,7 @@ async def read_local(context: Context, info: FileInfo, chunk: ChunkInfo) -> list
 
 
 async def get_small(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo) -> bytes | None:
-    """All bytes of a file that fits into a batch, verified; None where they must be fetched alone."""
+    """Read and verify a whole small file in a batch with others.  Returns None if it needs a read of its own."""
     if chunk.length > MAX_BATCH or file_digest(chunk.sha256) != info.digest:
         return None
     try:
@@ -255,8 +265,10 @@ async def get_small(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo) 
 
 
 async def _get_shards(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo, stripe: Stripe) -> bytes | None:
-    """The data shards, each compared with its committed hash.  None unless all come promptly, because only a read of
-    its own lets parity stand in."""
+    """Read a coded chunk from its data shards, in batches, and verify each against its committed hash.
+
+    Returns None unless all come promptly, because only a read of its own lets parity stand in.
+    """
     context = requests.context
     shards = [shard_of(chunk, stripe, at) for at in range(stripe.scheme.data)]
     if not all(is_sound(context, shard.replicas) for shard in shards):

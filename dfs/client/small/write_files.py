@@ -1,4 +1,4 @@
-"""Small files into folders of this machine, several with one call on a thread.
+"""Writes downloaded small files into local folders, several with one call on a thread.
 
 Each has its name only when it is written (S41).  Until then it lies where a download of its own would put it, and under
 the same lock, so that two downloads of one tree never write to one file.
@@ -32,7 +32,8 @@ class Write:
 
 
 def write_files(disk: IDisk, writes: Sequence[Write], sync: bool = False) -> list[bool | DFSError]:
-    """Whether each was there, or why it could not be written.  Blocks.
+    """Write these files.  Returns for each True if it was there already, False if it was written, or its error.
+    Blocks.
 
     :param sync: make each durable before it gets its name, and the names before this returns.
     """
@@ -80,7 +81,7 @@ def _write(disk: IDisk, write: Write, sync: bool) -> bool:
 
 
 def _fill(disk: IDisk, path: str, content: bytes, sync: bool) -> None:
-    """The bytes and no others."""
+    """Write ``content`` to a local file, in place of whatever it held."""
     file = disk.open(path, create=True)
     try:
         file.truncate(0)  # a download that was killed may have left something

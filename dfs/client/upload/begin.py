@@ -1,4 +1,4 @@
-"""How an upload begins: anew, or where a former one of the same local file stopped (S40)."""
+"""Begins an upload: anew, or where an interrupted upload of the same local file stopped (S40)."""
 
 from __future__ import annotations
 
@@ -124,7 +124,9 @@ class UploadOptions:
         return await work()
 
     def with_properties(self, given: GivenProperties) -> UploadOptions:
-        """Checksums count only from a function: plain properties may be those of another file."""
+        """A copy of the options with these properties.  Checksums are kept only from a function: plain ones may be
+        another file's.
+        """
         if callable(given):
             known = with_checksums(given.known, None) if isinstance(given, LateProperties) else self.properties
             return evolve(self, properties=known, final_properties=given)
@@ -140,9 +142,11 @@ class UploadOptions:
 
 
 async def with_scheme(context: Context, options: UploadOptions, size: int | None) -> UploadOptions:
-    """Offer to code the chunks if the folder is coded.  A client that is far away does not: its link is the slow part,
-    and shards are more bytes than the one copy that it would send.  It takes large chunks only for a large file,
-    because a failed chunk is sent again."""
+    """Add the folder's erasure code and chunk size to the options, if the folder is coded.
+
+    A client that is far away does not code: its link is the slow part, and shards are more bytes than the one copy that
+    it would send.  It takes large chunks only for a large file, because a failed chunk is sent again.
+    """
     longest = options.chunk_size_for(size) if size is None else min(size, options.chunk_size_for(size))
     is_folders = options.part is not None or follows_policy(options.replication, options.spec)
     if not is_folders or not can_be_coded(0, longest, options.name):
@@ -156,7 +160,7 @@ async def with_scheme(context: Context, options: UploadOptions, size: int | None
 
 
 async def create(context: Context, options: UploadOptions, size: int | None) -> UploadGranted:
-    """A new upload.  Raises FileExists and all that metadata may say."""
+    """Ask the leader for a new upload and its first placements.  Raises FileExists, or another error of the leader."""
     chunk_size = options.chunk_size_for(size)
     count = (options.parallel or SENDERS) if size is None else min(placed_at_once(chunk_size), -(-size // chunk_size))
     return await context.mutate(
@@ -178,8 +182,10 @@ async def create(context: Context, options: UploadOptions, size: int | None) -> 
 
 
 async def check_free_space(context: Context, options: UploadOptions, length: int) -> None:
-    """Raises NoSpace before the first byte of a long upload that cannot fit.  It would fill the disks for all other
-    writers, and end the trash, for nothing."""
+    """Raise NoSpace before the first byte of a long upload that cannot fit.
+
+    It would fill the disks for all other writers, and empty the trash, for nothing.
+    """
     if length >= MIN_CHECKED_LENGTH:
         await context.ask(CheckRoom(options.name, length, options.replication), Done)
 
@@ -244,8 +250,11 @@ async def durable_chunks(context: Context, file_id: FileId) -> dict[int, Committ
 
 @record
 class StartedUpload:
-    """Either ``finished`` (it is committed already) or a grant with what is durable.  ``manifest`` is None where none
-    is kept; ``saved`` tells whether it lies in its folder already."""
+    """The start of an upload: either the ``finished`` file, if it is committed already, or a grant and the ``durable``
+    chunks.
+
+    ``manifest`` is None if none is kept, and ``saved`` tells whether it is on disk already.
+    """
 
     finished: FileInfo | None
     granted: UploadGranted | None
@@ -257,8 +266,11 @@ class StartedUpload:
 async def begin(
     context: Context, options: UploadOptions, source: PathSource, path: str, folder: ManifestFolder
 ) -> StartedUpload:
-    """Resume by the manifest where there is one, else create.  The caller saves a manifest that is still unsaved
-    before any byte is sent (:meth:`dfs.client.upload.manifest.ManifestFolder.save`)."""
+    """Resume the upload of a local file from its manifest, or else create a new one.
+
+    The caller must save an unsaved manifest before any byte is sent
+    (:meth:`dfs.client.upload.manifest.ManifestFolder.save`).
+    """
     assert source.size is not None
     if not context.caller.cluster:  # nobody was asked yet, and a manifest is of one cluster only
         await context.ask(GetStatus(), Status)
@@ -310,7 +322,9 @@ async def _load(folder: ManifestFolder, key: str) -> Manifest | None:
 
 
 async def _forget(folder: ManifestFolder, key: str) -> None:
-    """Forget a former upload.  If that does not work it is found next time, and metadata says what it is worth."""
+    """Delete the manifest of a former upload.  A failure is only logged: the next run checks the manifest with the
+    leader.
+    """
     try:
         await folder.forget(key)
     except LocalFileError as error:
@@ -354,8 +368,10 @@ async def _has_name(context: Context, name: str, info: FileInfo) -> bool:
 
 
 async def is_stored(context: Context, source: PathSource, info: FileInfo, options: UploadOptions) -> bool:
-    """Whether a file that is there is as good as this upload: it has the same bytes and enough copies, and can be
-    read.  Where that is not so and it must not be replaced, raises FileExists or LocalFileChanged."""
+    """Whether the stored file makes this upload unnecessary: it has the same bytes and enough copies, and can be read.
+
+    If not, and it must not be replaced, this raises FileExists or LocalFileChanged.
+    """
     if not has_copies(info, options):
         return False
     try:
@@ -368,8 +384,10 @@ async def is_stored(context: Context, source: PathSource, info: FileInfo, option
 
 
 async def is_readable(context: Context, info: FileInfo, options: UploadOptions, only: ChunkInfo | None = None) -> bool:
-    """Whether metadata knows enough pieces of each chunk of a file that is there.  Whoever restores a damaged file from
-    a backup uploads the same bytes again.  Raises FileExists where it is damaged and must not be replaced.
+    """Whether each chunk of a stored file has enough copies or shards on live servers, by the metadata.
+
+    Whoever restores a damaged file from a backup uploads the same bytes again, and that must not be skipped.  Raises
+    FileExists if the file is damaged and must not be replaced.
 
     :param only: its one chunk, if that is known.
     """
@@ -401,7 +419,7 @@ def has_copies(info: FileInfo, options: UploadOptions) -> bool:
 
 
 async def verify_finished(context: Context, source: PathSource, info: FileInfo, parallel: int) -> None:
-    """The local file still has the bytes that were committed.  Raises LocalFileChanged (S40)."""
+    """Raise LocalFileChanged unless the local file has the same bytes as the committed one (S40)."""
     if source.size != info.size:
         same = False
     elif is_composed(info):
@@ -429,8 +447,11 @@ async def _has_digest(context: Context, source: PathSource, info: FileInfo, para
 
 
 async def has_same_bytes(context: Context, info: FileInfo, part_of: PartOf, parallel: int) -> bool:
-    """Whether a composed file has the bytes of a local one of its size, whose ranges ``part_of`` gives.  Its digest
-    does not tell.  Only of a chunk that it shows in part are bytes fetched."""
+    """Whether a composed file has the same bytes as a local file of its size, whose ranges ``part_of`` gives.
+
+    The digest of a composed file cannot tell, so chunk hashes are compared.  Only chunks that it uses in part are
+    downloaded.
+    """
     parts = ChunkMap(context, info).walk()
     same = True
 

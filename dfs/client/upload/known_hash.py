@@ -30,7 +30,9 @@ class HashedBytes(bytes):
 
 
 def with_hash(content: bytes, known: KnownHash | None) -> bytes:
-    """The content as the source of an upload, which will use this hash.  It is copied if there is one."""
+    """Attach a known hash to the content, so that its upload need not compute it.  The content is copied if there is
+    one.
+    """
     if known is None:
         return content
     hashed = HashedBytes(content)
@@ -43,7 +45,7 @@ def known_hash_of(content: bytes) -> KnownHash | None:
 
 
 class EarlySha256:
-    """A SHA-256 that an upload of the same bytes can use."""
+    """Computes a SHA-256 ahead of an upload, with the fast hash that lets the upload reuse it."""
 
     def __init__(self) -> None:
         self._fast = new_digest(fast=True)
@@ -61,7 +63,7 @@ class EarlySha256:
 
 
 class _Confirmation:
-    """Gives a known SHA-256, if it gets the bytes of which that was computed."""
+    """A digest that returns a known SHA-256, after checking by the fast hash that it was fed the same bytes."""
 
     def __init__(self, known: KnownHash) -> None:
         self._known = known
@@ -82,7 +84,7 @@ def chunk_digest(known: KnownHash | None) -> Digest:
 
 
 def chunk_sha256(content: Bytes, known: KnownHash | None) -> bytes:
-    """As :func:`chunk_digest`, for bytes in one piece."""
+    """The SHA-256 of a chunk that is in one piece.  A ``known`` one is reused; see :func:`chunk_digest`."""
     digest = chunk_digest(known)
     digest.update(content)
     return digest.digest()

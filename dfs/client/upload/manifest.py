@@ -1,4 +1,4 @@
-"""What a client remembers of an upload, so that it can be resumed (S40).
+"""Manifests: the local records from which interrupted uploads are resumed (S40).
 
 One JSON file per (cluster, name, local path, size, modification time) in
 ``$DFS_STATE`` or ``$XDG_STATE_HOME/dfs``.  It names the file id; which chunks are
@@ -47,7 +47,7 @@ class Manifest:
     replaces: int = NOTHING
 
     def is_sound(self) -> bool:
-        """Whether every field is of its kind: the file may have been damaged or written by hand."""
+        """Whether every field has the right type and range.  The file may have been damaged or written by hand."""
         texts = (self.cluster, self.name, self.path, self.state)
         numbers = (self.size, self.file_id, self.chunk_size, self.replaces)
         return (
@@ -58,7 +58,7 @@ class Manifest:
         )
 
     def key(self) -> str:
-        """What the file in the state folder is called."""
+        """The key that names this manifest's file in the state folder."""
         return manifest_key(self.cluster, self.name, self.path, self.size, self.modified)
 
 

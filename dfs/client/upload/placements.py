@@ -1,4 +1,4 @@
-"""Placements, asked for ahead of the writers in ranges."""
+"""Asks the leader for the placements of an upload's chunks, several at once and ahead of the writers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dfs.protocol.redundancy import Scheme
 from dfs.runtime.locks import Lock, locked
 
 MAX_AHEAD = 16  # indexes asked for at once
-MAX_AHEAD_BYTES = 256 << 20  # of their chunks; the leader promises that room to nobody else
+MAX_AHEAD_BYTES = 256 << 20  # of their chunks; the leader reserves that space for this upload
 
 
 def placed_at_once(chunk_size: int) -> int:
@@ -19,7 +19,7 @@ def placed_at_once(chunk_size: int) -> int:
 
 
 class PlacementsAhead:
-    """Where each chunk of one upload goes.
+    """Prefetches and hands out the placements of one upload: the chunk servers to which each chunk goes.
 
     :param count: chunks in all, or None while unknown.
     :param scheme: by which the writer offers to code them.
@@ -59,7 +59,9 @@ class PlacementsAhead:
         self._keep(answer.placements)
 
     async def replace(self, failed: Placement, avoid: Iterable[str], preference: Preference | None) -> Placement:
-        """Another placement after a failed write, or the news that it was committed after all."""
+        """Ask for another placement after a failed write.  The answer may instead say that the chunk was committed
+        after all.
+        """
         file_id = self._granted.file_id
         epoch = self._granted.epoch
         index = failed.index

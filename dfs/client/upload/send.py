@@ -1,4 +1,4 @@
-"""One chunk from its body to its primary, as fast as the slowest replica takes it.
+"""Sends one chunk to its primary, with backpressure: as fast as the slowest replica takes it.
 
 Reading, checksums and hashing run on a thread a READ_LENGTH at a time, one batch ahead
 of the network; the transport's flow control shuts a gate that the loop waits at.
@@ -32,7 +32,7 @@ R = TypeVar("R")
 
 @implementer(IPushProducer)
 class GateProducer:
-    """Lets a transport shut and open a gate."""
+    """A push producer that shuts a gate when the transport pauses it, and opens the gate when it resumes."""
 
     def __init__(self, gate: FlowSwitch) -> None:
         self._gate = gate
@@ -48,7 +48,9 @@ class GateProducer:
 
 
 def read_batch(body: ChunkBody, digest: Any, offset: int) -> list[Block]:
-    """The next READ_LENGTH bytes as blocks; updates ``digest``.  Blocks: runs on a thread."""
+    """Read the next READ_LENGTH bytes of a body as blocks, and add them to ``digest``.  It blocks, so it runs on a
+    thread.
+    """
     data = body.read(offset, min(READ_LENGTH, body.length - offset))
     digest.update(data)
     return cut_blocks(data, offset)
@@ -63,13 +65,13 @@ def hash_body(body: ChunkBody) -> bytes:
 
 
 class Content(Protocol):
-    """What one put sends."""
+    """The bytes of a chunk or a shard that one put sends."""
 
     @property
     def length(self) -> int: ...
 
     def read(self, offset: int) -> Deferred[list[Block]]:
-        """The next blocks.  The offsets follow one another."""
+        """Read the next blocks, from ``offset`` on.  Each call continues where the last one ended."""
 
     def sha256(self) -> bytes:
         """The SHA-256 of the content, once all of it has been read."""
@@ -94,7 +96,7 @@ class BodyContent:
 class ChunkSender:
     """One try to send one chunk or shard.
 
-    :param moved: told of bytes handed to the transport, and of minus all of them if the put fails.
+    :param moved: called with the bytes handed to the transport, and with minus all of them if the put fails.
     """
 
     def __init__(
@@ -123,8 +125,10 @@ class ChunkSender:
         return result
 
     async def send(self) -> None:
-        """Give all of the body to the transport, unless the put ends before; then ask for :meth:`answer`.  Both raise
-        DFSError, and abort the stream when they fail or are cancelled."""
+        """Write all blocks to the transport, unless the put ends earlier.  Call :meth:`answer` next.
+
+        Both raise DFSError, and abort the stream if they fail or are cancelled.
+        """
         with self._aborting():
             while not self._over:
                 self._write(await self._ahead)
@@ -136,7 +140,9 @@ class ChunkSender:
             self._ahead.addErrback(_heard).cancel()
 
     async def answer(self) -> ChunkWritten:
-        """What the primary says of just these bytes, once the replicas are durable."""
+        """Wait until the replicas are durable, and return the primary's answer.  Raises ReplicaCorrupt if it stored
+        other bytes.
+        """
         with self._aborting():
             written = self._checked(await self._answer)
         self._put.unregister_producer()
@@ -168,4 +174,4 @@ class ChunkSender:
 
 
 def _heard(failure: Failure) -> Any:
-    """What else went wrong in a try that has failed; the first error is the one that is told."""
+    """Swallow a further error of an attempt that has failed already.  Only the first error is reported."""

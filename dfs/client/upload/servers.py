@@ -1,4 +1,4 @@
-"""What an upload has learned of chunk servers, for the chunks that are still to come."""
+"""Remembers which chunk servers have failed an upload or are far from it, to place its later chunks better."""
 
 from __future__ import annotations
 
@@ -22,11 +22,13 @@ class KnownServers:
         self._cut_off = ""
 
     def failed(self, names: Iterable[str]) -> None:
-        """A put went on without these, or failed for them."""
+        """Record that a put failed because of these servers, or went on without them."""
         self._failed |= dict.fromkeys(names, self._seconds())
 
     def cut_off(self, name: str) -> None:
-        """This primary reached none of the other servers.  It counts as distant, so that the next try has another."""
+        """Record a primary that reached none of the other servers.  It counts as distant, so the next attempt has
+        another.
+        """
         self._cut_off = name
 
     def could_be_better(self, placement: Placement) -> bool:
@@ -42,7 +44,9 @@ class KnownServers:
         return self._is_distant(names[0]) and not all(map(self._is_distant, names))
 
     def preference(self) -> Preference | None:
-        """What the leader is told, if there is anything."""
+        """The failed and the distant servers that the leader should avoid in the next placement, or None if there are
+        none.
+        """
         failed = self._lately_failed()
         distant = tuple(filter(self._is_distant, self._addresses))
         if self._cut_off in failed and self._cut_off not in distant:

@@ -4,7 +4,7 @@ What is durable is metadata's to say: after a lost answer the client asks, it
 never guesses (S24, S26).
 
 In a coded folder the first try sends shards (:mod:`dfs.client.upload.stripe`).  Every later try writes copies.
-Beside the chunk servers it goes through shared memory (:mod:`dfs.client.upload.shared`), and if that fails, over
+On the chunk servers' machine it goes through shared memory (:mod:`dfs.client.upload.shared`), and if that fails, over
 sockets to the same servers.
 """
 
@@ -61,7 +61,7 @@ from dfs.runtime.periodic import call_every
 
 _log = Logger()
 
-#: No other place mends these.  All else is tried again until patience ends; Forbidden too, for grants expire.
+#: No other placement fixes these.  All else is tried again until patience ends; Forbidden too, for grants expire.
 FATAL_ERRORS = (
     BadRequest,
     FileExists,
@@ -78,7 +78,8 @@ MAX_AVOIDED = 8  # as many of the nodes that failed last are avoided
 
 @record
 class Stored:
-    """A durable chunk: its SHA-256, the bytes sent for it, those found durable, whether copies are missing."""
+    """A durable chunk: its SHA-256, the bytes ``sent`` now or ``resumed`` from before, and whether copies are
+    missing."""
 
     sha256: bytes
     sent: int
@@ -120,7 +121,7 @@ class ChunkUploader:
             context.shared_memory.is_offered = granted.may_short_circuit
 
     def memory_for(self, body: ChunkBody) -> int:
-        """The bytes that a chunk holds while it is stored.  One that is coded is held whole, with its parity."""
+        """The bytes of memory that a chunk needs while it is stored.  A coded chunk is held whole, with its parity."""
         if (shared := self._context.shared_memory) is not None and shared.is_usable:
             return slot_length(body.length, self._scheme)
         return body.memory if self._scheme is None else memory_to_code(body, self._scheme)
@@ -177,7 +178,9 @@ class ChunkUploader:
             shared.give_back(slot, is_done)
 
     async def _store_shared(self, body: SlotBody, placement: Placement) -> Stored | None:
-        """None if the chunk has to go over sockets.  Whatever is wrong with the upload itself shows there too."""
+        """Store a chunk from shared memory.  Returns None if it has to go over sockets, where any error of the upload
+        shows too.
+        """
         context = self._context
         named = (self._granted.file_id, body.index, placement.generation)
         try:
@@ -221,7 +224,7 @@ class ChunkUploader:
         return await self._placements.replace(placement, avoid, self._servers.preference())
 
     async def _verify(self, body: ChunkBody, committed: CommittedChunk) -> None:
-        """What is durable must be what is here."""
+        """Raise LocalFileChanged unless the local chunk has the length and the hash of the committed one."""
         ours = await self._context.runtime.threads.run(hash_body, body)
         if (committed.length, committed.sha256) != (body.length, ours):
             raise LocalFileChanged(
@@ -248,8 +251,10 @@ class ChunkUploader:
             self._trying[index].moved()
 
     def _suspects(self, placement: Placement, error: DFSError) -> list[str]:
-        """The nodes of a placement that an error names, else the primary.  A primary that names all the others
-        may be the one that is cut off."""
+        """The servers to avoid after a failed put: those that the error names, or else the primary.
+
+        A primary that names all the others may be the one that is cut off, so then all are avoided.
+        """
         named = [target.name for target in placement.targets if target.name in error.nodes]
         if placement.scheme is not None:
             return named
@@ -262,14 +267,17 @@ class ChunkUploader:
         return Description(evolve(self._label, name=placement.note + self._label.name), body.last, 0)
 
     async def _put_shards(self, placement: Placement, body: ChunkBody, all_sent: Callable[[], None]) -> bytes:
-        """The SHA-256 of the chunk, which is committed."""
+        """Erasure-code a chunk, store and commit its shards, and return the chunk's SHA-256."""
         description = self._description(placement, body)
         moved = partial(self._moved, body.index)
         writer = StripeWriter(self._context, self._granted.file_id, placement, description, moved)
         return await writer.write(body, all_sent)
 
     async def _put(self, placement: Placement, body: ChunkBody, may_leave: bool) -> ChunkWritten:
-        """:param may_leave: the put fails if the link to its primary turns out to be slow."""
+        """Try once to store a chunk as copies, through the primary of its placement.
+
+        :param may_leave: the put fails if the link to its primary turns out to be slow.
+        """
         assert placement.grant is not None
         request = PutLabelled(
             self._granted.file_id,

@@ -1,4 +1,4 @@
-"""An upload from its beginning to its name: of a path, which can be resumed, or of a stream.
+"""Runs an upload from its beginning to its commit: of a path, which can be resumed, or of a stream.
 
 Chunks are stored in parallel, then one commit makes the name appear, whole or not at all.  The upload keeps its
 lease while it runs; losing it (another writer resumed it, the file was deleted)
@@ -53,7 +53,7 @@ _log = Logger()
 
 
 class Upload:
-    """One upload that has been granted.
+    """Stores the chunks of one granted upload in parallel, renews its lease meanwhile, and commits it.
 
     :param durable: as for :class:`dfs.client.upload.store_chunk.ChunkUploader`.
     :param parallel: chunks in flight.  None takes PARALLEL, of which SENDERS are sent at once, and fewer while this
@@ -120,7 +120,7 @@ class Upload:
         return file_digest(b"".join(self._hashes[index] for index in range(len(self._hashes))))
 
     async def commit(self, digest: bytes, options: UploadOptions) -> None:
-        """Make the name appear."""
+        """Commit the upload, which makes the file appear under its name."""
         upload = self._granted
         size = self.size
         count = self.chunks
@@ -134,11 +134,11 @@ class Upload:
 
     @property
     def chunks(self) -> int:
-        """How many are durable."""
+        """The number of chunks that are durable so far."""
         return len(self._hashes)
 
     async def _work_together(self) -> None:
-        """Most streams end within their first chunk, and need one worker."""
+        """Store the chunks with several workers.  Most streams end within their first chunk, and get only one."""
         self._first = await self._source.next_body()
         if self._first is not None:
             workers = 1 if self._first.last else self._workers
@@ -175,8 +175,11 @@ class Upload:
         return stored
 
     async def _take(self) -> tuple[ChunkBody, int] | None:
-        """The next body, with its memory.  One worker at a time, so an upload holds no more than one without: and a
-        stream that is quiet for hours keeps nothing from others."""
+        """Read the next chunk's body, and acquire the memory for it.  Returns both, or None at the end.
+
+        Workers take turns here, so an upload has at most one body whose memory is not counted.  The body comes first,
+        so a stream that is quiet for hours takes no memory from others.
+        """
         body: ChunkBody | None = self._first or await self._source.next_body()
         self._first = None
         if body is None:
@@ -185,7 +188,10 @@ class Upload:
         return body, held
 
     async def _renew(self) -> None:
-        """An upload is kept for long after its lease: only metadata's word that it is gone, or another's, ends it."""
+        """Renew the upload's lease.  Raises only if the upload is gone or another writer has taken it over.
+
+        Other errors are ignored, because the metadata keeps an upload long after its lease has ended.
+        """
         try:
             await self._context.ask(RenewLease(self._granted.file_id, self._granted.epoch), Lease)
         except (StaleEpoch, UploadGone):
@@ -195,8 +201,9 @@ class Upload:
 
 
 class LeaseRenewal:
-    """A lease that is renewed until it is lost, or stopped.  Most uploads end before its first renewal: so a timer
-    waits for that, and no coroutine.
+    """Renews a lease periodically, until it is lost or this is stopped.
+
+    Most uploads end before the first renewal, so until then only a timer runs, and no coroutine.
 
     :param lost: called once, with the error of a renewal that says that the upload is lost.
     """
@@ -292,7 +299,7 @@ async def _upload_once(
     progress: Observer | None,
     began: float,
 ) -> UploadResult:
-    """An upload that cannot be resumed: when it fails its chunks are given up at once."""
+    """Store and commit an upload that cannot be resumed.  If it fails, it is aborted at once to free its chunks."""
     meter = Meter(context.runtime.reactor.seconds, source.size, progress)
     name = label_name(options.name, options.part)
     upload = Upload(context, source, name, granted, {}, meter, options.parallel, options.scheme)
@@ -306,8 +313,10 @@ async def _upload_once(
 
 
 async def _keep(folder: ManifestFolder, manifest: Manifest) -> str:
-    """The manifest is durable before any byte is sent.  Where it has no place (a container without a home), the upload
-    goes on and cannot be resumed: a sentence that says so."""
+    """Save the manifest durably, before any byte is sent.  Returns a warning if that fails, and else "".
+
+    Without a place for it, as in a container without a home, the upload goes on but cannot be resumed.
+    """
     try:
         await folder.save(manifest)
     except LocalFileError as error:
@@ -341,7 +350,7 @@ def _result(
 
 
 def show_digest(digest: bytes, composed: bool = False) -> str:
-    """The form that users see: ``dfs1:`` + hex, or ``dfs2:`` where it is that of extents."""
+    """Format a file's digest for users: ``dfs1:`` + hex, or ``dfs2:`` + hex for a composed file."""
     return f"dfs{1 + composed}:{digest.hex()}"
 
 
