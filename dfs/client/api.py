@@ -35,7 +35,7 @@ from dfs.disk.keys import DiskKeys
 from dfs.disk.real import RealDisk
 from dfs.protocol.security.logins import Login
 from dfs.protocol.values import When
-from dfs.runtime.concurrency import ByteSemaphore
+from dfs.runtime.byte_semaphore import ByteSemaphore
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.real import real_runtime
 

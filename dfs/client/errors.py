@@ -72,7 +72,7 @@ __all__ = [
 
 
 class BadName(BadRequest):
-    """No file can have this name (S44)."""
+    """The name is not valid for a file (S44)."""
 
     exit_code = 2
 

@@ -49,8 +49,8 @@ def given(login: Login | str | None = None) -> Login | None:
 def find(cluster: bytes, addresses: Collection[str], folder: str = DEFAULT_FOLDER) -> Login | None:
     """Find the saved login for a cluster, or else the admin's login in the cluster's ``folder``.  Raises SettingError.
 
-    Failing that, a login that was saved for one of these addresses: it will not fit, but somebody who poses as another
-    cluster there cannot make the client go on without a login.
+    Failing that, it returns a login that was saved for one of these addresses.  That one will be refused, which is
+    intended: an impostor at a known address cannot make the client go on without a login.
     """
     for path in (path_of(cluster), os.path.join(folder, ADMIN_FILE)):
         if (login := read(path)) is not None and login.cluster == cluster:

@@ -109,7 +109,7 @@ class UploadMany:
     """
     Uploads many local files concurrently.
 
-    :param options_for: those of the file with a name.
+    :param options_for: gives the upload options for a name.
     :param skip_same: a file that is there with the same bytes is as good as uploaded.
     """
 

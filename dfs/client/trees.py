@@ -33,7 +33,7 @@ PARALLEL_FILES = 16
 """Small files in flight."""
 
 MAX_KNOWN_FOLDERS = 10_000
-"""Folders of this machine that are remembered as made and looked at."""
+"""Local folders that are remembered as created and checked."""
 
 
 class Trees:

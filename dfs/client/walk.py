@@ -40,7 +40,7 @@ OWNERS = {
     "the folder of a chunk server": ("identity", "numbers", "chunks"),
     "the folder of a metadata server": ("raft/identity", "tables"),
 }
-"""By what lies in a folder: whoever uploads it would store the cluster in itself."""
+"""The files by which the folders of dfs itself are recognised.  Uploading one would store the cluster in itself."""
 
 
 def local_kind(path: str) -> str:

@@ -19,7 +19,7 @@ POLL_INTERVAL = 0.5
 """Seconds between two questions while nothing changes."""
 
 QUIET_STAMPS = 10_000_000
-"""Ten seconds, in which the feed cannot fill.  So far the position may move on untold while there are no events."""
+"""How far the position may advance unreported while there are no events: ten seconds, too few to fill the feed."""
 
 
 @frozen

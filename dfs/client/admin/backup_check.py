@@ -34,7 +34,7 @@ class BackupCheck:
         self._total += sum(record_hash(key, value or b"") for key, value in batch.changes.items())
 
     def sync(self) -> None:
-        """Nothing is stored."""
+        """Do nothing: this store keeps no records."""
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing: this store has no open files."""

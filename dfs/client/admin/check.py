@@ -70,7 +70,7 @@ class Finding:
 class RecordCheck:
     """Checks the metadata of files for consistency and redundancy, one part of the survey at a time.
 
-    :ivar files: looked at, with ``chunks`` and ``bytes``.
+    :ivar files: how many were checked, with their ``chunks`` and ``bytes``.
     """
 
     def __init__(self) -> None:
@@ -145,7 +145,7 @@ def on_suspect_servers(part: Part) -> list[Finding]:
 class DeepCheck:
     """Verifies replicas by reading them from their servers.  The bytes are thrown away.
 
-    :param report: tell metadata of what is corrupt, which then re-reads, sets aside and replaces it.
+    :param report: report corrupt replicas to the leader, which has them read again, quarantined and replaced.
     :param confirm: whether a finding still holds.  It is asked right after the read, because a node soon reports the
         loss that a read has shown it, and then the replica looks as if it had moved.
     """

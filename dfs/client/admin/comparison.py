@@ -22,7 +22,7 @@ class RecordedFile:
     """A file that the metadata has, with the generations of its chunks.
 
     :ivar is_past: it was deleted or replaced, and only the trash or the history keeps it.
-    :ivar generations: of its chunks, by index.
+    :ivar generations: the generation of each of its chunks, by index.
     """
 
     info: FileInfo

@@ -47,7 +47,7 @@ def compositions(recipes: Mapping[FileId, Recipe], digests: Mapping[FileId, byte
     """
     Group recipes by their extent list, and yield the composition of each list.
 
-    :param digests: of all content that is whole.
+    :param digests: the digests of all content that is whole.
     """
     lists: dict[int, list[Stored]] = defaultdict(list)
     for content, recipe in sorted(recipes.items()):

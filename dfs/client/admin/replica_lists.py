@@ -84,7 +84,7 @@ def _position_of_footer(replica: DescribedReplica) -> int:
 def missing_chunks(generations: Mapping[int, int], rows: Iterable[IndexRow]) -> list[int]:
     """The chunks of a file that have neither a copy nor enough shards among its ``rows``.
 
-    :param generations: of its chunks, by index.
+    :param generations: the generation of each of its chunks, by index.
     """
     pieces: dict[tuple[int, int], set[int]] = {}  # by chunk, and by how many of them give the chunk
     for row in rows:
@@ -272,7 +272,7 @@ class ReplicaLists:
         """Connect to the chunk servers.  Raises Unavailable if a required one does not answer, and WrongCluster if they
         belong to different clusters.
 
-        :param founding: of a new cluster, to which some of them may belong already.
+        :param founding: the founding id of a new cluster, to which some of them may belong already.
         """
         for address in addresses:
             server = Server(self._runtime, self.identity, address, self._retry_timeout)

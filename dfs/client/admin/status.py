@@ -59,7 +59,7 @@ from dfs.runtime.timeout import wait_at_most
 
 Answer = TypeVar("Answer")
 Via = Login | LeaderCaller | None
-"""A login for connections of their own, or a caller whose connections are kept, for who asks again and again."""
+"""How to reach the members: by new connections with a login, or by a caller that keeps its connections."""
 
 STATUS_TIMEOUT = 2.0
 STRAGGLER_TIMEOUT = 0.5  # seconds that the others have once one has answered
@@ -93,7 +93,7 @@ async def ask_all(
 
     Stragglers are not waited for long.  Raises Unavailable if none answers, or the reason of a refusal.
 
-    :param problems: takes by address why a node gave no answer.
+    :param problems: is filled with the reason why each silent address gave no answer.
     """
     problems = {} if problems is None else problems
     views = await _ask_each(runtime, addresses, problems, via)

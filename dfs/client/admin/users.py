@@ -280,7 +280,7 @@ class Users:
     ) -> Login:
         """Create a key for a user, and return its login.
 
-        :param terms: of a user who is to be created.
+        :param terms: the terms of the user if that is to be created too, and else None.
         """
         is_new = terms is not None
         more = (terms or m.UserTerms(), settings, replaces)

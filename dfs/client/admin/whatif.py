@@ -46,9 +46,9 @@ class Losses:
 class WhatIf:
     """Adds up the cost of losing the chunk servers for which ``loses`` is true, over a survey of all files.
 
-    :param places: nodes that would be left to have copies.
+    :param places: how many nodes would be left to hold copies.
     :param drains: they are emptied, not lost: they can be read until everything is copied.
-    :ivar backups: of the metadata; ``backups_left`` of them could still be read.
+    :ivar backups: the number of metadata backups; ``backups_left`` of them could still be read.
     """
 
     def __init__(self, loses: Callable[[SurveyedNode], bool], places: int, drains: bool = False) -> None:

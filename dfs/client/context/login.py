@@ -27,7 +27,7 @@ class LoginSearch:
     """
     The search for a cluster's saved login.
 
-    :ivar probe: asks for the cluster's id, while it does.
+    :ivar probe: the caller that is asking for the cluster's id, or None.
     """
 
     login: Login | None = None

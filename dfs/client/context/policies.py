@@ -18,7 +18,7 @@ NO_POLICY = FolderPolicy("", None)
 class Policies:
     """A cache of the redundancy policies of the folders that a client writes to.
 
-    :ivar fast_shards: as in the latest answer.
+    :ivar fast_shards: whether new shards get fast hashes, by the latest answer.
     """
 
     def __init__(

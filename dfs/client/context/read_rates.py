@@ -17,7 +17,7 @@ class ReadRates:
     """
     The recent read rates of chunk servers, by name.  Pure.
 
-    :ivar reads: those in progress.
+    :ivar reads: the number of reads in progress, by server.
     """
 
     def __init__(self) -> None:

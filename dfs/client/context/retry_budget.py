@@ -16,10 +16,10 @@ MAX_BACKOFF = 2.0
 class RetryBudget:
     """Limits the retries of one operation: it is given up once it has failed for ``context.patience`` seconds.
 
-    The seconds since the first failure count, but those in which bytes moved.  So a slow link with interruptions is
-    endured, and what fails whenever all was sent ends by the pauses between the tries.
+    The time since the first failure counts, except while bytes are moving.  So a slow link with interruptions is
+    endured.  A transfer that fails each time after all was sent still ends, because the pauses between attempts count.
 
-    :ivar lasted: seconds that count so far.
+    :ivar lasted: the seconds that count so far.
     """
 
     def __init__(self, context: Context, first_pause: float = 0.05) -> None:

@@ -56,7 +56,7 @@ class _Numbers:
 
 
 class Session:
-    """Issues the operation ids of one client's changes.  ``cluster_time_ms`` is first called for the first
+    """Issues the operation ids of one client's changes.  ``cluster_time_ms`` is not called before the first
     operation."""
 
     def __init__(self, entropy: Callable[[int], bytes], cluster_time_ms: Callable[[], int]) -> None:

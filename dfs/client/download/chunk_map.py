@@ -57,8 +57,11 @@ def file_gone(name: str) -> FileGone:
 async def retry_if_replaced(
     context: Context, info: FileInfo, read: Callable[[FileInfo], Awaitable[T]], may_repeat: Callable[[], bool]
 ) -> T:
-    """Read a whole file.  If it is replaced meanwhile, start again with the file that has its name now.
-    Raises FileGone if no file has the name, and what ``read`` raises."""
+    """Read a whole file with ``read``.  If the file is replaced meanwhile, start again with the one that has its name
+    now.
+
+    Raises FileGone if no file has the name, and what ``read`` raises.
+    """
     for _ in range(MAX_REPLACEMENTS):
         try:
             return await read(info)

@@ -101,7 +101,7 @@ class NoLock:
     """A stand-in where file locks are unavailable.  Two downloads to one name may then disturb each other."""
 
     def release(self) -> None:
-        """Nothing is held."""
+        """Do nothing: no lock was taken."""
 
 
 def restore_properties(disk: IDisk, path: str, properties: Properties | None) -> None:

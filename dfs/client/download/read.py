@@ -1,7 +1,7 @@
-"""Reads a range of a chunk, verified and with retries.  Downloads and open files all pass through here.
+"""Reads a range of a chunk, verified and with retries.
 
 A chunk is read from one of its copies, or from its shards.  When that fails its locations are looked up again, until
-the client's patience ends.  The new answer may name another scheme, because chunks are converted while they are read.
+its retry budget ends.  The new answer may name another scheme, because chunks are converted while they are read.
 """
 
 from __future__ import annotations

@@ -221,7 +221,7 @@ def _disks_named(disks: Sequence[Disk], layout: Layout) -> str:
 def mend_disk(disk: Disk, layout: Layout, is_needed: bool, why_unused: str = "") -> Advice:
     """Advise how to bring back or replace a disk that is missing, failed or read-only.
 
-    :param is_needed: some files may not be readable without it.
+    :param is_needed: some files may not be readable without this disk.
     :param why_unused: why `dfs serve` does not use what is at its mount point now.  It may name the cure.
     """
     which = disk.hardware and f"The disk is: {disk.hardware}."
@@ -371,7 +371,7 @@ def find_names(layout: Layout) -> str:
 def after_all_members(layout: Layout, backups: int, backups_left: int) -> str:
     """Describe what could be recovered if all metadata servers were lost, but not all disks.
 
-    :param backups: of the metadata; ``backups_left`` of them could still be read.
+    :param backups: the number of metadata backups; ``backups_left`` of them could still be read.
     """
     lost = "Users, keys and settings would be lost"
     if layout.starter is not Starter.SERVE:

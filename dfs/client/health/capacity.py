@@ -69,7 +69,7 @@ def uploads_with(disks: int, scheme: Scheme, quorum: int) -> Literal["whole", "d
 
 def fitting(scheme: Scheme, disks: Sequence[Disk]) -> int:
     """The bytes of large files that still fit on these disks in this scheme."""
-    return room_now(scheme, [(disk.host, disk.drive, disk.free) for disk in disks])
+    return current_capacity(scheme, [(disk.host, disk.drive, disk.free) for disk in disks])
 
 
 def has_too_few_disks(facts: Facts) -> bool:

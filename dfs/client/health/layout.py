@@ -335,8 +335,8 @@ class Layout:
 def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo] = ()) -> Layout:
     """Build the Layout of a cluster from the status answers of its members.
 
-    :param best: the view that counts.
-    :param views: of the members that answered.
+    :param best: the answer that counts, which is the leader's if there is one.
+    :param views: the answers of all members that answered.
     :param heard: what the leader knows of the members.
     """
     starter = _starter(best)

@@ -195,7 +195,7 @@ def metadata_sentence(layout: Layout) -> str:
 def metadata_fate(layout: Layout, lost: Collection[str], disks_left: int, backups: int, backups_left: int) -> str:
     """Say what losing these members would mean for the cluster, or return "" if it would go on without a pause.
 
-    :param backups: of the metadata; ``backups_left`` of them could still be read.
+    :param backups: the number of metadata backups; ``backups_left`` of them could still be read.
     """
     outcome = metadata_after(layout, lost)
     if outcome == "serves":

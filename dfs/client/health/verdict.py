@@ -29,7 +29,7 @@ STILL_STORED = "Stored files stay on the disks."
 def verdict(facts: Facts, health: Health) -> Verdict:
     """Choose the headline and the detail that sum up a cluster's health.
 
-    :param health: complete but for its verdict.
+    :param health: the assessment, complete except for its verdict.
     """
     is_leaderless = facts.leader is None
     main_problem = next((each for each in health.problems if each.kind in HEADLINE_KINDS or is_leaderless), None)

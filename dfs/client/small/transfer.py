@@ -82,7 +82,7 @@ class HeldSource:
         """Do nothing: bytes in memory cannot change."""
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing: this source has no open file."""
 
 
 async def upload_small(
@@ -112,7 +112,7 @@ def _sha256(content: bytes) -> bytes:
 class SmallWriter:
     """One attempt to store and commit a small or medium file through batched requests.
 
-    :ivar sha256: of its chunk, if it has one.
+    :ivar sha256: the hash of its chunk, if it has one.
     :ivar degraded: copies are missing.
     """
 

@@ -108,7 +108,7 @@ class UploadOptions:
     final_properties: Callable[[], Properties] | None = None
     part: PartKey | None = None
     spec: FileSpec | None = None
-    committed: Callable[[FileInfo], None] | None = None  # is told what the commit answered
+    committed: Callable[[FileInfo], None] | None = None  # is called with the committed file
     unshare: Callable[[str], Awaitable[None]] | None = None  # see dfs.client.multipart.Multipart.unshare
     scheme: Scheme | None = None  # by which this client offers to code the chunks
     large_chunk: int = 0  # the chunk size that the leader advises for a long file, or 0

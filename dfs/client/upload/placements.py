@@ -22,7 +22,7 @@ class PlacementsAhead:
     """Prefetches and hands out the placements of one upload: the chunk servers to which each chunk goes.
 
     :param count: chunks in all, or None while unknown.
-    :param scheme: by which the writer offers to code them.
+    :param scheme: the erasure code with which the writer offers to code them.
     """
 
     def __init__(self, context: Context, granted: UploadGranted, count: int | None, scheme: Scheme | None) -> None:

@@ -93,7 +93,7 @@ class ChunkUploader:
     :param durable: chunks that are committed already, by index (a resumed upload): their bodies are hashed
         again and not sent (S40).
     :param senders: chunks that are sent at once; others wait for their replicas' disks meanwhile.
-    :param scheme: by which chunks are coded here, if their placements say so.
+    :param scheme: the erasure code with which chunks are coded here, if their placements say so.
     """
 
     def __init__(

@@ -58,7 +58,7 @@ class Upload:
     :param durable: as for :class:`dfs.client.upload.store_chunk.ChunkUploader`.
     :param parallel: chunks in flight.  None takes PARALLEL, of which SENDERS are sent at once, and fewer while this
         process has many uploads.
-    :param scheme: by which chunks are coded here, if metadata agrees.
+    :param scheme: the erasure code with which chunks are coded here, if metadata agrees.
     """
 
     def __init__(
