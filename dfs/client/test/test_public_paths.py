@@ -13,6 +13,7 @@ PATHS = {
     "dfs.client.api": "Client ClientOptions ISource check_name connect default_state_folder",
     "dfs.client.blocking": "BlockingClient BlockingFile connect",
     "dfs.client.checking": "Damage Finding",
+    "dfs.client.concurrency": "ByteSemaphore",
     "dfs.client.download": "DownloadResult",
     "dfs.client.fsck": "Report",
     "dfs.client.many": "Ended Pair",
