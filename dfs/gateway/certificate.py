@@ -35,8 +35,8 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import text_of
 
 VALIDITY = datetime.timedelta(days=36500)  # of a self-signed one: clients trust this very file, so it must not expire
-TRUSTED, OWN_KEY = "certificate.pem", "certificate.key"
-"""In --data: what clients have to trust, and the key of a self-signed certificate."""
+TRUSTED = "certificate.pem"  # in --data: what clients have to trust
+OWN_KEY = "certificate.key"  # in --data: the key of a self-signed certificate
 
 MAX_KEPT_CERTIFICATES = 8  # certificates of the cluster's authority, for each gateway
 CHECK_INTERVAL = 5.0

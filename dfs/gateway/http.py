@@ -310,7 +310,8 @@ class HttpConnection(protocol.Protocol):
             (self.transport.pauseProducing if self._paused else self.transport.resumeProducing)()
 
     def _allow(self, high_water: int) -> None:
-        self._high_water, self.transport.bufferSize = high_water, min(high_water, IO_LENGTH)
+        self._high_water = high_water
+        self.transport.bufferSize = min(high_water, IO_LENGTH)
         self._regulate()
 
     def connectionLost(self, reason: object = None) -> None:
@@ -371,7 +372,7 @@ class HttpConnection(protocol.Protocol):
         self.idle_since = None
         began = self._reactor.seconds()
         exchange = request.exchange
-        server.in_flight = server.in_flight + 1
+        server.in_flight += 1
         keeps_alive = None
         try:
             response = await self._respond(request)
@@ -416,7 +417,8 @@ class HttpConnection(protocol.Protocol):
     def _request(self, head: Head) -> Request:
         try:
             raw_path, _, raw_query = head.target.partition("?")
-            path, query = unquote(raw_path, errors="strict"), parse_query(raw_query)
+            path = unquote(raw_path, errors="strict")
+            query = parse_query(raw_query)
         except UnicodeDecodeError:
             raise HttpError(400, "the address is not percent-encoded UTF-8") from None
         origin = origin_of(self._peer, self._tls is not None, head.headers, self._server.proxies)
@@ -479,11 +481,12 @@ class HttpConnection(protocol.Protocol):
         def unsent_head() -> bytes:
             if framer.has_begun:
                 return b""
-            exchange.status, exchange.first_byte = response.status, self._reactor.seconds() - began
+            exchange.status = response.status
+            exchange.first_byte = self._reactor.seconds() - began
             keeps_alive = parser.keeps_alive and not server.stopping
             if keeps_alive and server.shed:
                 keeps_alive = False
-                server.shed = server.shed - 1
+                server.shed -= 1
             return framer.head(server.runtime.wall_time(), keeps_alive, parser.takes_chunks)
 
         async def write(*pieces: Any) -> None:

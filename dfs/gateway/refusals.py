@@ -72,12 +72,16 @@ class Refusals:
         guesser = self._guessers.pop(name, None)
         if guesser is None or now > guesser.last + FORGET_AFTER:
             guesser = _Guesser()
-        if now > guesser.burst_began + PENALTY_SECONDS and (
-            guesser.burst <= MAX_BURST or now > guesser.last + 2 * PENALTY_SECONDS
-        ):
+
+        # A burst beyond MAX_BURST goes on until the address pauses.
+        is_burst_over = guesser.burst <= MAX_BURST or now > guesser.last + 2 * PENALTY_SECONDS
+        if now > guesser.burst_began + PENALTY_SECONDS and is_burst_over:
             guesser.burst = 0
             guesser.burst_began = now
-        guesser.count, guesser.burst, guesser.last = guesser.count + 1, guesser.burst + 1, now
+        guesser.count += 1
+        guesser.burst += 1
+        guesser.last = now
+
         self._guessers[name] = guesser
         if len(self._guessers) > MAX_ADDRESSES:
             del self._guessers[next(iter(self._guessers))]

@@ -77,6 +77,7 @@ class Options(DaemonOptions):
         login, key_file = self._login()
         if not settings[META] and not login.meta:
             raise SettingError("no metadata servers are named: give --meta host:port,... or set DFS_META")
+
         self.config = config = GatewayConfig(
             meta=tuple(str(address) for address in settings[META]) or login.meta,
             login=login,
@@ -101,13 +102,8 @@ class Options(DaemonOptions):
         )
         if self["minio-metrics"] not in ("jwt", "public"):
             raise SettingError("--minio-metrics must be jwt or public")
-        if not re.fullmatch(rf"({HOST}|[0-9a-f:]+)?", config.advertise):
-            raise SettingError(f"--advertise {config.advertise} is not a host name or an IP address")
-        if config.external_url and not is_http_url(config.external_url):
-            raise SettingError(f"--external-url {config.external_url} is not a URL such as https://s3.example.org")
-        for host in filter(None, (*config.domains, urlsplit(config.external_url).hostname)):
-            if config.site_of(host) is not None:
-                raise SettingError(f"{host} lies in the --website-domain; give the websites a domain of their own")
+        _check_addresses(config)
+
         try:
             self.ledger = Ledger.parse(self["ledger"]) if self["ledger"] else Ledger()
         except (ValueError, OSError):
@@ -115,6 +111,7 @@ class Options(DaemonOptions):
         self.certificate = None
         if self.ledger.row:  # the first gateway has the ports and the certificate
             return
+
         for description in filter(None, (config.listen, config.https, config.console)):
             if not description.startswith(("tcp:", "tcp6:")):
                 raise SettingError(f"cannot listen at {description}; write it as in {DEFAULT_LISTEN}")
@@ -141,11 +138,13 @@ class Options(DaemonOptions):
             return None
         if self["cert"] or self["cert-key"]:
             return certificate.from_files(self.required("cert")[0], self["cert-key"] or self["cert"])
+
         interface = re.search(r"interface=([\d.]+)", config.https)
         given = [config.advertise, interface and interface[1], urlsplit(config.external_url).hostname]
         named = [*filter(None, given), *(name for domain in config.domains for name in (domain, f"*.{domain}"))]
         named += [f"*.{domain}" for domain in config.website_domains]
         hosts = [*certificate.own_hosts(), *named]
+
         folder = os.path.abspath(self["data"]) if self["data"] else ""
         if config.key_file and not (folder and certificate.is_self_signed(folder)):
             named = named if config.advertise else hosts  # clients may then use any of them
@@ -154,6 +153,17 @@ class Options(DaemonOptions):
         if not folder:
             raise SettingError("--https needs --key-file, --cert FILE, or --data FOLDER for a self-signed certificate")
         return certificate.from_files(*certificate.self_signed(folder, hosts))
+
+
+def _check_addresses(config: GatewayConfig) -> None:
+    """Raises SettingError unless the addresses under which clients know the gateway are well formed and apart."""
+    if not re.fullmatch(rf"({HOST}|[0-9a-f:]+)?", config.advertise):
+        raise SettingError(f"--advertise {config.advertise} is not a host name or an IP address")
+    if config.external_url and not is_http_url(config.external_url):
+        raise SettingError(f"--external-url {config.external_url} is not a URL such as https://s3.example.org")
+    for host in filter(None, (*config.domains, urlsplit(config.external_url).hostname)):
+        if config.site_of(host) is not None:
+            raise SettingError(f"{host} lies in the --website-domain; give the websites a domain of their own")
 
 
 def _disk_keys() -> DiskKeys | None:

@@ -203,7 +203,8 @@ class ResponseFramer:
         fields = "\r\n".join(map(": ".join, headers.items())) + "\r\n"
         if fields.count("\n") != len(headers) or not _FIELDS.fullmatch(fields):
             raise ValueError("a header of the response has a character that HTTP does not allow")
-        self.has_begun, self.keeps_alive = True, headers.get("Connection") != "close"
+        self.has_begun = True
+        self.keeps_alive = headers.get("Connection") != "close"
         return f"{_status_line(self._status)}{fields}\r\n".encode("latin-1")
 
     def body(self, pieces: tuple[Any, ...], length: int) -> tuple[Any, ...]:

@@ -28,7 +28,9 @@ from dfs.runtime.locks import Lock
 
 REQUEST = Struct("=4xIQQIII4x")  # fuse_in_header: operation, its number, inode, uid, gid, pid
 ANSWER = Struct("=IiQ")  # fuse_out_header: length, -errno, the request's number
-FORGET, INTERRUPT, BATCH_FORGET = 2, 36, 42  # these get no answer
+FORGET = 2  # these three requests get no answer
+INTERRUPT = 36
+BATCH_FORGET = 42
 INVALIDATE_INODE = 2
 INVALIDATE_ENTRY = 3
 MAX_INODES = 200_000  # beyond these the kernel is asked to forget files
@@ -122,6 +124,7 @@ class Channel:
             return None
         operation, number, inode, uid, gid, thread = REQUEST.unpack_from(buffer)
         body = buffer[REQUEST.size : length]
+
         if operation in (FORGET, BATCH_FORGET):
             for forgotten in iter_unpack("=QQ", pack("=Q", inode) + body if operation == FORGET else body[8:]):
                 self._inodes.forget(*forgotten)
@@ -142,6 +145,7 @@ class Channel:
     async def _answer(
         self, operation: int, number: int, request: Request, fields: tuple[int, ...], lent: memoryview | None
     ) -> None:
+        """Run one request of the kernel and answer it.  ``lent`` is the read buffer, if the request still uses it."""
         self._running[number] = request
         code = 0
         body = None
@@ -152,7 +156,8 @@ class Channel:
                 body = await self._operations.write(request, *fields)
             else:
                 moved = request.inode.child(request.names[0]) if operation in (RENAME, RENAME2) else None
-                async with self._turn(AT_ONCE if moved and moved.is_folder else 1):
+                turns = AT_ONCE if moved and moved.is_folder else 1  # nothing may run beside the rename of a folder
+                async with self._turn(turns):
                     if not request.is_abandoned:
                         body = await OPERATIONS[operation].run(self._operations, request, *fields)
                     if request.lock is None and not request.needs_fresh_pages:
@@ -163,9 +168,11 @@ class Channel:
             code = errno.EINTR
         except Exception as error:  # noqa: BLE001 - the calling program is told
             code = errno.EINTR if request.is_abandoned else self._number_of(error, request.inode)
+
         if request.needs_fresh_pages and (self._inodes.stale or self._invalidating.locked):
             await self._invalidate()
         self._finish(number, code, body)
+
         self._buffer = self._buffer or lent
         if self._inodes.stale:
             await self._invalidate()

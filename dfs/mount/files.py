@@ -153,11 +153,14 @@ class Files:
             raise refusal(errno.ESTALE)
         if not (is_fresh or inode.is_dirty or inode.is_removed):
             reader = await self._check(inode)
+
         file = self.opened.setdefault(inode, OpenFile(inode, inode.size, self._inodes.reactor.seconds()))
         reads = flags & os.O_ACCMODE != os.O_WRONLY
         is_direct = writes and (not reads or bool(flags & os.O_APPEND))
-        file.handles.add(handle := Handle(file, reads, writes, is_direct, reader, file.losses))
+        handle = Handle(file, reads, writes, is_direct, reader, file.losses)
+        file.handles.add(handle)
         inode.readers += reads
+
         if not inode.version and file.copy is None:
             file.is_appended = bool(flags & os.O_APPEND) and not flags & os.O_EXCL
             self._copy(file)
@@ -168,7 +171,9 @@ class Files:
         """Truncate a file for O_TRUNC.  A new file that has no bytes yet stays as it is."""
         if file.inode.version or file.inode.size:
             await self.truncate(file, 0, UNKNOWN)
-            file.is_emptied, file.writers, file.thread = True, set(), None
+            file.is_emptied = True
+            file.writers = set()
+            file.thread = None
 
     async def _check(self, inode: Inode) -> RemoteFile | None:
         asked_at = self._inodes.reactor.seconds()
@@ -220,8 +225,11 @@ class Files:
         if (offset or 0) + len(data) > MAX_FILE_SIZE:
             raise refusal(errno.EFBIG)
         async with self._changing(file):
-            if file.early and file.early.result.called and isinstance(refused := await file.early.result, NoSpace):
-                raise refused
+            if file.early and file.early.result.called:
+                outcome = await file.early.result
+                if isinstance(outcome, NoSpace):
+                    raise outcome
+
             copy = self._copy(file)
             inode = file.inode
             file.is_appended &= offset is None
@@ -229,6 +237,7 @@ class Files:
             await self._prepare(file, offset, copy.missing)
             await copy.write(offset, data)
             self._modified(file, thread)
+
             if not is_direct:
                 inode.cache(offset + len(data))
             elif offset < inode.cached:
@@ -315,12 +324,15 @@ class Files:
         file.losses += 1
         await self._leave_copy(file, error.message)
         await self._discard(file)
-        file.inode.size, file.writers, file.thread = file.stored, set(), None
+        file.inode.size = file.stored
+        file.writers = set()
+        file.thread = None
         self._inodes.invalidate(file.inode, file.stored)
 
     async def _fail(self, file: OpenFile, error: Exception) -> None:
         number = getattr(error, "errno", 0)
-        file.error, reason = number if number in PASSED_ON else errno.EIO, getattr(error, "message", str(error))
+        file.error = number if number in PASSED_ON else errno.EIO
+        reason = getattr(error, "message", str(error))
         if isinstance(error, PreconditionFailed | FileExists | FileNotFound):
             file.error = errno.ESTALE
             reason = "it was changed elsewhere meanwhile"
@@ -399,10 +411,14 @@ class Files:
             else:
                 inode.version = (await self._replace(file)).file_id
                 inode.properties = self._properties(inode)
-            inode.is_dirty, inode.edited_at = False, self._inodes.reactor.seconds()
+
+            inode.is_dirty = False
+            inode.edited_at = self._inodes.reactor.seconds()
             file.stored = inode.size
             file.checked_at = inode.edited_at
-            file.is_emptied, file.writers, file.thread = False, set(), None
+            file.is_emptied = False
+            file.writers = set()
+            file.thread = None
             if copy.missing or file.is_appended:
                 await self._discard(file)
             file.is_appended = file.is_extended = True

@@ -19,7 +19,8 @@ def prepare(folder: str) -> None:
         if _is_dead(folder):
             unmount(folder)
         os.makedirs(folder, exist_ok=True)
-        is_mounted, names = os.path.ismount(folder), os.listdir(folder)
+        is_mounted = os.path.ismount(folder)
+        names = os.listdir(folder)
     except LocalFileError:
         raise
     except OSError as error:

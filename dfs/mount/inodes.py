@@ -243,12 +243,16 @@ class Inodes:
         inode = parent.child(part)
         if inode is not None and self.is_ahead(inode, asked_at):
             return inode
+
         properties = (info.properties if info else None) or Properties()
         kind = type_of(properties) if info and not info.name.endswith("/") else modes.S_IFDIR
         if inode is None or inode.type != kind or (info and not inode.is_folder and inode.version != info.file_id):
             serial = self._inherit(parent, part, asked_at, opening) if kind == modes.S_IFREG else 0
-            if not serial and (serial := serial_of(parent.name + part, info.file_id if info else 0)) in self._serials:
-                serial = 0  # a file that was renamed elsewhere has left it to its former name
+            if not serial:
+                serial = serial_of(parent.name + part, info.file_id if info else 0)
+                if serial in self._serials:  # a file that was renamed elsewhere has left it to its former name
+                    serial = 0
+
             changed_ns = info.created_ms * 10**6 if info else self._began_ns
             inode = self.add(parent, part, kind, properties, changed_ns, serial)
             inode.changed_ns = info.last_change_ms * 10**6 if info else changed_ns  # a rename moves only the ctime
@@ -299,7 +303,9 @@ class Inodes:
 
     def edited(self, inode: Inode, modified: bool = False) -> None:
         """Update an inode's ctime after a change through this mount, and with ``modified`` its mtime too."""
-        inode.edited_at, inode.changed_ns, inode.reported_change_ms = self.reactor.seconds(), time.time_ns(), None
+        inode.edited_at = self.reactor.seconds()
+        inode.changed_ns = time.time_ns()
+        inode.reported_change_ms = None
         if modified:
             inode.accessed_ns = inode.modified_ns if inode.accessed_ns is None else inode.accessed_ns
             inode.modified_ns = inode.changed_ns

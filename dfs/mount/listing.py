@@ -92,7 +92,7 @@ class Listing:
             found[part] = Name(part, modes.S_IFDIR, lacks_marker=True)
         last = max([*page.folders[-1:], *(info.name for info in page.files[-1:])], default="")
         self._after = (last[len(prefix) :] or None) if page.token else None
-        self._start = self._start + len(self._page)
+        self._start += len(self._page)
         self._asked_at = asked_at
         self._page = [
             name

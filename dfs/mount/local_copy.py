@@ -27,7 +27,9 @@ T = TypeVar("T")
 
 TAIL_BYTES = 256 << 10
 """Bytes at the end of a copy that its upload leaves for later, because programs often go back a little."""
-MAX_INLINE_BYTES, MAX_INLINE_SECONDS = 128 << 10, 0.002  # bytes and seconds
+
+MAX_INLINE_BYTES = 128 << 10
+MAX_INLINE_SECONDS = 0.002
 
 
 class CopyFolder:

@@ -53,10 +53,12 @@ class Namespace:
         asked_at = self._inodes.reactor.seconds()
         if (known := folder.child(part)) is not None and known.is_dirty:
             return known
+
         found = await self._first(name, LOOKUP_NAMES)
         marker = f"{name}/"
         if len(found) == LOOKUP_NAMES and found[-1].name < marker:
             found += await self._first(marker, 1)
+
         for info in found:
             if info.name.startswith(marker):
                 return self._inodes.learn(folder, part, info if info.name == marker else None, asked_at)
@@ -82,14 +84,18 @@ class Namespace:
 
         :param own: its properties.  With None it is a file that is opened now, and stored when it is closed.
         """
-        kind, (uid, gid), now = modes.S_IFMT(mode), owner, time.time_ns()
+        kind = modes.S_IFMT(mode)
+        uid, gid = owner
+        now = time.time_ns()
         name = folder.name_of(part) + "/" * modes.S_ISDIR(mode)
         await self._files.check_writable(name)
+
         if folder.mode & modes.S_ISGID:
             gid = self._inodes.owner(folder)[1]
             mode = mode | modes.S_ISGID * modes.S_ISDIR(mode)
         properties = self._inodes.with_owner(Properties(now), uid, gid).changed(own or {})
         properties = properties if modes.S_ISLNK(mode) else with_mode(properties, mode)
+
         version = 0 if own is None else await self._store(name, properties)
         inode = self._inodes.add(folder, part, kind, properties, now, version and serial_of(name, version))
         inode.version = version
@@ -134,6 +140,7 @@ class Namespace:
             await self._keep(folder)
         if inode.is_dirty:
             await self._files.store(self._files.opened[inode])
+
         dentry = inode.dentry
         async with self._inodes.locked(dentry), self._inodes.locked(former):
             if inode.is_folder:
@@ -143,7 +150,9 @@ class Namespace:
                 await self._client.rename(inode.name, name, replace=replace)
             self._removed(target, former)
             dentry.detach()
-            dentry.parent, dentry.part, target.children[new_part] = target, new_part, dentry
+            dentry.parent = target
+            dentry.part = new_part
+            target.children[new_part] = dentry
             self._inodes.edited(inode)
             self._touch(folder)
 

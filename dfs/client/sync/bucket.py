@@ -211,6 +211,7 @@ class Service:
             request_checksum_calculation="when_required",
             response_checksum_validation="when_required",
         )
+
         try:
             session = Session(profile=profile)
             session.get_component("response_parser_factory").set_parser_defaults(timestamp_parser=_timestamp)
@@ -227,9 +228,11 @@ class Service:
             credentials.token = credentials.token and pasted(credentials.token)
             secret = credentials.secret_key = pasted(credentials.secret_key, keeps_spaces=True)
             self._hints = HINTS if secret == pasted(secret) else HINTS | {"SignatureDoesNotMatch": PADDED_SECRET_HINT}
+
         self._credentials = credentials
         self.access_key: Callable[[], str] = lambda: credentials.access_key  # it may block
         self.url: str = self.client.meta.endpoint_url
+
         for operation in ("PutObject", "CreateMultipartUpload"):
             self.client.meta.events.register(f"provide-client-params.s3.{operation}", _keep_headers)
             self.client.meta.events.register(f"before-call.s3.{operation}", _send_headers)
@@ -362,10 +365,12 @@ class Service:
         try:
             yield
         except boto.ClientError as error:
-            found, status = error.response.get("Error", {}), error.response["ResponseMetadata"]["HTTPStatusCode"]
+            found = error.response.get("Error", {})
+            status = error.response["ResponseMetadata"]["HTTPStatusCode"]
             code = found.get("Code") or str(status)
             kind = BY_STATUS.get(status, ServerError if status >= 500 else Refused)
-            kind = ServiceFailed if "Quota" in code else kind  # it is full, whether it says so by 400 or by 403
+            if "Quota" in code:  # it is full, whether it says so by 400 or by 403
+                kind = ServiceFailed
             kind = BY_CODE.get(code, kind)
             message = f"{self.url} answered {code} to {error.operation_name}: {found.get('Message') or 'no reason'}"
             raise kind(message, self._hints.get(code, "")) from error
@@ -675,7 +680,8 @@ class Download:
         part_count = int(form[1] or 0) if form else 0
         is_encrypted = answer.get("ServerSideEncryption", "").startswith("aws:kms")
         may_be_r2 = bucket.service.is_cloudflare and not bucket.service.is_minio
-        is_random = may_be_r2 if part_count else recorded == IN_PARTS
+        is_random = may_be_r2 if part_count else recorded == IN_PARTS  # the ETag is then no MD5
+
         self._trusts_etag = use_etag and bool(form) and not is_encrypted and not is_random
         self._part_ends = self._ends(part_count) if self._trusts_etag and part_count else []
         self._recorded_md5 = "" if recorded == IN_PARTS or self._part_ends else recorded

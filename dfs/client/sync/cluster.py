@@ -50,7 +50,8 @@ class ToCluster(FlatRoute):
         if not self.options.checksum:
             return objects.has_bytes_of(other.info, one.info)
         try:
-            ours, theirs = await self.client.open(one.info.name), await self.target.open(other.info.name)
+            ours = await self.client.open(one.info.name)
+            theirs = await self.target.open(other.info.name)
             for offset in range(0, ours.size, READ_LENGTH):
                 if await ours.read_range(offset, READ_LENGTH) != await theirs.read_range(offset, READ_LENGTH):
                     return False

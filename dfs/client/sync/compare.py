@@ -72,7 +72,9 @@ class Change:
     @property
     def kind(self) -> Literal["missing", "different", "extra"]:
         """What is wrong with the target, unless the action is "same"."""
-        return "extra" if self.action == "delete" else "different" if self.former else "missing"
+        if self.action == "delete":
+            return "extra"
+        return "different" if self.former else "missing"
 
 
 @frozen
@@ -190,16 +192,17 @@ class TreeComparison:
             yield skipped
             return
         await self._respell(folder, source, target)
-        is_unusual = itself.mode & GROUP_AND_OTHER_BITS not in USUAL_FOLDER_MODES  # only a marker can say so
-        if folder and not is_made and (self.makes_folders or replaces or is_unusual or not source):
-            yield Change("copy", folder, Entry(mode=itself.mode))
-        elif (
-            folder
-            and made
-            and itself.mode
-            and ((itself.mode ^ made.mode) & GROUP_AND_OTHER_BITS if made.mode else is_unusual)
-        ):
-            yield Change("copy", folder, Entry(mode=itself.mode), made)
+
+        if folder:
+            is_unusual = itself.mode & GROUP_AND_OTHER_BITS not in USUAL_FOLDER_MODES  # only a marker can say so
+            must_be_made = self.makes_folders or replaces or is_unusual or not source
+            if must_be_made and not is_made:
+                yield Change("copy", folder, Entry(mode=itself.mode))
+            elif made and itself.mode:
+                has_other_mode = bool((itself.mode ^ made.mode) & GROUP_AND_OTHER_BITS) if made.mode else is_unusual
+                if has_other_mode:
+                    yield Change("copy", folder, Entry(mode=itself.mode), made)
+
         for name, entry in sorted(source.items()):
             path = folder + name
             former = target.get(name)
@@ -208,27 +211,33 @@ class TreeComparison:
                 continue
             if skipped := entry.skipped or (former.skipped if former else None):
                 yield skipped
-                continue
-            if f"{name}/" in source:
+            elif f"{name}/" in source:
                 yield Skipped(path, "is both a file and a folder", True, "rename the file")
-                continue
-            if counterpart in target:
-                if not self.delete or await self._is_spared(folder + counterpart, target[counterpart]):
-                    hint = "remove one" if self.delete else "remove one, or add --delete"
-                    yield Skipped(path, "is a folder on one side only", True, hint)
-                    continue
-                if name.endswith("/") and (skipped := (await self.source(path)).get("", Entry()).skipped):
-                    yield skipped
-                    continue
-                copies = self._copies(path, entry, former, replaces=True)
-                yield Swap(path, self._removals(folder + counterpart, target[counterpart]), copies)
-                continue
-            async for change in self._copies(path, entry, former):
-                yield change
-        for name, entry in sorted(target.items()) if self.delete else ():
-            if name not in source and _counterpart(name) not in source:
-                async for removal in self._removals(folder + name, entry):
-                    yield removal
+            elif counterpart in target:
+                yield await self._swap(path, entry, former, target[counterpart])
+            else:
+                async for change in self._copies(path, entry, former):
+                    yield change
+
+        if self.delete:
+            for name, entry in sorted(target.items()):
+                if name not in source and _counterpart(name) not in source:
+                    async for removal in self._removals(folder + name, entry):
+                        yield removal
+
+    async def _swap(self, path: str, entry: Entry, former: Entry | None, in_the_way: Entry) -> Swap | Skipped:
+        """The step for a path that is a file on one side and a folder on the other."""
+        other_path = _counterpart(path)
+        if not self.delete or await self._is_spared(other_path, in_the_way):
+            hint = "remove one" if self.delete else "remove one, or add --delete"
+            return Skipped(path, "is a folder on one side only", True, hint)
+        if path.endswith("/"):
+            itself = (await self.source(path)).get("", Entry())
+            if itself.skipped:
+                return itself.skipped
+
+        copies = self._copies(path, entry, former, replaces=True)
+        return Swap(path, self._removals(other_path, in_the_way), copies)
 
     async def would_empty(self) -> bool:
         """Whether the source has nothing to copy while the target has something to delete.  A disk that is new or not
@@ -273,7 +282,9 @@ class TreeComparison:
         """Whether a path, or anything below it, must not be deleted."""
         if entry.skipped or self.exclude.match(path) or not self.is_visible(path):
             return True
-        for name, each in (await self.target(path)).items() if path.endswith("/") else ():
+        if not path.endswith("/"):
+            return False
+        for name, each in (await self.target(path)).items():
             if each.skipped or (name and await self._is_spared(path + name, each)):
                 return True
         return False
@@ -379,7 +390,8 @@ class FlatComparison:
                 batch.append(Change("copy", *new))
                 new = await anext(source, None)
             elif old:
-                batch += [Change("delete", *old)] * (self.delete and self.is_visible(old[0]))
+                if self.delete and self.is_visible(old[0]):
+                    batch.append(Change("delete", *old))
                 old = await anext(target, None)
             if len(batch) == BATCH_NAMES:
                 yield batch

@@ -47,7 +47,12 @@ def _compile(pattern: str) -> tuple[re.Pattern[str], bool]:
     try:
         has_wildcard = re.search(r"[*?\[]", pattern)  # without one, a backslash is an ordinary character
         expression = "".join(map(_translate, _TOKEN.findall(body))) if has_wildcard else re.escape(body)
-        start = r"\A" if pattern.startswith("/") else "" if pattern.startswith("**") else "/"
+        if pattern.startswith("/"):
+            start = r"\A"
+        elif pattern.startswith("**"):
+            start = ""
+        else:
+            start = "/"
         return re.compile(rf"{start}{expression}\Z", re.DOTALL), not folders_only
     except (re.error, KeyError):
         hint = r"check what stands in [ ], or write \[ for the bracket itself"

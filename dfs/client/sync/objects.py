@@ -244,7 +244,9 @@ def _described(
     """The type and the own properties of an object: those of its record, and for the rest those that it shows."""
     holds = record.get("holds", "").split()
     own = {key.removeprefix(OWN): value for key, value in record.items() if key.startswith(OWN)}
-    shown = {name: value for name, value in headers.items() if not record or name not in (EXTRA, META + S3_TIME)}
+    written_by_dfs = (EXTRA, META + S3_TIME) if record else ()
+    shown = {name: value for name, value in headers.items() if name not in written_by_dfs}
+
     if "headers" in holds:
         shown = _without(shown, ("content-type", TAGGING, *map(str.lower, KEPT)))
     if "metadata" in holds and follows_edits:
@@ -284,5 +286,7 @@ def to_properties(
     if found := re.fullmatch(r"(\d{1,10})(?:\.(\d{1,9})\d*)?", properties.get(S3_TIME), re.ASCII):
         time = int(found[1] + (found[2] or "").ljust(9, "0"))
     with suppress(KeyError, ValueError):  # not written by us
-        time, properties = int(extra["time"]), evolve(properties, mode=int(extra["mode"]) & 0xFFFF)
+        recorded_time = int(extra["time"])
+        properties = evolve(properties, mode=int(extra["mode"]) & 0xFFFF)
+        time = recorded_time
     return evolve(properties, modified_ns=min(max(1, time), (1 << 63) - 1))

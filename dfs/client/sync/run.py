@@ -85,9 +85,10 @@ class Sync:
             else:
                 if change.action == "delete":
                     self._lacking.add(hash(change.path))
-                self._total += change.entry.size if change.action == "copy" else 0
-                action = "delete" if change.action != "copy" else "update" if change.former else "add"
-                actions.add(action)
+                    actions.add("delete")
+                else:
+                    self._total += change.entry.size
+                    actions.add("update" if change.former else "add")
                 if self._dry_run:
                     self._observer.differs(Mismatch(change.kind, self._top + change.path, change.entry.size))
         return actions

@@ -39,7 +39,8 @@ INDEX_ENTRY_BYTES = 750  # bytes of memory that one file takes beside its name
 READ_AHEAD_FILES = 32  # files that are opened at once
 MAX_READ_AHEAD_FILE = 64 << 10  # bytes up to which a file is also read then
 IN_THREAD = 256 << 10  # bytes from which a checksum is computed outside the reactor
-EARLIEST, LATEST = 315_619_200, (1 << 31) - 1  # the times that a ZIP can hold
+EARLIEST = 315_619_200  # the first and the last time that a ZIP can hold
+LATEST = (1 << 31) - 1
 
 
 @frozen
@@ -133,7 +134,8 @@ async def _contents(call: Call) -> Contents:
     """Collect the files for an archive.  Raises HttpError for whatever can be refused before the first byte."""
     chosen = selection(call)
     folder = call.text("folder")
-    (lister, reader), user = await _readers(call, folder), await principal_of(call.fs.users)
+    lister, reader = await _readers(call, folder)
+    user = await principal_of(call.fs.users)
     names = []
     size = 0
     memory = 0
@@ -142,8 +144,8 @@ async def _contents(call: Call) -> Contents:
             raise HttpError(403, f"You may not read {info.name}. Leave it out, or ask an admin for the right.")
         if info.name != folder or info.size:
             names.append(info.name)
-            size = size + info.size
-            memory = memory + INDEX_ENTRY_BYTES + 4 * len(info.name.encode())
+            size += info.size
+            memory += INDEX_ENTRY_BYTES + 4 * len(info.name.encode())
         if memory > MAX_INDEX:
             hint = "Choose a smaller folder, or use the command dfs get -r."
             raise HttpError(400, f"More than {len(names):,} files are too many for one ZIP. {hint}")

@@ -40,7 +40,8 @@ async def _storage(fs: Client, info: FileInfo) -> dict[Scheme, Stored]:
         pieces = [shard.replicas for shard in chunk.stripe.shards] if chunk.stripe else [(r,) for r in chunk.replicas]
         held = [[each.node for each in piece if each.state not in AWAY] for piece in pieces]
         stored = found.setdefault(scheme, Stored(scheme.pieces))
-        stored.live, stored.chunks = min(stored.live, sum(map(bool, held))), stored.chunks + 1
+        stored.live = min(stored.live, sum(map(bool, held)))
+        stored.chunks += 1
         stored.nodes.update(*held)
         if sum(each.chunks for each in found.values()) == MAX_CHUNKS:
             break

@@ -78,6 +78,7 @@ class Sessions:
         login = self._services.login
         if access_key == login.access_key_id and login.user == ADMIN.name:
             known = Signer(Principal(ADMIN), access_key, day, login.signing_key(day, *SCOPE))
+
         try:
             signer = await within(self._services, CLUSTER_TIMEOUT if known else 3 * CLUSTER_TIMEOUT, ask())
         except (PermissionDenied, BadRequest):
@@ -87,6 +88,7 @@ class Sessions:
             if known is None:
                 raise
             return known
+
         self._seen[access_key, day] = signer
         if len(self._seen) > MAX_REMEMBERED:
             del self._seen[next(iter(self._seen))]
@@ -122,6 +124,7 @@ class Sessions:
                 raise HttpError(401, "This login line is not complete. Paste all of it.") from None
             access_key = login.session_token or login.access_key_id
             secret = login.secret_access_key
+
         signer = await self._signer(access_key, day_of(self._now()))
         if signer is None or not hmac.compare_digest(signer.key, signing_key(secret, signer.day, *SCOPE)):
             raise HttpError(401, WRONG_KEY + self._advice)

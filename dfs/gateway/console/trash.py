@@ -131,7 +131,7 @@ class _Search:
                     elif marker and version.info:
                         yield Gone(version.info, marker.changed_ms, None)
                         marker = None
-                    seen = seen + 1
+                    seen += 1
                     last = version.name
 
     async def _buckets_with_versions(self) -> list[str]:
@@ -247,7 +247,9 @@ async def _batches(search: _Search, first: int, last: int) -> AsyncIterator[tupl
 
 async def restore_folder(call: Call) -> Document:
     """Give each name in the folder the last file that it lost in the deletion from ``first`` to ``last``."""
-    folder, first, last = call.text("folder"), *(argument(call.arguments, key, int) for key in ("first", "last"))
+    folder = call.text("folder")
+    first = argument(call.arguments, "first", int)
+    last = argument(call.arguments, "last", int)
     if not folder.endswith("/"):
         raise HttpError(400, "The name of a folder ends in /.")
     search = _Search(call, folder)

@@ -75,10 +75,13 @@ async def _admit(services: Services, request: Request) -> AdminCall:
         raise S3Error("AccessDenied", "admin calls must be signed in their headers by Version 4")
     sender = await sender_of(services, request, request.exchange.operation, "")
     request.share.trust()
+
     payload = Payload(request, sender.signature, sender.signing_key, services.runtime.threads, None)
     fs = (await services.client()).acting_as(sender.access_key, facts_of(request, sender.written))
-    if not (user := (await fs.users.whoami()).user).admin and CALLS.get(_route(request)) not in FOR_USERS:
+    user = (await fs.users.whoami()).user
+    if not user.admin and CALLS.get(_route(request)) not in FOR_USERS:
         raise S3Error("AccessDenied", "admin calls need the keys of an admin, and a gateway that runs as an admin")
+
     body = await payload.read(MAX_BODY, S3Error("EntityTooLarge", f"an admin call may have at most {MAX_BODY} bytes"))
     return AdminCall(services, request, fs, user.name, sender.signature.access_key, body, user.admin)
 

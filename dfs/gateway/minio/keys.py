@@ -84,7 +84,10 @@ async def update(call: AdminCall) -> Response:
         fields.text("newDescription") or key.terms.description,
     )
     expires_ms = _expiry(call, fields, "newExpiration") if fields.text("newExpiration") else key.expires_ms
-    policy = former.own_policy if text is None else exact_policy("", text) if text else None
+    if text is None:
+        policy = former.own_policy
+    else:
+        policy = exact_policy("", text) if text else None
     secret = fields.text("newSecretKey") or None
     await call.users.change_key(account.user.name, key, KeySettings(terms, expires_ms, policy), secret)
     return Response(204)
@@ -124,8 +127,7 @@ async def list_of_users(call: AdminCall) -> Response:
     found = {}
     for account in await call.users.list():
         keys = [_described(account, key) for key in _further(call, account) if LISTS_KEYS[kind]]
-        if (account.user.name in names or call.parameters("all") == ["true"]) and (
-            keys or kind in ("all", "users-only")
-        ):
+        is_asked_for = account.user.name in names or call.parameters("all") == ["true"]
+        if is_asked_for and (keys or kind in ("all", "users-only")):
             found[account.user.name] = {"serviceAccounts": keys, "stsKeys": None}
     return await call.sealed(found)

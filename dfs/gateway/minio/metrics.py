@@ -81,7 +81,8 @@ class Metrics:
         if scheme.lower() != "bearer" or len(token) > MAX_TOKEN:
             return False
         try:
-            claims, digest = json.loads(_decoded(signed.partition(".")[2])), _decoded(signature)
+            claims = json.loads(_decoded(signed.partition(".")[2]))
+            digest = _decoded(signature)
             is_current = claims["iss"] == "prometheus" and claims["exp"] > self._services.runtime.wall_time()
             access_key = claims["sub"]
         except (ValueError, TypeError, KeyError, RecursionError):

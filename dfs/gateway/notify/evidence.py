@@ -54,9 +54,9 @@ class Evidence:
         return all(problem.kind is ProblemKind.UNSAFE_FOLDER for problem in health.problems)
 
     def has_ended(self, problem: Absent) -> bool:
+        """Whether the facts prove that a problem which is no longer listed has ended."""
         if (health := self._complete()) is None:
             return False
-        layout = health.layout
         match problem.kind:
             case ProblemKind.NO_LEADER | ProblemKind.MIRROR | ProblemKind.CLOCK | ProblemKind.PROVIDER:
                 return True
@@ -67,28 +67,48 @@ class Evidence:
             case ProblemKind.UNREADABLE:
                 return health.can_read is True
             case ProblemKind.TOO_FEW_DISKS:
-                working = sum(disk.is_working for disk in layout.disks)
-                return health.room is not None and working >= min(health.room.quorum, len(layout.disks))
+                return _has_enough_disks(health)
             case ProblemKind.FULL:
                 return _has_free_space(health, problem)
             case ProblemKind.TRASH:
                 return health.trash is not None
             case ProblemKind.HEALING | ProblemKind.CONVERSION:
-                is_hidden = any(each.disks or each.kind in OF_SPACE for each in health.problems)
-                return not is_hidden and health.healing is not None and not health.healing.chunks
+                return _is_healed(health)
             case ProblemKind.METADATA_BACKUP:
                 return health.backups is not None and not health.backups.is_due
             case ProblemKind.MACHINE:
                 return _machine_answers(health, problem.subject)
             case ProblemKind.GATEWAY:
-                left = {host.strip("[]") for host in layout.machines}
-                is_retired = layout.starter is Starter.SERVE and host_of(problem.subject).strip("[]") not in left
-                return problem.subject in self.gateways or is_retired
+                return problem.subject in self.gateways or _is_retired_gateway(health, problem.subject)
             case ProblemKind.UNUSED_FOLDER | ProblemKind.UNSAFE_FOLDER:
-                hosts = [host for host in layout.machines if problem.subject.startswith(f"{host}:")]
-                there = [disk for disk in layout.disks if problem.subject == f"{disk.host}:{disk.path}"]
-                return all(_machine_answers(health, host) for host in hosts) and _any_is_sound(there)
+                return _folder_answers(health, problem.subject)
         return _server_answers(health, problem.subject)
+
+
+def _has_enough_disks(health: Health) -> bool:
+    disks = health.layout.disks
+    working = sum(disk.is_working for disk in disks)
+    return health.room is not None and working >= min(health.room.quorum, len(disks))
+
+
+def _is_healed(health: Health) -> bool:
+    """Whether no chunk waits for healing.  A problem with disks or free space would hide that one does."""
+    is_hidden = any(each.disks or each.kind in OF_SPACE for each in health.problems)
+    return not is_hidden and health.healing is not None and not health.healing.chunks
+
+
+def _is_retired_gateway(health: Health, name: str) -> bool:
+    """Whether the machine of a gateway of `dfs serve` has left the cluster."""
+    hosts = {host.strip("[]") for host in health.layout.machines}
+    return health.layout.starter is Starter.SERVE and host_of(name).strip("[]") not in hosts
+
+
+def _folder_answers(health: Health, subject: str) -> bool:
+    """Whether the machine and the disk at ``HOST:PATH`` answer, as far as they are still in the cluster."""
+    layout = health.layout
+    hosts = [host for host in layout.machines if subject.startswith(f"{host}:")]
+    disks = [disk for disk in layout.disks if subject == f"{disk.host}:{disk.path}"]
+    return all(_machine_answers(health, host) for host in hosts) and _any_is_sound(disks)
 
 
 def _is_sound(disk: Disk) -> bool:

@@ -50,8 +50,12 @@ class _Absence:
 
     def is_settled(self, has_ended: bool, now: float) -> bool:
         """Returns whether the all-clear is due."""
-        self.ended = None if not has_ended else now if self.ended is None else self.ended
-        return self.ended is not None and now - self.ended >= SETTLE_SECONDS
+        if not has_ended:
+            self.ended = None
+            return False
+        if self.ended is None:
+            self.ended = now
+        return now - self.ended >= SETTLE_SECONDS
 
 
 @define
@@ -69,7 +73,8 @@ class _Watched:
 
     def see(self, problem: Problem, now: float) -> bool:
         """Record that the problem is present.  Returns whether a notice is due now."""
-        self.latest, self.absence = problem, _Absence()
+        self.latest = problem
+        self.absence = _Absence()
         is_grave = problem.tone is Tone.MISSING
         if self.reported is not None and not (is_grave and now >= self.worse_is_news):
             self.news_since = None

@@ -90,7 +90,8 @@ class Notifier:
 
     def start(self, name: str) -> None:
         """:param name: of this gateway."""
-        self._name, self._running = name, Deferred.fromCoroutine(self._run())
+        self._name = name
+        self._running = Deferred.fromCoroutine(self._run())
 
     def stop(self) -> None:
         running = self._running
@@ -122,21 +123,28 @@ class Notifier:
         return until_next(now, IDLE_INTERVAL if now - self._had_target_at >= IDLE_AFTER else POLL_INTERVAL)
 
     async def _round(self) -> None:
+        """Learn the targets and who sends, and then send what this gateway has to."""
         try:
             self._follow_leader(await within(self._services, POLL_TIMEOUT, self._poll_leader()))
-        except (DFSError, SettingError):  # no leader, which the look below reports
+        except (DFSError, SettingError):  # no leader, which the health then shows
             self._follow_members(await self._poll_members())
         for target, outbox in self._outboxes.items():
             if target.name and outbox.wants_test:
                 self._begin_sending(target, outbox)
+
         for_notices = {target: outbox for target, outbox in self._outboxes.items() if not target.name}
-        if not (for_notices and (self._reports_outage or self._is_sender or self._problems.owed())):
-            return
-        (problems, evidence), now = await self._read_health(), self._reactor.seconds()
+        if for_notices and (self._reports_outage or self._is_sender or self._problems.owed()):
+            await self._queue_notices(for_notices)
+
+    async def _queue_notices(self, outboxes: dict[m.NotifyTarget, _Outbox]) -> None:
+        """Read the cluster's health, queue the notices that are due, and start sending them."""
+        problems, evidence = await self._read_health()
+        now = self._reactor.seconds()
         own = [each for each in problems if (self._reports_outage if each.kind is OUTAGE else self._is_sender)]
         notices = self._problems.update(own, now, evidence)
         is_well = self._is_sender and evidence.is_well
-        for target, outbox in for_notices.items():
+
+        for target, outbox in outboxes.items():
             if target.is_heartbeat:
                 outbox.waiting = deque([BEAT] if is_well else [])
             else:

@@ -54,7 +54,13 @@ def route_of(request: Request, bucket: str, key: str) -> str:
         names &= OF_OBJECTS
     if "partNumber" in request.query and not is_read and "uploadId" not in names:
         names.add("partNumber")
-    path = "/bucket/key" if key else "/bucket" if bucket else "/"
+
+    if key:
+        path = "/bucket/key"
+    elif bucket:
+        path = "/bucket"
+    else:
+        path = "/"
     copy = " copy" if request.method == "PUT" and "x-amz-copy-source" in request.headers else ""
     return f"{request.method} {path}{'?' if names else ''}{'&'.join(sorted(names))}{copy}"
 
@@ -112,6 +118,7 @@ class S3:
         return response
 
     async def _call(self, signed: Request, bucket: str, key: str) -> Response:
+        """Authenticate a request, check its headers and its action, and run the handler of its operation."""
         services = self._services
         request = _with_hoisted_headers(signed)
         route = route_of(request, bucket, key)
@@ -141,6 +148,7 @@ class S3:
             _check_unambiguous(signed)
         encryption.check_consistent(request.headers, name)
         check_headers(request, "PutObject" if name == FORM else name)
+
         version_id = await versions.wanted_id(self._buckets, bucket, request.query.get("versionId"))
         action = operation.action if version_id is None else operation.version_action
         if action is None:
@@ -160,7 +168,9 @@ class S3:
         except PermissionDenied:
             if not sender.is_guest:
                 raise
-            raise versions.no_such_key(key) if await objects.is_listed_as_missing(call) else _not_public() from None
+            if await objects.is_listed_as_missing(call):
+                raise versions.no_such_key(key) from None
+            raise _not_public() from None
         response.headers |= encrypted
         return response
 

@@ -28,6 +28,7 @@ async def _delete(call: Call, bucket: Bucket, etags: str | None) -> Version | No
         if etags != "*":
             raise conditions.failed() from None
         file_id = 0
+
     if call.version_id is not None:
         try:
             return await call.fs.versions.erase(call.name, call.version_id, bypass=locks.is_bypassed(call))
@@ -35,6 +36,7 @@ async def _delete(call: Call, bucket: Bucket, etags: str | None) -> Version | No
             if bucket.settings.versioning:
                 raise
             raise S3Error("NoSuchVersion", "this bucket has no versions") from None
+
     if bucket.settings.versioning and not call.sender.is_guest:
         with suppress(PermissionDenied):  # a public rule may still allow the plain delete, which adds a marker too
             return await call.fs.versions.delete(call.name, if_version=file_id)
@@ -63,7 +65,8 @@ async def delete_object(call: Call) -> Response:
 async def delete_objects(call: Call) -> Response:
     document = await call.document()
     objects = document.findall("Object")
-    bucket = await call.buckets.get(call.bucket, cached=not any(each.findtext("VersionId") for each in objects))
+    names_versions = any(each.findtext("VersionId") for each in objects)  # what "null" means depends on the versioning
+    bucket = await call.buckets.get(call.bucket, cached=not names_versions)
     if not 1 <= len(objects) <= MAX_PAGE or not all(each.findtext("Key") for each in objects):
         raise S3Error("MalformedXML", f"name 1 to {MAX_PAGE} objects, each with its Key")
 
@@ -88,6 +91,7 @@ async def delete_objects(call: Call) -> Response:
     outcomes = []
     for first in range(0, len(objects), AT_ONCE):
         outcomes += await gather(call.services.runtime.reactor, map(delete, objects[first : first + AT_ONCE]))
+
     deleted = [each for each in outcomes if "Code" not in each]
     errors = [each for each in outcomes if "Code" in each]
     if deleted:

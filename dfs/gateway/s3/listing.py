@@ -155,7 +155,8 @@ async def list_versions(call: Call) -> Response:
     is_plain = not (bucket and bucket.settings.versioning)
     if is_plain and not (await principal_of(call.fs.users)).denials & Action.LIST_VERSIONS:  # the faster way
         with suppress(PermissionDenied):  # a policy may allow only the listing of versions
-            (elements, last), last_id = await _page(call, marker, _version(0, True)), 0
+            elements, last = await _page(call, marker, _version(0, True))
+            last_id = 0
             elements["Contents"] = element("Version", elements["Contents"])
     if not elements:
         elements, last, last_id = await _versions(call, marker, parse_id(id_marker) if id_marker else None)

@@ -176,7 +176,8 @@ async def _assemble(call: Call, upload: MultipartUpload, chosen: dict[int, Eleme
 
 def _whole_checksum(call: Call, upload: MultipartUpload, parts: list[Part]) -> str | None:
     """The checksum of a completed multipart object.  Raises S3Error if the client states a different one."""
-    (algorithm, kind), claimed = _wanted_checksum(upload), checksums.claimed(call.headers)
+    algorithm, kind = _wanted_checksum(upload)
+    claimed = checksums.claimed(call.headers)
     named = call.headers.get("x-amz-checksum-type", "").upper()
     if claimed and not algorithm:
         algorithm = claimed.algorithm

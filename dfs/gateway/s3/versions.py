@@ -25,7 +25,9 @@ def show_id(version_id: int) -> str:
 
 
 def parse_id(text: str) -> int:
-    return 0 if text == "null" else int(text) if re.fullmatch("[1-9][0-9]{0,18}", text) else FOREIGN
+    if text == "null":
+        return 0
+    return int(text) if re.fullmatch("[1-9][0-9]{0,18}", text) else FOREIGN
 
 
 def id_in(bucket: Bucket | None, text: str | None) -> int | None:

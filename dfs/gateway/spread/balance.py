@@ -13,7 +13,8 @@ from collections.abc import Mapping
 
 from attrs import define
 
-BUSY_LOAD, EASY_LOAD = 0.75, 0.5  # shares of its time in which a process does not wait for work
+BUSY_LOAD = 0.75  # a load is the share of its time in which a process does not wait for work
+EASY_LOAD = 0.5
 CALM_ROUNDS = 10  # in a row, until a process is given up
 SHED_ALL = 1 << 30  # connections to shed
 
@@ -64,19 +65,23 @@ class Balance:
         used = [load for row, load in loads.items() if row < self.width]
         work = sum(load.busy for load in used)
         active = sum(load.active for load in used)
-        self._calm = self._calm + 1 if work < EASY_LOAD * (self.width - 1) or active < self.width else 0
+
+        could_spare_one = work < EASY_LOAD * (self.width - 1) or active < self.width
+        self._calm = self._calm + 1 if could_spare_one else 0
         if self.width < min(self._max_processes, active) and work >= BUSY_LOAD * self.width:
             self.width += 1
         elif self.width > 1 and self._calm >= CALM_ROUNDS:
-            self.width = self.width - 1
+            self.width -= 1
             self._calm = 0
+
         fair = -(-active // len(used))
         has_capacity = any(load.busy < BUSY_LOAD for load in used)
-        return {
-            row: SHED_ALL
-            if row >= self.width
-            else max(0, load.active - fair)
-            if has_capacity and load.busy >= BUSY_LOAD
-            else 0
-            for row, load in loads.items()
-        }
+        shed = {}
+        for row, load in loads.items():
+            if row >= self.width:
+                shed[row] = SHED_ALL
+            elif has_capacity and load.busy >= BUSY_LOAD:
+                shed[row] = max(0, load.active - fair)
+            else:
+                shed[row] = 0
+        return shed

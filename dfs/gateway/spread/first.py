@@ -135,7 +135,8 @@ class First:
     def _admit(self) -> None:
         """A further gateway says which start it is.  One that is no longer wanted finds its link closed."""
         while (found := next_sockets(self._lobby, 3))[0]:
-            (row, start), ends = map(int, found[0].split()), found[1]
+            row, start = map(int, found[0].split())
+            ends = found[1]
             if row in self._further and start == self._ledger.wanted[row] and len(ends) == 3:
                 self._part(row)
                 further = self._further[row] = _Further(queue=ends[1:])

@@ -147,7 +147,9 @@ class Gauge:
         http = self._http
         now = self._seconds()
         waited = self._waited()
-        (then, waited_then), self._samples = self._samples[0], [*self._samples[1:], (now, waited)]
+
+        then, waited_then = self._samples[0]
+        self._samples = [*self._samples[1:], (now, waited)]
         http.memory.ledger[Column.REQUESTS].set(http.in_flight)
         http.memory.ledger.publish()
         return Load(

@@ -95,7 +95,8 @@ def _unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]]:
     if len(token) > MAX_LENGTH:
         raise BadToken(f"the token has more than {MAX_LENGTH:,} characters")
     try:
-        header, claims = jwt.get_unverified_header(token), jwt.decode(token, options={"verify_signature": False})
+        header = jwt.get_unverified_header(token)
+        claims = jwt.decode(token, options={"verify_signature": False})
     except (jwt.PyJWTError, ValueError, RecursionError):
         raise BadToken("the token is not a signed JSON Web Token", "send the provider's ID token") from None
     if header.get("alg") not in ALGORITHMS:

@@ -85,11 +85,13 @@ class Issuer:
                 await pause(self._runtime.reactor, max(0.0, self._tried + FETCH_GAP - self._seconds()))
                 self._fetches += 1
                 try:
-                    self._keys, self._fetched = await self._published_keys(), self._seconds()
+                    self._keys = await self._published_keys()
+                    self._fetched = self._seconds()
                     self.failure = ""
                     self.failures = 0
                 except Unavailable as error:
-                    self.failure, self.failures = error.message, self.failures + 1
+                    self.failure = error.message
+                    self.failures += 1
                 finally:
                     self._tried = self._seconds()
 
@@ -103,7 +105,8 @@ class Issuer:
 
     async def post(self, url: str, **form: str) -> Answer:
         """Send a form as the provider's client (RFC 6749, 2.3.1)."""
-        form["client_id"], secret = self.provider.client_id, self.registration.secret.decode()
+        form["client_id"] = self.provider.client_id
+        secret = self.registration.secret.decode()
         headers = {"Content-Type": "application/x-www-form-urlencoded"}
         if secret and self.provider.endpoints.takes_basic:
             pair = f"{quote_plus(self.provider.client_id)}:{quote_plus(secret)}"

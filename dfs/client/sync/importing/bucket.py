@@ -82,9 +82,11 @@ class BucketImport:
         """Read both sides, and tell what is to be copied.  ``default`` is the scheme of a folder that has none."""
         folder = await self._client.folders.info(self._folder)
         made_ms = self._record.made_ms
-        self._exists, record = folder.exists, ImportRecord.of(folder.settings.properties) or self._record
+        self._exists = folder.exists
+        record = ImportRecord.of(folder.settings.properties) or self._record
         policy = None if self._options.transfer.replication else folder.settings.policy
         self.scheme = policy.scheme if policy else default
+
         is_other_source = bool(made_ms) and record.made_ms not in (0, made_ms)
         joins_moved_files = is_other_source and record.moved is not None
         if is_other_source and not self._options.force:
@@ -122,7 +124,8 @@ class BucketImport:
             if found.dropped:
                 key, _ = min(found.dropped)
                 steps.append(f"of which dfs does not keep {len(found.dropped):,} (the first is of {key!r})")
-            steps += [f"{found.locked:,} stay there because of locks"] if found.locked else []
+            if found.locked:
+                steps.append(f"{found.locked:,} stay there because of locks")
         self._observer.report(f"{self.name}: {', '.join(steps)}")
 
     def _keep_versioning_unless_needed(self) -> None:
@@ -157,10 +160,12 @@ class BucketImport:
             self._exists = True
             await self._store_record(self._record)
         await self._make_settings(lambda setting: not setting.is_late or setting.name in known)
+
         if is_real and self._options.move:
             await self._move(advance)
         elif is_real and self.totals.has_work:
             await (await self._pass()).copy(advance, self._may_delete)
+
         await self._make_settings(lambda setting: setting.is_late and setting.name not in known)
         if (unverified := self._route.counts["unverified"]) and not self._is_read_twice:
             message = f"only the length of {count(unverified, 'version')} of {self.name} was checked, not an MD5"
@@ -269,7 +274,8 @@ class BucketImport:
             setting = kind(self._route.bucket, self._client, self._left_out)
             if self._options.move and isinstance(setting, settings.NotificationSetting):
                 # An error fails the whole bucket: a rule that cannot be read may pass the erasing on too.
-                self.echoes += ["notifications of deletes"] * await setting.notifies_of_deletes()
+                if await setting.notifies_of_deletes():
+                    self.echoes.append("notifications of deletes")
             try:
                 self._wanted.append((setting, await setting.there()))
             except PermissionDenied:
@@ -278,11 +284,13 @@ class BucketImport:
                 raise
             except DFSError as error:
                 self._observer.failed(f"{self.name}, {setting.name}", error)
+
         for row in table.SETTINGS:
             if row.imports is table.Fate.NAMED:
                 async for title in self._route.bucket.settings([row]):
                     self._left_out(f"{title}; {row.instead}")
-                    self.echoes += [row.title] if row is table.REPLICATION else []
+                    if row is table.REPLICATION:
+                        self.echoes.append(row.title)
 
     async def _withhold_harmful_settings(self) -> None:
         """Leave out those that would publish or delete the files of an earlier source.  --force does not change that,
@@ -318,25 +326,34 @@ class BucketImport:
         """Apply a setting if it has changed at the source.  Otherwise what the owner has set here stays."""
         options = self._options
         last = self._record.settings.get(setting.name, _digest(None))
-        if _digest(wanted) == last and not (options.force and wanted is not None):
+        is_forced = options.force and wanted is not None
+        if _digest(wanted) == last and not is_forced:
             return
-        if (present := await setting.here() if self._exists else None) != wanted:
+
+        present = await setting.here() if self._exists else None
+        if present != wanted:
             if present is not None and setting.is_implied(wanted):
                 return
-            if _digest(present) != last and not options.force:
-                raise FileExists("it was set otherwise in dfs, so it is left as it is", FORCE_HINT)
-            if setting.is_harmful and present is None and self.totals.own and not options.force:
-                raise FileExists(
-                    f"it would also apply to {count(self.totals.own, 'name')} that only dfs has", FORCE_HINT
-                )
+            if not options.force:
+                self._check_may_set(setting, present, last)
             if not options.dry_run:
                 await setting.set(wanted)
-            self._observer.report(
-                f"{self.name}, {setting.name}: {'none' if wanted is None else setting.describe(wanted)}"
-            )
-            if setting.row is table.POLICY and asks_for_address(table.policy_of(wanted).statements):
-                message = f"check the policy of {self.name}. {NAME_THE_PROXY}"
-                self._observer.warn(message, "let the proxy send X-Forwarded-For, or all clients have its address")
+            self._report_setting(setting, wanted)
+
         if not options.dry_run:
             record = evolve(self._record, settings={**self._record.settings, setting.name: _digest(wanted)})
             await self._store_record(record)
+
+    def _check_may_set(self, setting: Setting[Any], present: Any, last_imported: str) -> None:
+        """Raises FileExists if the owner has changed the setting in dfs, or it would harm names that only dfs has."""
+        if _digest(present) != last_imported:
+            raise FileExists("it was set otherwise in dfs, so it is left as it is", FORCE_HINT)
+        if setting.is_harmful and present is None and self.totals.own:
+            raise FileExists(f"it would also apply to {count(self.totals.own, 'name')} that only dfs has", FORCE_HINT)
+
+    def _report_setting(self, setting: Setting[Any], value: Any) -> None:
+        shown = "none" if value is None else setting.describe(value)
+        self._observer.report(f"{self.name}, {setting.name}: {shown}")
+        if setting.row is table.POLICY and asks_for_address(table.policy_of(value).statements):
+            message = f"check the policy of {self.name}. {NAME_THE_PROXY}"
+            self._observer.warn(message, "let the proxy send X-Forwarded-For, or all clients have its address")

@@ -162,8 +162,8 @@ class Space:
             raise ClusterFull(message, hint)
         if cost > (available := self.available(drives, reclaimable.total)):
             hint = "add a disk"
-            if drives.parity and self.scheme.overhead > (lean := drives.scheme).overhead:
-                hint += f", or take MinIO's scheme with `dfs redundancy {lean.word}`"
+            if drives.parity and self.scheme.overhead > drives.scheme.overhead:
+                hint += f", or take MinIO's scheme with `dfs redundancy {drives.scheme.word}`"
             hint += ". If these buckets take more on MinIO's drives, as `du` shows, say how much with --reclaimable"
             freed = f"the {format_size(reclaimable.total)} that MinIO is sure to free"
             raise ClusterFull(f"it does not fit even with {freed}: {self.lack(cost, available)}", hint)

@@ -44,9 +44,11 @@ from dfs.runtime.concurrency import for_each, pause
 
 T = TypeVar("T")
 
-MAX_BATCH_NAMES, MAX_BATCH_COST = 1000, 4 << 30  # names, and bytes on the disks
-POLL_INTERVAL, REPORT_WAIT_AFTER, WAIT_TIMEOUT = 1.0, 10.0, 900.0
-"""Seconds between two looks, until a wait is explained, and until it is given up."""
+MAX_BATCH_NAMES = 1000
+MAX_BATCH_COST = 4 << 30  # bytes on the disks
+POLL_INTERVAL = 1.0
+REPORT_WAIT_AFTER = 10.0  # seconds, after which the owner is told what the move waits for
+WAIT_TIMEOUT = 900.0
 
 MOVER_NOTE = "mover "
 """With a top folder behind it, the subject of the note that has the token of the latest move."""
@@ -138,7 +140,9 @@ class BucketMove:
 
     async def _pass(self, copies: bool = True) -> int:
         """Returns the sum of the fingerprints that it has erased."""
-        self._progress, batch, has_failed_to_fit = 0, _Batch(), False
+        self._progress = 0
+        batch = _Batch()
+        has_failed_to_fit = False
         async for name in self._versions.names(only_theirs=True):
             self._check_quiet(name.theirs)
             cost = self._versions.cost(name)
@@ -146,16 +150,19 @@ class BucketMove:
                 continue
             if cost > self._available and not (await self._versions.plan(name)).missing:  # a conflict, or expired
                 cost = 0
-            if batch.names and (
-                len(batch.names) >= MAX_BATCH_NAMES or batch.cost + cost > min(self._available, MAX_BATCH_COST)
-            ):
+
+            has_all_names = len(batch.names) >= MAX_BATCH_NAMES
+            would_overflow = batch.cost + cost > min(self._available, MAX_BATCH_COST)
+            if batch.names and (has_all_names or would_overflow):
                 has_failed_to_fit |= not await self._move(batch)
                 batch = _Batch(batch.names[-1].key)
             if cost > self._available:
                 await self._wait_for_free_space(cost)
             batch.names.append(name)
             batch.cost += cost
-        if not (await self._move(batch) and not has_failed_to_fit):
+
+        has_failed_to_fit |= not await self._move(batch)
+        if has_failed_to_fit:
             await self._after_full_disks()
         else:
             self._full_since = None
@@ -164,19 +171,21 @@ class BucketMove:
     async def _move(self, batch: _Batch) -> bool:
         """Returns False if the disks took less than they had promised."""
         proven: dict[str, list[SourceVersion]] = {}
-        weak: list[_Proof] = []
-        full: list[str] = []
+        weak: list[_Proof] = []  # read back, but a copy or shard is still missing
+        full: list[str] = []  # the keys that did not fit
 
         async def copy(name: Name) -> None:
             if any(each.size is None for each in name.theirs):
                 name = evolve(name, ours=await self._versions.ours(name.key))
                 await self._check_turn()
             try:
-                if not full and (proof := await self._copy(name)):
-                    if await self._versions.read_back(proof.copies):
-                        proven[proof.key] = proof.versions
-                    else:
-                        weak.append(proof)
+                proof = None if full else await self._copy(name)
+                if proof is None:
+                    return
+                if await self._versions.read_back(proof.copies):
+                    proven[proof.key] = proof.versions
+                else:
+                    weak.append(proof)
             except (ClusterFull, FileTooLarge):
                 full.append(name.key)
             except Unavailable:
@@ -196,6 +205,7 @@ class BucketMove:
 
         await for_each(self._reactor, _each_of(batch.names), copy, self._route.options.small_files)
         self._available = 0 if full else max(0, self._available - batch.cost)
+
         if proven or weak:
             if any(each.is_null for name in batch.names for each in name.theirs):
                 await self._check_early_uploads()
@@ -251,6 +261,7 @@ class BucketMove:
                 same.add(key)
             if key >= last:
                 break
+
         found = []
         for key, erasable in proven.items():
             theirs = erasable if key in same else await self._source.versions(key)
@@ -272,7 +283,8 @@ class BucketMove:
                 if each.key in refused:
                     self._fail(each.key, Refused(f"it is here, but the source does not erase it: {refused[each.key]}"))
                 else:
-                    self._progress, self.erased = self._progress + each.fingerprint, self.erased + 1
+                    self._progress += each.fingerprint
+                    self.erased += 1
             rank += 1
             names = [name for name in names if len(name.theirs) > rank and name.key not in refused]
 
@@ -317,11 +329,13 @@ class BucketMove:
         began = self._reactor.seconds()
         reported = ""
         while what := await lacking():
-            if (waited := self._reactor.seconds() - began) > WAIT_TIMEOUT:
+            waited = self._reactor.seconds() - began
+            if waited > WAIT_TIMEOUT:
                 kind = ClusterFull if what == FOR_FREE_SPACE else Unavailable
                 raise kind(f"the move has waited in vain for {what}", "see `dfs status`, and run this again")
             if waited > REPORT_WAIT_AFTER and what != reported:
-                self._observer.report(f"waiting for {(reported := what)}")
+                self._observer.report(f"waiting for {what}")
+                reported = what
             await pause(self._reactor, POLL_INTERVAL)
 
 

@@ -92,12 +92,18 @@ class Planner:
     def fingerprint(self, version: Version | FileInfo) -> int | None:
         """The source's fingerprint of a version, or None unless this import stored it."""
         found = version.provenance if isinstance(version, Version) else version.spec and version.spec.provenance
-        return found.fingerprint if found and self.import_id and found.import_id == self.import_id else None
+        if found and self.import_id and found.import_id == self.import_id:
+            return found.fingerprint
+        return None
 
     def plan(
         self, theirs: Sequence[SourceVersion], ours: Sequence[Version], now_ms: int, former: Collection[FileInfo] = ()
     ) -> Plan:
-        """:param now_ms: by the clock of the source.
+        """Plan the steps that give one name the versions that its key has at the source.
+
+        :param theirs: the versions at the source.
+        :param ours: the versions in dfs.
+        :param now_ms: by the clock of the source.
         :param former: the files that have had the name, and that the trash or the history still keeps.
         """
         imported = {self.fingerprint(each) for each in ours}
@@ -115,37 +121,54 @@ class Planner:
 
         expired = self._expired(self.rules, theirs, now_ms) - imported
         overdue = expired | self._expired(self.source_rules, theirs, now_ms)
-        matched, missing, rest = self._match([each for each in theirs if each.fingerprint not in expired], ours)
-        if self.is_moved and not missing:  # applications may have gone on here, above what stayed at the source
-            below = ours[: ours.index(matched[-1][1])] if matched else ()
-            rest = [each for each in rest if each in below]
-        elif self.will_move and matched and not missing:
-            below = ours[: ours.index(matched[-1][1])]
-            rest = [each for each in rest if each in below or self.fingerprint(each) is not None]
+        unexpired = [each for each in theirs if each.fingerprint not in expired]
+        matched, missing, rest = self._match(unexpired, ours)
+        if not missing:
+            rest = self._without_later_versions(rest, matched, ours)
+
         by_expiry = [marker for below, marker in pairwise(ours) if self._is_by_expiry(below, marker)]
         written = [each for each in rest if self.fingerprint(each) is None and each not in by_expiry]
         if written and not theirs:
             return Plan(is_own=True)
-        if not missing and matched and rest[-1:] == by_expiry[-1:] == [ours[-1]] and ours[-2] == matched[-1][1]:
-            rest.pop()  # the source will add such a marker too
+        if matched and not missing:
+            ends_with_expiry = rest[-1:] == by_expiry[-1:] == [ours[-1]]
+            if ends_with_expiry and ours[-2] == matched[-1][1]:
+                rest.pop()  # the source will add such a marker too
+
         overwrites = False
         if any(each.is_null for each in missing):
             overwrites = any(each.info and not each.version_id and each not in written for each in rest)
             rest = [each for each in rest if each.version_id]  # a null version takes the place of the last one
+
         there = {None, *(each.fingerprint for each in theirs)}
         plan = Plan(
-            tuple(pair for pair in matched if not self._is_outdated(*pair, now_ms)),
-            tuple(pair for pair in matched if self._is_outdated(*pair, now_ms)),
-            tuple(missing),
-            tuple(each for each in rest if self.fingerprint(each) in there),
-            tuple(each for each in rest if self.fingerprint(each) not in there and not self.is_moved),
-            len(expired),
+            same=tuple(pair for pair in matched if not self._is_outdated(*pair, now_ms)),
+            outdated=tuple(pair for pair in matched if self._is_outdated(*pair, now_ms)),
+            missing=tuple(missing),
+            replaced=tuple(each for each in rest if self.fingerprint(each) in there),
+            gone=tuple(each for each in rest if self.fingerprint(each) not in there and not self.is_moved),
+            expired=len(expired),
             is_locked=any(each.mutable and _is_locked(each.mutable.lock, now_ms) for each in theirs),
             dropped=(*superseded, *(each for each in theirs if each.fingerprint in overdue)),
             overwrites=overwrites,
         )
         conflict = "" if self.force else self._conflict(plan, theirs, ours, written, former, now_ms)
         return Plan(conflict=conflict) if conflict else plan
+
+    def _without_later_versions(
+        self, rest: list[Version], matched: list[Pair], ours: Sequence[Version]
+    ) -> list[Version]:
+        """Take out of the unmatched versions those that a move leaves alone.
+
+        Applications may have gone on writing in dfs, above the versions that stayed at the source.
+        """
+        if self.is_moved:
+            below = ours[: ours.index(matched[-1][1])] if matched else ()
+            return [each for each in rest if each in below]
+        if self.will_move and matched:
+            below = ours[: ours.index(matched[-1][1])]
+            return [each for each in rest if each in below or self.fingerprint(each) is not None]
+        return rest
 
     def _match(
         self, theirs: Sequence[SourceVersion], ours: Sequence[Version]
@@ -169,18 +192,27 @@ class Planner:
         former: Collection[FileInfo],
         now_ms: int,
     ) -> str:
+        """Why the plan would destroy what was done in dfs, or "" if it may be carried out."""
         for version in written:
             if version.info is None:
                 return "it was deleted in dfs"
             if not any(is_copy_of_object(version.info, each.entry) for each in theirs):  # by `dfs sync`
                 return "it was written in dfs"
+
         listed = {each.info.file_id for each in ours if each.info}
         lost = {self.fingerprint(info) for info in former if info.file_id not in listed}
-        if (lost - {self.fingerprint(each) for each in ours}) & {each.fingerprint for each in plan.missing}:
+        here_now = {self.fingerprint(each) for each in ours}
+        to_store = {each.fingerprint for each in plan.missing}
+        if (lost - here_now) & to_store:
             return "it was imported, and then deleted or renamed in dfs"
-        if ours and (top := ours[-1].info) and self.fingerprint(top) in lost - {None} and plan.missing:
-            if plan.missing[0].size is None and plan.missing[0].time_ms < top.restored_ms:
+
+        top = ours[-1].info if ours else None
+        if top and plan.missing and self.fingerprint(top) in lost - {None}:
+            first = plan.missing[0]
+            is_delete_marker = first.size is None
+            if is_delete_marker and first.time_ms < top.restored_ms:
                 return "it was restored in dfs"
+
         if any(here.provenance and here.provenance.is_amended for _, here in plan.outdated):
             return "its tags or its lock were changed in dfs"
         if any(each.info and _is_locked(each.info.lock, now_ms) for each in plan.replaced):
@@ -204,22 +236,28 @@ class Planner:
     def _expired(self, rules: Sequence[ExpiryRule], theirs: Sequence[SourceVersion], now_ms: int) -> set[int]:
         """The fingerprints of the source's versions that these rules erase."""
         name = self.folder + theirs[0].key if theirs else ""
-        if not (rules := [rule for rule in rules if rule.enabled and name.startswith(rule.prefix)]):
+        rules = [rule for rule in rules if rule.enabled and name.startswith(rule.prefix)]
+        if not rules:
             return set()
+
+        # An older version ages from the moment at which a newer one replaced it.
         found = set()
-        latest = theirs[-1]
         for rank, (newer, older) in enumerate(pairwise(reversed(theirs)), 1):
             ages = [rule.older_after_ms for rule in rules if rank > rule.keep_older and _matches(rule, older)]
+            is_old_enough = any(0 < age <= now_ms - newer.time_ms for age in ages)
             is_locked = older.mutable is not None and _is_locked(older.mutable.lock, now_ms)
-            if any(0 < age <= now_ms - newer.time_ms for age in ages) and not is_locked:
+            if is_old_enough and not is_locked:
                 found.add(older.fingerprint)
+
+        latest = theirs[-1]
         due = [rule for rule in rules if 0 < rule.after_ms <= now_ms - latest.time_ms]
         if latest.size is None:
-            goes = len(found) == len(theirs) - 1 and bool(due or any(rule.lone_markers for rule in rules))
-        else:
+            is_lone_marker = len(found) == len(theirs) - 1
+            latest_expires = is_lone_marker and bool(due or any(rule.lone_markers for rule in rules))
+        else:  # with versioning a rule only adds a delete marker, and erases nothing
             is_folder = latest.key.endswith("/") and not latest.size
-            goes = not self.has_versions and not is_folder and any(_matches(rule, latest) for rule in due)
-        return found | {latest.fingerprint} if goes else found
+            latest_expires = not self.has_versions and not is_folder and any(_matches(rule, latest) for rule in due)
+        return found | {latest.fingerprint} if latest_expires else found
 
 
 def _matches(rule: ExpiryRule, version: SourceVersion) -> bool:

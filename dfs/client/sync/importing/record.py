@@ -11,12 +11,14 @@ from dfs.client.base import BaseClient
 from dfs.protocol.messages import Versioning
 from dfs.protocol.values import Properties
 
-KEY, MOVED_KEY = "dfs.import", "dfs.move"
-"""A move keeps the record under the second key.  So 0.4.0, which would follow its erasing, takes the files for
+KEY = "dfs.import"
+MOVED_KEY = "dfs.move"
+"""A move keeps the record under MOVED_KEY.  So 0.4.0, which would follow its erasing, takes the files for
 dfs's own."""
 
-MOVING, MIXED = "moving", "mixed"
-"""They are written like the hash of a setting, so that 0.5.0 can read the record."""
+MOVING = "moving"
+MIXED = "mixed"
+"""MOVING and MIXED are written like the hash of a setting, so that 0.5.0 can read the record."""
 
 
 @frozen

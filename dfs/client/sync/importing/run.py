@@ -30,7 +30,10 @@ if TYPE_CHECKING:
 
 Confirm = Callable[[str], Awaitable[None]]
 
-BYTE_RATE, VERSION_RATE = 100e6, 100  # a second, as assumed for the length of a move
+# Bytes and versions a second, as assumed for the length of a move.
+BYTE_RATE = 100e6
+VERSION_RATE = 100
+
 FREES_EVERY = 300  # seconds, by MinIO's default
 SPACE_TRIES = 60  # a second apart; a new leader hears from the disks, or calls them dead, within that time
 
@@ -98,18 +101,22 @@ class _Import:
         self._buckets: list[BucketImport] = []
 
     async def run(self, confirm: Confirm | None = None) -> ImportResult:
+        """Survey all buckets, check that they fit, copy them and the users, and compare both sides."""
         options = self._options
         names = await self._open()
         scheme = (await self._space())[1].scheme
         await self._each(lambda bucket: bucket.survey(scheme))
         has_work = options.move or any(bucket.totals.has_work for bucket in self._buckets)
-        (health, space), cost = await self._space(), sum(bucket.totals.cost for bucket in self._buckets)
+
+        health, space = await self._space()
+        cost = sum(bucket.totals.cost for bucket in self._buckets)
         for bucket in self._buckets:
             bucket.decide_on_deletions(space.keeps_trash(cost))
         if not options.move:
             space.check_copy(cost)
         elif self._buckets:
             await self._prepare_move(health, space, cost, confirm)
+
         total = sum(bucket.totals.missing_bytes for bucket in self._buckets)
         meter = Meter(self._runtime.reactor.seconds, total, self._observer.progress)
         try:
@@ -118,23 +125,30 @@ class _Import:
             raise ClusterFull(error.message, TOO_FULL) from error
         if not options.buckets:
             await self._users()
+
         if options.transfer.checksum or (has_work and not options.dry_run):
             await self._each(lambda bucket: bucket.compare())
-        for name in (new := [] if options.buckets else sorted(set(await self._service.buckets()) - names)):
+        new = [] if options.buckets else sorted(set(await self._service.buckets()) - names)
+        for name in new:
             self._observer.differs(Mismatch("missing", f"{name}/", 0))
         for bucket in self._buckets:
             bucket.report_unlisted()
+        return self._result(len(new))
+
+    def _result(self, new_buckets: int) -> ImportResult:
+        """Sum up the buckets.  ``new_buckets`` were made at the source during the import."""
+        is_move = self._options.move
         totals = [bucket.totals for bucket in self._buckets]
+        source_keeps_names = any(not is_move or each.locked or each.differing or each.conflicts for each in totals)
         return ImportResult(
             buckets=len(totals),
             same=sum(each.same for each in totals),
             expired=sum(each.expired for each in totals),
-            differing=len(new) + sum(each.differing + each.conflicts for each in totals),
+            differing=new_buckets + sum(each.differing + each.conflicts for each in totals),
             own=sum(each.own for each in totals),
             erased=sum(bucket.erased for bucket in self._buckets),
-            locked=sum(each.locked for each in totals) if options.move else 0,
-            may_hide=self._service.is_minio
-            and any(not options.move or each.locked or each.differing or each.conflicts for each in totals),
+            locked=sum(each.locked for each in totals) if is_move else 0,
+            may_hide=self._service.is_minio and source_keeps_names,
         )
 
     async def _open(self) -> set[str]:
@@ -154,6 +168,7 @@ class _Import:
             raise UsageError(
                 f"{service.url} is a gateway of this same cluster", "give the address of the other service"
             )
+
         service.ask_for_checksums()
         try:
             made = await service.buckets()
@@ -163,6 +178,7 @@ class _Import:
             raise FileNotFound(f"these keys see no bucket at {service.url}", "check both, or name one with --bucket")
         if made and service.is_minio:
             await service.probe_cors()
+
         deployment = await self._deployment_id() if service.is_minio else ""
         for name in dict.fromkeys(options.buckets or made):
             route = FromBucket(self._client, options.transfer, self._runtime, f"{name}/", Bucket(service, name, ""))
@@ -214,6 +230,7 @@ class _Import:
             raise Unavailable(message, "see `dfs status`")
         await check_lasting(self._client, health.layout)
         await self._check_metrics()
+
         for bucket in buckets:
             if bucket.echoes:
                 message = f"{bucket.name} has {' and '.join(bucket.echoes)}, so others would follow the move's erasing"
@@ -225,11 +242,13 @@ class _Import:
         if space.has_too_few_drives(drives):
             message = "MinIO survives more lost disks than dfs would, because the folders of dfs share a disk"
             raise UsageError(message, "give dfs all the disks")
+
         buckets.sort(key=lambda bucket: (not bucket.totals.here_bytes, bool(bucket.totals.locked_cost)))
         totals = [bucket.totals for bucket in buckets]
         size = sum(each.movable_bytes for each in totals)
         versions = sum(each.movable for each in totals)
         await self._check_free_space(space.beside(drives), drives)
+
         waits = FREES_EVERY * (cost // max(space.available(), *(each.largest for each in totals), 1))
         length = rounded(max(60, size / BYTE_RATE + versions / VERSION_RATE, waits))
         consequence = _question(buckets, length)
@@ -302,6 +321,7 @@ class _Import:
             hint = "that needs the root keys, and a MinIO that can export its users; --bucket imports without users"
             observer.failed("users", type(error)(error.message, error.hint or hint))
             return
+
         accounts = await self._client.users.list()
         if not any(key.access_key == root for account in accounts for key in account.keys):
             observer.left_out(f"the root key {root}; start `dfs serve` with MINIO_ROOT_USER and MINIO_ROOT_PASSWORD")

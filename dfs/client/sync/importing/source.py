@@ -41,7 +41,8 @@ class SourceBucket:
             for key, group in groupby(versions, attrgetter("key")):
                 if key != done:
                     is_cut = self.has_versions and not is_last and key == versions[-1].key
-                    if found := await self.versions(key) if is_cut else list(group)[::-1]:
+                    found = await self.versions(key) if is_cut else list(group)[::-1]
+                    if found:
                         yield found
                 done = key
 
@@ -85,7 +86,8 @@ class SourceBucket:
             page = await service.run(parse_page, body)
             if page.after == after:
                 raise BadAnswer(f"{service.url} sends the same page of its listing again and again")
-            yield page.versions, (after := page.after) is None
+            after = page.after
+            yield page.versions, after is None
 
     def entry(self, version: SourceVersion) -> Entry:
         """The Entry by which a version is downloaded."""

@@ -30,6 +30,7 @@ from dfs.protocol.security.logins import check_chosen
 __all__ = ["MAX_ARCHIVE", "UsersReport", "import_users"]
 
 BY_HAND = "`dfs user add NAME --access-key` gives the key to another user"
+GONE = "which the source no longer has"
 ENDED = "ended"  # the note on what the source has disabled or removed
 
 
@@ -105,21 +106,32 @@ class _Run:
         unused = BUILT_IN.keys() - {name for user in export.users for name in user.policies}
         unused -= {name for group in export.groups for name in group.policies}
         self._left_out += [message for name, message in export.gaps if name not in unused]
+
         self._brought = dict.fromkeys(policy.name for policy in export.policies)
         for policy in export.policies:
             if policy.name not in unused:
                 await self._policy(policy)
         for group in export.groups:
             self._of_source[group.name] = await self._group(group)
+
+        # By a user's name at the source, who gets its service accounts here.
         names = {user.name for user in export.users}
         owners = {root: ADMIN.name} if root and root not in names else {}
-        owners |= {user.name: user.name for user in export.users if await self._user(user)}
-        valid = [each for each in export.service_accounts if not 0 < each.settings.expires_ms <= now_ms]
-        for account in valid:
+        for user in export.users:
+            if await self._user(user):
+                owners[user.name] = user.name
+        unexpired = [each for each in export.service_accounts if not 0 < each.settings.expires_ms <= now_ms]
+        for account in unexpired:
             await self._service_account(account, owners.get(account.parent))
-        await self._end_missing(names, {account.access_key for account in valid})
-        messages = tuple(self._changed), tuple(self._left_out), tuple(self._failed)
-        return UsersReport(*messages, self._unchanged, tuple(self._conflicts))
+
+        await self._end_missing(names, {account.access_key for account in unexpired})
+        return UsersReport(
+            changed=tuple(self._changed),
+            left_out=tuple(self._left_out),
+            failed=tuple(self._failed),
+            unchanged=self._unchanged,
+            conflicts=tuple(self._conflicts),
+        )
 
     async def _note(self, what: str, state: str) -> None:
         """Call it after the change, so that an interrupted run is not taken for a removal here."""
@@ -155,7 +167,8 @@ class _Run:
         except (BadRequest, FileExists, FileNotFound, PreconditionFailed) as error:
             self._failed.append(f"cannot {message or 'change a user'}: {error.message}")
             return False
-        self._changed += [message + advice] * bool(message)
+        if message:
+            self._changed.append(message + advice)
         return True
 
     async def _policy(self, policy: NamedPolicy) -> None:
@@ -206,6 +219,7 @@ class _Run:
                 found.append(self._policies[own])
             else:
                 found.append(policy)
+
         found.sort(key=lambda policy: not (policy.denied or policy.denies_admin))
         if beyond := found[MAX_ATTACHED:]:
             kept = 0 if beyond[0].denied or beyond[0].denies_admin else MAX_ATTACHED
@@ -223,22 +237,29 @@ class _Run:
             name = _other_name(name)
         present = self._groups.get(name)
         state = ENDED if group.disabled else _digest(self._origin, group.policies)
-        if f"group {name}" in self._notes and (present is None or present.origin != self._origin):
+
+        was_imported = f"group {name}" in self._notes
+        is_imported = present is not None and present.origin == self._origin
+        if was_imported and not is_imported:  # an admin has changed or removed it
             disable = partial(self._users.change_group, name, disabled=True)
             await self._keep(f"group {name}", state, disable if present and not present.disabled else None)
             return name if present else None
-        if (present and present.origin != self._origin) or name in self._of_source.values():
+        if (present and not is_imported) or name in self._of_source.values():
             self._left_out.append(f"the group {group.name!r}, because dfs has another group called {name}")
             return None
-        if (policies := self._attached(group, present.policies if present else ())) is None:
+
+        former_policies = present.policies if present else ()
+        policies = self._attached(group, former_policies)
+        if policies is None:
             return None
         wanted = Group(name, present.members if present else (), policies, group.disabled, self._origin)
-        detach = {*(present.policies if present else ())}.difference(policies)
+        detach = set(former_policies).difference(policies)
         change = partial(self._users.change_group, name, attach=policies, detach=detach, disabled=group.disabled)
         what = f"{'change' if present else 'add'} the group {name} ({_shown(group.disabled, policies)})"
         self._unchanged += wanted == present
         if wanted != present and not await self._do(what, partial(change, create=True, origin=self._origin)):
             return None
+
         self._groups[name] = wanted
         await self._note(f"group {name}", state)
         return name
@@ -247,7 +268,9 @@ class _Run:
         """Put a user into the source's groups, or take the user out of its other ones."""
         for there, name in self._of_source.items():
             group = self._groups.get(name or "")
-            if (there in user.groups) != is_joining or bool(group and user.name in group.members) == is_joining:
+            is_member_there = there in user.groups
+            is_member_here = bool(group and user.name in group.members)
+            if is_member_there != is_joining or is_member_here == is_joining:
                 continue
             if group is None:
                 self._failed.append(f"{user.name} gets no rights, because the group {there!r} is missing")
@@ -290,6 +313,7 @@ class _Run:
             return False
         if account is None and not self._is_free(name, name, user.secret):
             return False
+
         found = self._attached(user, account.terms.policies if account else ())
         policies = found or ()
         is_off = user.disabled or (found is None and bool(user.groups))
@@ -302,15 +326,22 @@ class _Run:
             add = partial(users.add, name, policies=policies, disabled=former.disabled, origin=self._origin)
             if not await self._do(f"add {what}", partial(add, s3_keys=(name, user.secret))):
                 return False
-        has_groups = not is_changed or await self._join(user, True)
-        terms = terms if has_groups else evolve(terms, disabled=True)
+
+        has_groups = not is_changed or await self._join(user, is_joining=True)
+        if not has_groups:  # a missing group may have held a denial
+            terms = evolve(terms, disabled=True)
         is_same = former == terms
-        change = partial(users.set_terms, name, terms, former)
-        message = f"change {what}" if account and has_groups else ""
-        if not (is_same or await self._do(message, change)) or not has_groups:
+        if not is_same:
+            message = f"change {what}" if account and has_groups else ""
+            if not await self._do(message, partial(users.set_terms, name, terms, former)):
+                return False
+        if not has_groups:
             return False
-        if account is None or (is_changed and not await self._join(user, False)):
-            return account is None
+        if account is None:  # a new user has got its key already, and has no group to leave
+            return True
+
+        if is_changed and not await self._join(user, is_joining=False):
+            return False
         has_key = await self._key(name, name, user.secret, KeySettings(KeyTerms()))
         self._unchanged += is_same and has_key
         return True
@@ -368,20 +399,26 @@ class _Run:
         return False
 
     async def _end_missing(self, users: set[str], service_accounts: set[str]) -> None:
-        gone = "which the source no longer has"
+        """Disable the users and keys, and remove the groups and policies, that the source no longer has."""
+        await self._disable_missing(users, service_accounts)
+        await self._end_changed_here(users, service_accounts)
+        await self._remove_missing()
+
+    async def _disable_missing(self, users: set[str], service_accounts: set[str]) -> None:
         off = UserTerms((), True, self._origin)
         for name, account in self._accounts.items():
-            if account.terms.origin == self._origin and name not in users and account.terms != off:
-                await self._do(
-                    f"disable the user {name}, {gone}", partial(self._users.set_terms, name, off, account.terms)
-                )
+            is_imported = account.terms.origin == self._origin
+            if is_imported and name not in users and account.terms != off:
+                disable = partial(self._users.set_terms, name, off, account.terms)
+                await self._do(f"disable the user {name}, {GONE}", disable)
+
         for name, (owner, key) in self._keys.items():
-            if (
-                key.terms.origin == self._origin
-                and name != owner
-                and not (name in service_accounts or key.terms.disabled)
-            ):
-                await self._do(f"disable the key {name} of {owner}, {gone}", partial(self._disable, owner, key))
+            is_imported_service_account = key.terms.origin == self._origin and name != owner
+            if is_imported_service_account and name not in service_accounts and not key.terms.disabled:
+                await self._do(f"disable the key {name} of {owner}, {GONE}", partial(self._disable, owner, key))
+
+    async def _end_changed_here(self, users: set[str], service_accounts: set[str]) -> None:
+        """End the missing users and keys that an admin has changed or removed since an import brought them."""
         for kind, _, name in [what.partition(" ") for what in self._notes]:
             if kind == "user" and name not in users:
                 if name not in self._accounts or self._accounts[name].terms.origin != self._origin:
@@ -389,13 +426,17 @@ class _Run:
             elif kind == "key" and name not in service_accounts:
                 if name not in self._keys or self._keys[name][1].terms.origin != self._origin:
                     await self._keep_key(name, ENDED)
+
+    async def _remove_missing(self) -> None:
+        """Remove the missing groups and policies.  After any failure they stay, since somebody may still need them."""
         for name, group in self._groups.items():
             if group.origin == self._origin and name not in self._of_source.values() and not self._failed:
-                await self._do(f"remove the group {name}, {gone}", partial(self._remove_group, group))
+                await self._do(f"remove the group {name}, {GONE}", partial(self._remove_group, group))
+
         needed = self._used_by_others | {policy.name for policy in self._brought.values() if policy}
         for name, policy in self._policies.items():
             if policy.origin == self._origin and name not in needed and not self._failed:
-                await self._do(f"remove the policy {name}, {gone}", partial(self._users.remove_policy, name))
+                await self._do(f"remove the policy {name}, {GONE}", partial(self._users.remove_policy, name))
 
     async def _remove_group(self, group: Group) -> None:
         members = (await self._users.group(group.name)).members

@@ -45,7 +45,8 @@ from dfs.runtime.locks import Semaphore, locked
 
 T = TypeVar("T")
 
-MAX_DELETIONS, MAX_DELETED_BYTES = 1000, 1 << 30
+MAX_DELETIONS = 1000
+MAX_DELETED_BYTES = 1 << 30
 """More deletions in a bucket need --delete.  Its owner may be making room at the source."""
 
 MAX_DROPPED = 100_000
@@ -95,15 +96,20 @@ class Totals:
         self.outdated += len(plan.outdated)
         self.missing += len(plan.missing)
         self.missing_bytes += sum(each.size or 0 for each in plan.missing)
-        self.cost += (cost := sum(cost_of(each.size or 0, scheme) for each in plan.missing))
+        cost = sum(cost_of(each.size or 0, scheme) for each in plan.missing)
+        self.cost += cost
         self.needs_versioning |= any(not each.is_null for each in plan.missing)
 
         sizes = [each.size or 0 for each in plan.erasable]
         if plan.is_locked:
-            self.locked, self.locked_cost = self.locked + len(sizes), self.locked_cost + cost
+            self.locked += len(sizes)
+            self.locked_cost += cost
         else:
-            self.movable, self.movable_bytes = self.movable + len(sizes), self.movable_bytes + sum(sizes)
-            self.largest, self.here_bytes = max(self.largest, cost), self.here_bytes + sum(sizes) * (not cost)
+            self.movable += len(sizes)
+            self.movable_bytes += sum(sizes)
+            self.largest = max(self.largest, cost)
+            if not cost:
+                self.here_bytes += sum(sizes)
             if len(self.dropped) < MAX_DROPPED:
                 self.dropped.update((each.key, each.fingerprint) for each in plan.dropped)
 
@@ -238,14 +244,17 @@ class VersionImport:
             await self._update(original, copy)
         pairs = (*plan.same, *plan.outdated)
         copies = [Copy(original, copy.info.file_id, copy.version_id) for original, copy in pairs if copy.info]
+
         present: int = name.ours[-1].info.file_id if name.ours and name.ours[-1].info else NOTHING
         try:
             for version in plan.missing:
                 stored = await self._in_turn(version, partial(self._store, version, present, advance))
                 present = stored.file_id if stored else NOTHING
-                copies += [evolve(stored, is_on_top=version is plan.missing[-1])] if stored else []
+                if stored:
+                    copies.append(evolve(stored, is_on_top=version is plan.missing[-1]))
         except (FileExists, PreconditionFailed) as error:
             raise FileExists("it was written in dfs during the import, so it is left as it is", FORCE_HINT) from error
+
         for each in sorted((*plan.replaced, *plan.gone), key=lambda each: each.stamp):
             await self._erase(each, present)
         return copies
@@ -310,7 +319,8 @@ class VersionImport:
             try:
                 plan = await self.plan(name)
                 if plan.gone or plan.replaced:  # a gap in a long listing is no proof
-                    plan = await self.plan(name := evolve(name, theirs=await self._source.versions(name.key)))
+                    name = evolve(name, theirs=await self._source.versions(name.key))
+                    plan = await self.plan(name)
                 if plan.gone and not name.theirs and await self._source.can_read(name.key):
                     self._totals.unlisted += 1
                     self._totals.an_unlisted_key = name.key
@@ -353,7 +363,9 @@ class VersionImport:
             if not has_rights and theirs[0].size is not None:
                 await self._source.check_rights(theirs[0])
                 has_rights = True
-            if (key := theirs[0].key) <= last:  # the service does not sort as S3 does
+
+            key = theirs[0].key
+            if key <= last:  # the service does not sort as S3 does
                 yield Name(key, theirs, await self.ours(key))
                 continue
             last = key

@@ -69,8 +69,10 @@ class BucketRunner(Runner):
             mirror, _ = await self._find(source)
             is_resumed = mirror.round > 0 and not self._renews
             results.append((await self._round(source, mirror, location, {}))[1])
-            if is_resumed and (found := await self._find(source))[1]:
-                results.append((await self._round(source, found[0], location, {}))[1])
+            if is_resumed:
+                mirror, is_behind = await self._find(source)
+                if is_behind:
+                    results.append((await self._round(source, mirror, location, {}))[1])
         except (DFSError, CommandFailed, UsageError) as error:
             self._backoff = min(max(2 * self._backoff, 1.0), MAX_BACKOFF)
             self._rest_until = self._reactor.seconds() + self._backoff

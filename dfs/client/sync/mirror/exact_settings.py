@@ -123,8 +123,10 @@ async def _set_rows(
         try:
             if row is table.POLICY:  # with its text
                 await client.users.set_public_policy(folder, saved.settings.public.policy)
+            elif row is table.BLOCK:  # what is blocked already stays so
+                await row.set(client, folder, wanted | (present or 0))
             else:
-                await row.set(client, folder, wanted | (present or 0) if row is table.BLOCK else wanted)
+                await row.set(client, folder, wanted)
         except CannotSet:
             rest.left.append(row.title)
     return rest

@@ -103,8 +103,12 @@ async def _bucket_as_of(location: BucketLocation, when: str) -> tuple[Location, 
     until_ms = round(time.timestamp() * 1000)
     async for saved in bucket.versions(STATE):
         saved_ms = saved.modified_ns // 10**6
-        if saved_ms <= until_ms and (state := await _of_a_round(location.load(saved.version))) and not state.ended_ms:
+        if saved_ms > until_ms:
+            continue
+        state = await _of_a_round(location.load(saved.version))
+        if state and not state.ended_ms:
             return evolve(location, bucket=evolve(bucket, until_ms=saved_ms)), state
+
     is_unversioned = await bucket.has_versions() is False
     hint = "the bucket has no versioning, so it keeps no past" if is_unversioned else "choose another time"
     raise HistoryGone(f"{location.title} keeps no copy from {show_time(until_ms)}", hint)

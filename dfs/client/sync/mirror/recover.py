@@ -202,20 +202,27 @@ async def promote(setup: Setup, copy: str, keep_newer: bool = False, ask: Ask | 
         state = await _state_of(location)
         undone = 0
         saved_ms = state.round_end_ms
-        if ask and state.own_stamp and not keep_newer and (torn := await _torn_round(location, state)):
-            await ask(len(torn))
-            ask = None
-        was_promoted, state = state.is_promoted, await _shut_out_mirror(location, state)
+        if ask and state.own_stamp and not keep_newer:
+            if torn := await _torn_round(location, state):
+                await ask(len(torn))
+                ask = None
+
+        was_promoted = state.is_promoted
+        state = await _shut_out_mirror(location, state)
         if state.own_stamp and not keep_newer:
             undone = await _undo_torn_round(location, state, saved_ms, ask)
         elif state.position and not (keep_newer or was_promoted):
             past.warn_of_newer(location, await past.count_newer(location, saved_ms), "it was written through S3")
-        if (missing := state.missing) < 0:
+
+        missing = state.missing
+        if missing < 0:
             inventory = Inventory(state)
             async for _ in inventory.count(location.listing()):
                 pass
             missing = inventory.missing()
-        if (promoted := evolve(state, own_stamp=0, missing=missing)) != state:  # the folder may be at its quota by now
+
+        promoted = evolve(state, own_stamp=0, missing=missing)
+        if promoted != state:  # the folder may be at its quota by now
             await location.save(promoted)  # from now on, changes are those of users
         await past.end(location)
         await _put_to_use(client, prefix, state, setup.observer.warn)
@@ -236,7 +243,8 @@ async def restore(
     observer = setup.observer
     async with setup.folder_cluster() as client, open_location(setup, copy) as present:
         location, then = (present, None) if at is None else await past.as_of(present, at)
-        state, site = await _state_of(location, then), await present.site()
+        state = await _state_of(location, then)
+        site = await present.site()
         if (site.cluster, site.top_folder) == ((await client.status()).cluster_id.hex()[:16], top_folder(prefix)):
             raise UsageError(f"{site.title} lies in the same top folder", "`dfs mirror promote` uses a copy in place")
         await check_exposure(client, prefix, state.settings)

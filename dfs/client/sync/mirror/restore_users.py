@@ -60,37 +60,47 @@ class UserRestore:
             await self._try(f"the {target.kind} target {target.name}".rstrip(), adding)
 
     async def bring_users(self) -> None:
+        """Restore the policies, the users, their groups, their keys and the providers, in this order."""
+        await self._bring_policies()
+
+        made = {}
+        for account in self._saved.accounts:
+            if await self._try(f"the user {account.user.name}", self._bring_user(account)):
+                made[account.user.name] = account
+
+        lacking_a_group = await self._bring_groups(made)
+        for name, account in made.items():
+            has_all = await self._try(f"the keys of {name}", self._bring_keys(account, name in lacking_a_group))
+            if has_all and account.user != m.ADMIN:
+                self.users += 1
+
+        providers = {each.name for each in await self._client.providers.list()}
+        for each in self._saved.providers:
+            if each.provider.name not in providers:
+                await self._try(f"the provider {each.provider.name}", self._bring_provider(each))
+
+    async def _bring_policies(self) -> None:
+        """Restore the policies, and note those that are not as they were."""
         saved = self._saved
-        users = self._client.users
-        policies = {each.name: each for each in await users.policies()}
+        policies = {each.name: each for each in await self._client.users.policies()}
         for policy in saved.policies:
             if not await self._try(f"the policy {policy.name}", self._bring_policy(policy, policies.get(policy.name))):
                 self._lacking.add(policy.name)
+
         # A built-in policy that was replaced here may allow more than it did.
         replaced = {name for name, policy in BUILT_IN.items() if policies.get(name) != policy}
         self._lacking |= replaced - {each.name for each in saved.policies}
 
-        made = {}
-        for account in saved.accounts:
-            if await self._try(f"the user {account.user.name}", self._bring_user(account)):
-                made[account.user.name] = account
-
-        groups = {each.name: each for each in await users.groups()}
-        incomplete: set[str] = set()
-        for group in saved.groups:
-            members = [name for name in group.members if name in made]
-            if not await self._try(
-                f"the group {group.name}", self._bring_group(group, groups.get(group.name), members)
-            ):
-                incomplete.update(members)
-
-        for name, account in made.items():
-            has_all = await self._try(f"the keys of {name}", self._bring_keys(account, name in incomplete))
-            self.users += has_all and account.user != m.ADMIN
-
-        providers = {each.name for each in await self._client.providers.list()}
-        for each in (each for each in saved.providers if each.provider.name not in providers):
-            await self._try(f"the provider {each.provider.name}", self._bring_provider(each))
+    async def _bring_groups(self, users: dict[str, SavedAccount]) -> set[str]:
+        """Restore the groups with these users in them.  Returns the names of the users whose group has failed."""
+        groups = {each.name: each for each in await self._client.users.groups()}
+        lacking_a_group: set[str] = set()
+        for group in self._saved.groups:
+            members = [name for name in group.members if name in users]
+            bringing = self._bring_group(group, groups.get(group.name), members)
+            if not await self._try(f"the group {group.name}", bringing):
+                lacking_a_group.update(members)
+        return lacking_a_group
 
     async def _try(self, name: str, work: Awaitable[object]) -> bool:
         try:

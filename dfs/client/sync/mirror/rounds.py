@@ -121,6 +121,7 @@ class Round:
         self.is_full = changes is None or not is_in_step
         for path in changes or ():
             self.owed.pop(path, None)
+
         if changes is None or self.is_full:
             listing = partial(stored_listing, self._source, self._folder)
             copies = comparison(self._route, listing, self._location.listing, False).changes()
@@ -130,6 +131,7 @@ class Round:
         await self._route.transfer(self._only("copy", copies), self._ended, self._setup.observer.progress)
         if self.obstacle is not None:
             return
+
         await self._count(changes)
         vanished = self._vanished_in_gap if changes is None else partial(_sorted, _paths(changes, ChangeKind.DELETED))
         if allowed := await self._guard(vanished):
@@ -276,10 +278,12 @@ class Round:
             if count and (await self._has_shrunk(vanished) or await self._is_emptied(vanished)):
                 self.held = count
             return None if self.held else vanished
+
         deleted, put = (_paths(self._later, kind) for kind in (ChangeKind.DELETED, ChangeKind.PUT))
         self._lost = await _count_files(self._looked_up(partial(_sorted, deleted), self._location.lookup))
         left = self._census.total() - sum(map(census.is_file, put))  # new files do not make up for lost ones
-        if self._lost < (max(MASS_DELETE, left + 1) if left else 1):
+        mass_delete = max(MASS_DELETE, left + 1) if left else 1  # an emptied folder is one, however small it was
+        if self._lost < mass_delete:
             return vanished
         self.held = self._lost
         return partial(_without, vanished, deleted)

@@ -101,7 +101,8 @@ class Runner:
                 return await self._rounds(client, location)
         except (DFSError, CommandFailed) as error:
             with suppress(DFSError, CommandFailed):  # the source may be what is away
-                if (mirror := (await self._find(client))[0]).runner == self._number or not self._options.once:
+                mirror, _ = await self._find(client)
+                if mirror.runner == self._number or not self._options.once:
                     await self._report(client, mirror, MirrorStep.REPORT, problem=cut_text(error.message))
             raise
 
@@ -128,7 +129,9 @@ class Runner:
         now = self._reactor.seconds()
         report = mirror.report
         is_open = mirror.round or mirror.doubted > mirror.position or report.problem or now >= self._unkept_at
-        return bool(is_open or (report.refused and now >= self._retry_at) or now > self._round_at + MAX_REST)
+        is_retry_due = report.refused and now >= self._retry_at
+        has_rested_long = now > self._round_at + MAX_REST
+        return bool(is_open or is_retry_due or has_rested_long)
 
     async def _find(self, client: BaseClient) -> tuple[Mirror, bool]:
         """The mirror, and whether the folder has changed.  Raises CommandFailed if this process may not go on."""
@@ -159,9 +162,13 @@ class Runner:
         began = self._reactor.seconds()
         if state is not None and not state.source:  # its stamps are all that can tell, and a new snapshot hides that
             await check_descent(client, mirror.name, state)
+
         step = MirrorStep.RENEW if self._renews and mirror.round else MirrorStep.BEGIN
         mirror = await self._report(client, mirror, step, problem=mirror.report.problem if self._renews else "")
-        self._has_begun, self._renews, retries = True, False, began >= self._retry_at
+        self._has_begun = True
+        self._renews = False
+        retries = began >= self._retry_at
+
         try:
             state = await self._begin_at_target(client, mirror, location, state, settings)
             epoch = await location.epoch()
@@ -170,12 +177,15 @@ class Runner:
             await self._watched(work, client, mirror, location)
             if await location.run_id() != run_id:  # the target may have been put back, and have lost what was copied
                 return await self._round(client, mirror, location, settings)
+
             keeps_past = mirror.report.keeps_past
             if work.obstacle is None:
-                version = latest.version if (latest := await self._load(mirror, location)) else ""
+                latest = await self._load(mirror, location)
+                version = latest.version if latest else ""
                 ended = await self._ending_state(work, mirror, location, settings)
                 await location.save(evolve(ended, own_stamp=await location.own_stamp(), version=version))
                 keeps_past = await self._keep(work, location)
+
             renews = not work.is_finished
             problem = work.obstacle.message if work.obstacle else ""
             await self._report(
@@ -194,19 +204,29 @@ class Runner:
             if isinstance(error, PreconditionFailed):
                 await self._load(mirror, location)  # it raises the better sentence if the target was promoted
             raise
+
         self._renews = renews
         self._saved_settings = settings
         self._round_at = began
         self._backoff = 0.0
         if retries:
-            self._retry_after = min(max(2 * self._retry_after, self._options.interval), MAX_REST) * bool(work.owed)
-            self._retry_at = self._reactor.seconds() + self._retry_after
+            self._schedule_retry(has_refused=bool(work.owed))
         if work.held:
             held = DFSError(f"most of {mirror.folder or '/'} is gone, so the deletes are held back")
             hint = f"if you mean them, run `{self._confirmation(mirror)} --count {work.held}`"
             self._observer.problem(held, hint)
-        self._observer.round_ended(result := work.result(self._reactor.seconds() - began))
+
+        result = work.result(self._reactor.seconds() - began)
+        self._observer.round_ended(result)
         return work, result
+
+    def _schedule_retry(self, has_refused: bool) -> None:
+        """Set when the names that the target has refused are tried again.  The wait doubles with each try."""
+        if has_refused:
+            self._retry_after = min(max(2 * self._retry_after, self._options.interval), MAX_REST)
+        else:
+            self._retry_after = 0.0
+        self._retry_at = self._reactor.seconds() + self._retry_after
 
     def _confirmation(self, mirror: Mirror) -> str:
         return f"dfs mirror confirm {mirror.name}"

@@ -108,7 +108,8 @@ def decode(data: bytes, where: str, version: str = "", saved_ms: int = 0) -> Sta
         found = _ADDED | json.loads(data) | {"version": version, "saved_ms": saved_ms}
         if found["format"] > FORMAT:
             raise CommandFailed(f"{where}{STATE} was written by a newer dfs", "upgrade dfs on this machine")
-        state, blank = State(**{each.name: found[each.name] for each in fields(State)}), State("", "", "", 0, 0)
+        state = State(**{each.name: found[each.name] for each in fields(State)})
+        blank = State("", "", "", 0, 0)
         if any(type(value) is not type(getattr(blank, name)) for name, value in asdict(state).items()):
             raise TypeError("a field has another type")
         if not all(map(str.isdecimal, state.census.split())):

@@ -149,7 +149,8 @@ class SafetyPage:
         health = await self._services.health()
         overview = await fs.monitor.overview() if health.healing else None
         if overview is not None:
-            self._picture, self._mirrors = self._draw(health, overview), picture.mirrors(health)
+            self._picture = self._draw(health, overview)
+            self._mirrors = picture.mirrors(health)
         self._is_stale = overview is None
         self._health = health
 
@@ -199,6 +200,7 @@ async def what_if(call: Call) -> Document:
     if max(health.files, (await call.fs.monitor.overview()).chunks) > MAX_SURVEYED:
         command = shlex.join(["dfs", "whatif", "--lose", ",".join(sorted(names))])
         return {"headline": "Counting so many chunks takes a while.", "detail": "Use this command:", "command": command}
+
     fold = WhatIf(lambda node: node.name in names, places=0)
     groups = Counter[picture.Group]()
     failed = {disk.name for disk in layout.disks if disk.is_lost and not disk.is_counted}
@@ -207,14 +209,18 @@ async def what_if(call: Call) -> Document:
     async for part in _paced_survey(call.fs, call.services.runtime.reactor):
         fold.take(part.without(failed) if failed else part)
         groups.update(picture.group_after(part, chunk, lost, in_doubt) for chunk in part.chunks)
+
     hosts = {host for host, own in layout.machines.items() if all(disk in disks for disk in own)}
     left = sum(not disk.is_lost and disk not in disks for disk in layout.disks)
     metadata = metadata_fate(layout, layout.members_on(hosts, disks), left, fold.backups, fold.backups_left)
+
     losses = fold.losses
-    spared = "no further file" if losses.already_lost else "no file"
+    if losses.files_lost:
+        files = count(losses.files_lost, "file")
+    else:
+        files = "no further file" if losses.already_lost else "no file"
     return {
-        "headline": f"Without {layout.phrase(disks)}, "
-        f"{count(losses.files_lost, 'file') if losses.files_lost else spared} would be lost.",
+        "headline": f"Without {layout.phrase(disks)}, {files} would be lost.",
         "detail": f"{_aftermath(losses)} {metadata}".strip(),
         "lines": picture.drawing(picture.counted_bands(groups, gap="doubt"), layout, "Chunks after that loss"),
     }

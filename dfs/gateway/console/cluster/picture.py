@@ -140,12 +140,24 @@ def machines(health: Health) -> list[dict[str, Any]]:
     ]
 
 
-def _disk(disk: Disk, layout: Layout, unhealed: float, problem: ProblemKind | None) -> dict[str, Any]:
-    trouble = CONDITIONS.get(disk.condition) or STATES.get(disk.state, disk.state.name.lower())
+def _trouble(disk: Disk, layout: Layout, problem: ProblemKind | None) -> str:
+    """The word that the page shows for what is wrong with a disk, or ""."""
     if disk.state is NodeState.DEAD and disk.condition is DiskState.SOUND and layout.starter is Starter.SERVE:
-        trouble = "missing"
+        return "missing"
+    if trouble := CONDITIONS.get(disk.condition) or STATES.get(disk.state, disk.state.name.lower()):
+        return trouble
     if problem is ProblemKind.FULL:
-        trouble = trouble or ("nearly full" if disk.free else "full")
+        return "nearly full" if disk.free else "full"
+    return "alarm" if problem else ""
+
+
+def _appearance(disk: Disk) -> str:
+    if disk.is_lost:
+        return "lost"
+    return "doubt" if disk.is_in_doubt else ""
+
+
+def _disk(disk: Disk, layout: Layout, unhealed: float, problem: ProblemKind | None) -> dict[str, Any]:
     is_known_by_path = layout.starter is Starter.SERVE and bool(disk.path)
     return {
         "name": disk.name,
@@ -154,8 +166,8 @@ def _disk(disk: Disk, layout: Layout, unhealed: float, problem: ProblemKind | No
         "address": disk.address,
         "hardware": disk.hardware,
         "state": disk.state.name.lower(),
-        "look": "lost" if disk.is_lost else "doubt" if disk.is_in_doubt else "",
-        "trouble": trouble or ("alarm" if problem else ""),
+        "look": _appearance(disk),
+        "trouble": _trouble(disk, layout, problem),
         "has_alarm": problem is not None and not disk.is_down,
         "used": round(disk.used * unhealed) if disk.state is NodeState.DEAD else disk.used,
         "total": None if disk.condition in CONDITIONS or not disk.has_reported else disk.used + disk.free,

@@ -46,6 +46,8 @@ def may_view(user: Principal, action: int, subject: Named) -> bool:
     folder = top_folder(name_of(subject))
     if action == Action.LISTEN and user.has_policies:
         return _may_listen(user, folder)
-    if user.allows(action, subject) or (not action & ON_OBJECTS and user.allows(action, folder)):
+
+    is_on_bucket = not action & ON_OBJECTS
+    if user.allows(action, subject) or (is_on_bucket and user.allows(action, folder)):
         return not user.denies(action & ~ON_OBJECTS, folder)
     return _has_rule(user, folder) or not user.has_policies

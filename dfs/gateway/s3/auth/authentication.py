@@ -74,20 +74,24 @@ async def sender_of(services: Services, request: Request, operation: str, hosted
     """A guest where nothing is signed.  Raises S3Error."""
     now = services.runtime.wall_time()
     external_url = "" if hosted_bucket else services.config.external_url  # a host that names the bucket is signed
+
     if is_v2_link(request):
         link = signature_v2.read_link(request, operation, now, hosted_bucket, external_url)
         access_key = _or_token(services, link.access_key, request.query, request.headers)
         async with _SignatureCheck(services, request, link.access_key):
             known = await _check_v2(services, access_key, link.texts, link.signature)
         return _without_key(known, request, link.access_key)
+
     if signature_v2.is_in_header(request):
         claim = signature_v2.read_header(request, now, hosted_bucket, external_url)
         access_key = _or_token(services, claim.access_key, request.headers)
         async with _SignatureCheck(services, request, claim.access_key):
             known = await _check_v2(services, access_key, claim.texts, claim.signature)
         return _without_key(known, request, claim.access_key)
+
     if not request.headers.get("authorization") and not {"X-Amz-Algorithm", "X-Amz-Signature"} & set(request.query):
         return _without_key(GUEST_KEY, request)
+
     signature = read_signature(request, now)
     async with _SignatureCheck(services, request, signature.access_key):
         access_key, key = await _signer(services, signature, request.query, request.headers)
@@ -119,12 +123,14 @@ async def signer_of_form(services: Services, request: Request, fields: dict[str,
     needed = V4_FIELDS if any(name in fields for name in V4_FIELDS[:-1]) else V2_FIELDS
     if missing := [name for name in needed if not fields.get(name)]:
         raise S3Error("InvalidArgument", f"a signed form needs the field {missing[0]} before its file")
+
     if needed is V2_FIELDS:
         texts = [fields["policy"].encode()]
         access_key = _or_token(services, fields["awsaccesskeyid"], fields)
         async with _SignatureCheck(services, request, fields["awsaccesskeyid"]):
             known = await _check_v2(services, access_key, texts, fields["signature"])
         return Sender(known, written=fields["awsaccesskeyid"])
+
     signature = read_form_signature(fields)
     async with _SignatureCheck(services, request, signature.access_key):
         access_key, key = await _signer(services, signature, fields)

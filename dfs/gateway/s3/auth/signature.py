@@ -110,12 +110,15 @@ def read_signature(request: Request, now: float, service: str = "s3") -> Signatu
             f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}.",
             Hint='with boto3: config=Config(signature_version="s3v4")',
         )
-    (signed_at, moment), names = read_date(fields.get("Date", "")), fields.get("SignedHeaders", "")
+
+    signed_at, moment = read_date(fields.get("Date", ""))
+    names = fields.get("SignedHeaders", "")
     credential = _CREDENTIAL.fullmatch(fields.get("Credential", ""))
     if not credential or credential[2] != moment[:8] or credential[4] != service:
         code = "AuthorizationQueryParametersError" if is_link else "AuthorizationHeaderMalformed"
         raise S3Error(code, f"the credential must be KEY/{moment[:8]}/REGION/{service}/aws4_request")
     check_time(signed_at, now, fields.get("Expires", "") if is_link else None)
+
     # whoever holds a link for an upload could otherwise add x-amz-copy-source, and read what its maker may read
     needed = {"host", *(name for name in headers if name.startswith("x-amz-"))} - {"x-amz-content-sha256"}
     if unsigned := needed.difference(names.split(";")):

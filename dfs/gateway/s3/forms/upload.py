@@ -49,7 +49,8 @@ class Form:
             target = urlsplit(redirect)
             location = urlunsplit(target._replace(query=f"{target.query}&{stored}".lstrip("&")))
             return Response(303, headers | {"Location": location})
-        headers["Location"], status = call.location, self.fields.get("success_action_status")
+        headers["Location"] = call.location
+        status = self.fields.get("success_action_status")
         if status == "201":
             result = {"Location": call.location, "Bucket": call.bucket, "Key": call.key, "ETag": headers["ETag"]}
             return documents.answer("PostResponse", result, headers, 201, namespace=False)
