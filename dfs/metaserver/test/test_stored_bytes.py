@@ -28,7 +28,7 @@ from dfs.protocol.test.samples import sample
 from dfs.raft.interfaces import Command
 
 GOLDEN = Path(__file__).parent / "golden" / "stored.hex"
-"""Written by the first release."""
+"""Running this module adds the lines of new records, commands and answers.  No line is ever changed."""
 
 
 def codecs() -> Iterator[tuple[str, Codec[Any]]]:
@@ -43,9 +43,20 @@ def codecs() -> Iterator[tuple[str, Codec[Any]]]:
     yield "answer 0 Failure", answers.FAILURE
 
 
+def missing_lines() -> list[str]:
+    """The lines that the golden file lacks."""
+    present = {line.rsplit(" ", 2)[0] for line in GOLDEN.read_text("ascii").splitlines()}
+    return [
+        f"{name} {variant} {codec.encode(sample(codec.layout, variant == 'full', itertools.count(1))).hex()}"
+        for name, codec in dict(codecs()).items()
+        if name not in present
+        for variant in ("full", "bare")
+    ]
+
+
 class StoredBytesTests(SynchronousTestCase):
     def test_bytes_never_change(self) -> None:
-        """What the first release stored is read, and written again with the same bytes (S39)."""
+        """What earlier releases stored is read, and written again with the same bytes (S39)."""
         known = dict(codecs())
         for line in GOLDEN.read_text("ascii").splitlines():
             name, variant, data = line.rsplit(" ", 2)
@@ -53,6 +64,10 @@ class StoredBytesTests(SynchronousTestCase):
             value = sample(codec.layout, variant == "full", itertools.count(1))
             self.assertEqual(codec.encode(value).hex(), data, name)
             self.assertEqual(codec.decode(bytes.fromhex(data)), value)
+
+    def test_all_have_golden_bytes(self) -> None:
+        """No record, command or answer lacks them.  `python -m dfs.metaserver.test.test_stored_bytes` adds them."""
+        self.assertEqual(missing_lines(), [])
 
     def test_terms(self) -> None:
         """Those of a user and of its keys follow the bytes of earlier releases."""
@@ -187,3 +202,9 @@ class StoredBytesTests(SynchronousTestCase):
         for bad in (b"", b"\xc8\1"):
             with self.assertRaises(Malformed):
                 answers.decode_answer(bad)
+
+
+if __name__ == "__main__":
+    added = missing_lines()
+    with GOLDEN.open("a", encoding="ascii") as file:
+        file.writelines(f"{line}\n" for line in added)

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 from botocore import UNSIGNED
 from botocore.exceptions import ClientError
+from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.iam.public import BLOCKS
 from dfs.client.sync import bucket_settings as table
@@ -62,6 +63,7 @@ BY_PYTHON = {
     table.SCHEDULES: "fs.history.configure({!r}, schedules=[Schedule(86_400_000, 3)])",
     table.FEED: "fs.history.configure({!r}, feed=True)",
     table.REDUNDANCY: "fs.folders.set_redundancy({!r}, '1')",
+    table.EXEMPTION: "fs.mirrors.exempt({!r})",
 }
 SCRIPT = """
 import sys
@@ -145,6 +147,13 @@ def shown(s3, bucket, row):
     answer = getattr(s3, row.probe.operation)(Bucket=bucket)
     assert row.probe.is_set(answer), (bucket, row.title)
     return {name: value for name, value in answer.items() if name not in ("ResponseMetadata", FROM_A_HEADER)}
+
+
+class CompletenessTests(SynchronousTestCase):
+    def test_every_row_is_set(self):
+        """A row that nothing sets would pass the test below without being tried."""
+        is_set = {*BY_S3, *BY_PYTHON, table.POLICY, table.REGION}  # ``fill`` sets the last two
+        self.assertEqual([row.title for row in SETTINGS if row.stored and row not in is_set], [])
 
 
 class SettingsTests(GuideCase):

@@ -1,10 +1,12 @@
-"""The table of settings is complete, and its columns are true.
+"""The table of settings is complete, and its columns are true.  CONTRIBUTING.md has the steps for a new setting.
 
 dfs.test.functional.test_minio_settings tries each row with real sources.
 """
 
 from attrs import fields, has
+from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.cli.test.test_named_commands import faults_of
 from dfs.client import s3_metadata as metadata
 from dfs.client.cors import OPEN_CORS
 from dfs.client.errors import FileExists, Locked, PreconditionFailed
@@ -13,11 +15,15 @@ from dfs.client.sync.bucket_settings import SETTINGS, Fate, Stored
 from dfs.client.sync.importing import settings as readers
 from dfs.client.sync.mirror.settings import apply_settings
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
+from dfs.codec.fields import layout_of
 from dfs.gateway.s3.operations import OPERATIONS
+from dfs.metaserver.apply import effects
+from dfs.metaserver.apply.table import is_change
 from dfs.metaserver.tables.records import RemovalRecord
 from dfs.protocol import messages as m
 from dfs.protocol.messages.public import PublicBlock
 from dfs.protocol.values import TAG, LockMode, Properties
+from dfs.test.pieces import ROOT
 
 NO_SETTINGS = {"", "list-type", "versions", "uploads", "delete", "events"}
 """The sub-resources of a bucket that list or change its objects."""
@@ -42,6 +48,8 @@ SAMPLES = {
     table.FEED: True,
     table.EXEMPTION: True,
 }
+"""A value for each row that a restore of all buckets carries.  ``set_all`` sets three more by hand."""
+
 STORED = [row for row in SETTINGS if row.stored]
 
 
@@ -54,9 +62,34 @@ def paths(value, before=""):
         yield from paths(inner, f"{path}.") if has(type(inner)) and path not in named else [path]
 
 
+class DocumentTests(SynchronousTestCase):
+    def test_copying(self):
+        """The table in copying.md has each row with its true fates, and the commands that it names exist."""
+        words = {Fate.CARRIED: "carried", Fate.NAMED: "named", Fate.LEFT: "lost", Fate.ABSENT: "-"}
+        text = (ROOT / "doc/internals/copying.md").read_text("utf-8")
+        lines = text.partition("| setting | set by |")[2].partition("\n\n")[0].splitlines()[2:]
+        documented = {title: cells for title, *cells in (line.strip("| ").split(" | ") for line in lines)}
+        self.assertEqual(set(documented), {row.title for row in SETTINGS})
+
+        for row in SETTINGS:
+            set_by, *fates = documented[row.title]
+            first_words = [cell.split()[0].strip(".,") for cell in fates]
+            self.assertEqual(first_words, [words[row.rename], words[row.mirror], words[row.imports]], row.title)
+            self.assertIs(row.undo, row.rename, row.title)
+            self.assertEqual(faults_of(set_by), [], row.title)
+
+    def test_formats(self):
+        """formats.md names each field that a feature level has added to the settings of a folder."""
+        text = (ROOT / "doc/internals/formats.md").read_text("utf-8")
+        added = [field.name for field in layout_of(m.FolderSettings).fields if field.since]
+        self.assertEqual([name for name in added if f"`{name}`" not in text], [])
+
+
 class TableTests(MirrorCase):
     def test_complete(self):
         """Each stored field and each sub-resource of S3 has a row, and each row has what its columns need."""
+        declared = {row.title for row in vars(table).values() if isinstance(row, table.BucketSetting)}
+        self.assertEqual({row.title for row in SETTINGS}, declared)
         self.assertEqual({path for row in SETTINGS for path in row.stored}, set(paths(Stored())))
         kept_for_undo = {each.name for each in fields(RemovalRecord)} - {"folder"}
         self.assertLessEqual(kept_for_undo, {each.name for each in fields(Stored)})
@@ -88,6 +121,18 @@ class TableTests(MirrorCase):
             self.do(row.set(self.fs, "a/", value))
             self.assertEqual(row.get(self.stored("a/")), value, row.title)
         self.assertEqual(self.present("a/"), {row.title for row in STORED})
+
+    def test_setting_is_a_change(self):
+        """Each setting is set by a command that counts as a change and names its ``folder``.  Otherwise a mirror of all
+        buckets would not copy the new value, and the end of a fork could drop it without a word."""
+        self.do(self.fs.notify.add("http://hook.invalid/", name="app"))
+        applied = []
+        note_success = effects.note_success
+        self.patch(effects, "note_success", lambda state, each: applied.append(each) or note_success(state, each))
+        for row, value in SAMPLES.items():
+            applied.clear()
+            self.do(row.set(self.fs, "a/", value))
+            self.assertIn("a/", [getattr(each, "folder", None) for each in applied if is_change(each)], row.title)
 
     def test_rename_and_undo(self):
         """A renamed folder has the settings that the table says, and so has the old one after an undo."""
