@@ -49,7 +49,9 @@ _log = Logger()
 
 
 class Certificate:
-    """:ivar context: for the listening port. Each new connection gets the newest certificate.
+    """The TLS certificate of a gateway, which is reloaded while the gateway runs.
+
+    :ivar context: for the listening port. Each new connection gets the newest certificate.
     :ivar pem: that certificate and its key.
     :param error_message: what to say if the source gives no usable certificate.
     """
@@ -78,7 +80,7 @@ class Certificate:
         return context
 
     def refresh(self) -> None:
-        """Take the source's certificate if it is new and usable. Blocks."""
+        """Reload the certificate from its source, and use it if it is new and valid.  Blocks."""
         try:
             if (pem := self._source()) != self.pem:
                 self._newest = self._load(pem)
@@ -200,8 +202,9 @@ def _read(path: str) -> bytes:
 
 
 def self_signed(folder: str, hosts: Iterable[str]) -> tuple[str, str]:
-    """The files of a certificate and its key in ``folder``, made for ``hosts`` unless they are there.  Blocks; raises
-    SettingError."""
+    """Make a self-signed certificate for ``hosts`` in ``folder``, unless it has one.  Returns the paths of the
+    certificate and its key.  Blocks; raises SettingError.
+    """
     certificate_file = os.path.join(folder, TRUSTED)
     key_file = os.path.join(folder, OWN_KEY)
     if is_self_signed(folder):

@@ -1,4 +1,4 @@
-"""Gathers what conditions and the audit log know of a request."""
+"""Gathers the facts of a request that policy conditions and the audit log need, such as its address and user agent."""
 
 from __future__ import annotations
 

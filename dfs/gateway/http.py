@@ -1,4 +1,5 @@
-"""HTTP/1.1 that streams both ways: one coroutine serves each connection, and ``ssl`` encrypts.
+"""An HTTP/1.1 server that streams both ways with backpressure: one coroutine serves each connection, and ``ssl``
+encrypts.
 
 A request is passed on as soon as its headers are there.  Its body is read only as fast as the application takes it,
 and ``100 Continue`` is sent only when the application asks for the body.  A failure after the first byte of a response
@@ -48,7 +49,7 @@ HIGH_WATER = MAX_WINDOW  # bytes received and not yet taken at which the sender 
 LOW_WATER = ALLOWANCE // 2  # the same, and the bytes of one read, while the request's share has no window
 IDLE_TIMEOUT = 60.0  # seconds that a client may take for its headers, or send and take nothing
 STALL_TIMEOUT = 10.0  # the same for a client whose request holds memory or a connection that another one needs
-POLL_INTERVAL = 1.0  # seconds between two looks at a client that the gateway waits for
+POLL_INTERVAL = 1.0  # seconds between two checks of a client that the gateway waits for
 LINGER_TIMEOUT = 10.0  # seconds that a refused client may go on sending: closing at once would hide the answer from it
 
 Write = Callable[..., Awaitable[None]]  # of some pieces of bytes
@@ -76,8 +77,8 @@ class Response:
 
 @define
 class Exchange:
-    """What is counted of one request.  The application names ``operation`` and ``error``; the status is 499 where the
-    client left before the answer.
+    """The figures of one request and its response, for the metrics.  The application names ``operation`` and ``error``;
+    the status is 499 where the client left before the answer.
 
     :ivar unknown_proxy: the address of a proxy that it came through, and that --trusted-proxy does not name.
     :ivar has_key: it has shown a valid key.
@@ -136,7 +137,9 @@ class Request:
 
 
 def parse_query(query: str) -> dict[str, str]:
-    """Parameters without ``=`` are kept, and ``;`` separates nothing.  Raises UnicodeDecodeError."""
+    """Parse a query string.  Parameters without ``=`` are kept, and ``;`` separates nothing.  Raises
+    UnicodeDecodeError.
+    """
     return dict(_parameters(query))
 
 
@@ -155,7 +158,8 @@ def _refusal(status: int, message: object) -> Response:
 
 
 def _unacknowledged(socket: Any) -> int:
-    """Bytes that the kernel still holds for the peer; 0 on systems that do not tell."""
+    """The bytes that were sent on a socket and that the peer has not acknowledged yet; 0 on systems that do not
+    tell."""
     try:
         return int.from_bytes(fcntl.ioctl(socket.fileno(), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
     except (OSError, ValueError):
@@ -163,7 +167,7 @@ def _unacknowledged(socket: Any) -> int:
 
 
 class HttpServer:
-    """The connections of one application.
+    """Holds the open connections of an HTTP server, and limits their number.
 
     :param finished: hears of each request after its last byte.
     :param memory: what all connections may hold together.
@@ -205,7 +209,7 @@ class HttpServer:
         return factory
 
     def adopt(self, connection: socket.socket, tls: ssl.SSLContext | None) -> None:
-        """Serve a connection that was handed over."""
+        """Serve a connection that another gateway process has handed over."""
         reactor: Any = self.runtime.reactor
         with connection, suppress(OSError):  # the client has left meanwhile
             reactor.adoptStreamConnection(connection.fileno(), connection.family, self.factory(tls, stays=True))
@@ -223,7 +227,9 @@ class HttpServer:
         return self._all_connections.total >= self.max_connections
 
     def admit_connection(self) -> bool:
-        """Whether one more connection fits.  At the limit the oldest that is idle, stalled or a guest's is closed."""
+        """Whether a new connection may be served.  At the limit, the oldest one that is idle, stalled or a guest's is
+        closed to make way for it.
+        """
         if not self.is_full:
             return True
         spare = [each for each in self.connections if not each.share.is_trusted or each.is_stalled]
@@ -251,7 +257,7 @@ class HttpServer:
 
 
 class HttpConnection(protocol.Protocol):
-    """One connection, and the producer of its transport."""
+    """Serves the requests of one HTTP connection in turn.  It is also the producer of its transport."""
 
     transport: Any
 
@@ -436,7 +442,7 @@ class HttpConnection(protocol.Protocol):
         return Request(head.method, raw_path, raw_query, path, query, head.headers, origin, body, self.share, exchange)
 
     async def _parsed(self, step: Callable[[], T | None]) -> T:
-        """Receive until this step of the parser gives something."""
+        """Feed received bytes to the parser until this step of it returns a result."""
         end = self._reactor.seconds() + IDLE_TIMEOUT
         while (found := step()) is None:
             self._parser.receive(await self._read(end))
@@ -471,7 +477,7 @@ class HttpConnection(protocol.Protocol):
     # ---- sending
 
     async def _send(self, response: Response, exchange: Exchange, began: float, head_only: bool) -> bool:
-        """Whether another response may follow."""
+        """Send a response.  Returns whether the connection may be kept alive."""
         parser = self._parser
         server = self._server
         body = response.body
@@ -519,7 +525,7 @@ class HttpConnection(protocol.Protocol):
         Send the pieces, and return once the kernel has accepted them all.
 
         The bytes go straight to the socket, which saves the transport's two copies.  When the socket is full the
-        transport gets one byte, and so tells us when there is room again, or that the connection is lost.
+        transport gets one byte, and so tells us when it takes bytes again, or that the connection is lost.
         """
         rest = rest_of(list(pieces), 0)
         while rest:
@@ -536,8 +542,9 @@ class HttpConnection(protocol.Protocol):
                 await self._wait_until_writable()
 
     async def _wait_until_writable(self) -> None:
-        """Linux reports room only when a third of the socket's buffer is free, which takes a slow reader minutes.  So
-        every byte that the client acknowledges counts as progress."""
+        """Wait until the socket takes more bytes.  Linux reports that only when a third of its buffer is free, which
+        takes a slow reader minutes.  So every byte that the client acknowledges counts as progress against the timeout.
+        """
         socket = self.transport.getHandle()
         end = self._reactor.seconds() + IDLE_TIMEOUT
         queued = _unacknowledged(socket)
@@ -567,7 +574,9 @@ class HttpConnection(protocol.Protocol):
             self._waiter = None
 
     def _wake_within(self, seconds: float) -> None:
-        """A timer that comes too early does no harm, so one serves many requests."""
+        """Make sure that the timer fires within so many seconds.  A timer that comes too early does no harm, so one
+        serves many requests.
+        """
         if self._timer is None or not self._timer.active():
             self._timer = self._reactor.callLater(seconds, self._wake)
         elif self._timer.getTime() > self._reactor.seconds() + seconds:

@@ -41,7 +41,7 @@ class Route(Enum):
 
 @frozen
 class Origin:
-    """Where a request comes from.
+    """The address and the scheme of the client that has sent a request.
 
     :ivar address: of the client; "" if it is not known.
     :ivar scheme: "http" or "https", as the client used it; "" if it is not known.
@@ -55,7 +55,8 @@ class Origin:
 
     @property
     def advice(self) -> str:
-        """Why the address or the scheme is not known, and what to change.  Empty if both are known."""
+        """A message on why the client's address or scheme is not known, and what to change.  Empty if both are
+        known."""
         if self.route is Route.UNKNOWN_PROXY:
             return (
                 f"the request came through a proxy at {self.proxy}, so a policy cannot know its address or whether it"
@@ -85,8 +86,9 @@ def _direct(peer: str, is_tls: bool) -> Origin:
 
 
 def _forwarded_for(header: str, proxies: Networks) -> str:
-    """The client of the first trusted proxy, or "".  Each proxy appends to the header, so all that stands before the
-    last untrusted address is that client's own claim."""
+    """The client's address in X-Forwarded-For, or "".  That is the last address which is no trusted proxy's.  Each
+    proxy appends to the header, so all before it is that client's own claim.
+    """
     hops = [word.strip() for word in header.rsplit(",", MAX_HOPS) if word.strip()]
     address = ""
     for hop in reversed(hops):

@@ -1,4 +1,6 @@
-"""The addresses that load balancers and uptime monitors ask, without a login.  They reveal one word."""
+"""The health checks that load balancers and uptime monitors ask, without a login: liveness and readiness probes.  They
+reveal one word.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +18,16 @@ STARTED = "/minio/health/live"  # compose files start their applications by it, 
 LIVE = ("/health/live", STARTED)
 READY = ("/health", "/healthz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")
 MAINTENANCE = "/minio/health/cluster", "maintenance=true"  # `mc ready --maintenance`: may a machine be stopped?
-CACHE_SECONDS = 1.0  # seconds for which all callers share one look at the cluster
+CACHE_SECONDS = 1.0  # seconds for which all callers share one probe of the cluster
 PROBE_TIMEOUT = 3.0
 COUNT_TIMEOUT = 1.5  # for which the leader may hold back its answer while it counts
 STATUS = {"unavailable": 503, "needed": 412}
 
 
 def is_probe(request: Request) -> bool:
-    """A signed request, or one with another query, is for S3: buckets may be called `health` and `minio`."""
+    """Whether a request is a health check.  A signed request, or one with another query, is for S3: buckets may be
+    called `health` and `minio`.
+    """
     if request.method == "OPTIONS":  # HAProxy's default check.  With an Origin it is a browser's preflight.
         return "origin" not in request.headers and request.path in ("/", "*", *LIVE, *READY)
     if request.method not in ("GET", "HEAD") or "authorization" in request.headers:
@@ -39,7 +43,7 @@ def _has_content(path: str) -> bool:
 
 
 class CachedProbe:
-    """One look at the cluster, whose word all callers get for a moment.
+    """Runs one probe of the cluster at a time, and gives all callers its result for CACHE_SECONDS.
 
     :param failure: the word if the cluster does not answer.
     """
@@ -74,7 +78,7 @@ class CachedProbe:
 
 
 class Probes:
-    """Whether a machine may stop depends on a new count of the files.  The other probes do not wait for that."""
+    """Answers health checks.  Only the one that asks whether a machine may stop waits for a new count of the files."""
 
     def __init__(self, services: Services) -> None:
         self._services = services

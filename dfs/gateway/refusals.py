@@ -1,4 +1,4 @@
-"""What a gateway refuses by itself: it tells the audit log, and slows an address that sends wrong secrets.
+"""Reports the gateway's own refusals to the audit log, and applies a rate limit to an address that sends wrong secrets.
 
 No key is ever locked, since anybody could then shut its owner out.  Many clients may share an address.  So only the
 wrong answers wait, unless the address is guessing on many connections at once.  The clients of a proxy whose
@@ -47,7 +47,10 @@ def _guesser_of(request: Request, access_key: str) -> str:
 
 
 class Refusals:
-    """:param client: gives the gateway's own."""
+    """Collects refused requests for the audit log, and slows down guessing of secrets.
+
+    :param client: gives the gateway's own client of the cluster.
+    """
 
     def __init__(self, reactor: IReactorTime, client: Callable[[], Awaitable[Client]]) -> None:
         self._reactor = reactor
@@ -59,13 +62,17 @@ class Refusals:
         self._guessers: dict[str, _Guesser] = {}
 
     async def before_secret(self, request: Request, access_key: str) -> None:
-        """Await this before a secret is checked."""
+        """Delay a request whose address is guessing on many connections at once.  Await this before its secret is
+        checked.
+        """
         guesser = self._guessers.get(_guesser_of(request, access_key)) if self._guessers else None
         if guesser and guesser.burst > MAX_BURST and self._reactor.seconds() < guesser.last + PENALTY_SECONDS:
             await pause(self._reactor, PENALTY_SECONDS)
 
     async def wrong_secret(self, request: Request, access_key: str, outcome: str) -> None:
-        """Await this before the refusal is sent."""
+        """Count a wrong secret, and delay the answer if its address has sent many.  Await this before the refusal is
+        sent.
+        """
         self.note(request, "", access_key, "", outcome)
         name = _guesser_of(request, access_key)
         now = self._reactor.seconds()
@@ -89,7 +96,10 @@ class Refusals:
             await pause(self._reactor, PENALTY_SECONDS)
 
     def note(self, request: Request, user: str, access_key: str, name: str, outcome: str, reason: str = "") -> None:
-        """:param user: "" unless the signature was right."""
+        """Queue a refused request for the audit log.
+
+        :param user: "" unless the signature was right.
+        """
         texts = cut(access_key, MAX_CHOSEN), request.origin.address, request.exchange.operation or "Login"
         refusal = GatewayRefusal(user, *texts, cut(name, MAX_NAME), outcome, cut(reason, MAX_REASON_TEXT), 0)
         if refusal in self._unreported or len(self._unreported) < MAX_REPORTED:
@@ -108,7 +118,9 @@ class Refusals:
             self._timer.cancel()
 
     async def _report(self) -> None:
-        """One report is under way at a time.  What it fails to tell is counted in the next."""
+        """Send the queued refusals to the cluster.  One report is under way at a time; the refusals of one that fails
+        are counted as left out in the next.
+        """
         found = self._unreported
         left_out = self._left_out
         self._unreported = Counter()

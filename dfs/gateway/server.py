@@ -37,7 +37,9 @@ _log = Logger()
 
 
 class Gateway(Service):
-    """:param certificate: for HTTPS, where the configuration has a port for it.
+    """The service of one gateway process: it listens, and passes each request to S3, STS, the admin API or the console.
+
+    :param certificate: for HTTPS, where the configuration has a port for it.
     :param ledger: of the gateway processes, if there may be several (:mod:`dfs.gateway.spread`).
     :param waited: the seconds for which this process has waited for work so far; needed only then.
     """
@@ -90,7 +92,9 @@ class Gateway(Service):
         return await self._s3.respond(request)
 
     async def _to_sts(self, request: Request) -> Response:
-        """A provider's token comes unsigned.  Only the first gateway keeps the keys for it through an outage."""
+        """Answer an STS request, or pass an unsigned one on to the first gateway process.  A provider's token comes
+        unsigned.  Only the first gateway keeps the keys for it through an outage.
+        """
         if self._further and "authorization" not in request.headers:
             request.exchange.operation = "AssumeRoleWithWebIdentity"
             return await self._further.ask_first(request, MAX_BODY)

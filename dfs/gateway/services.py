@@ -1,4 +1,4 @@
-"""What S3 and the console are given."""
+"""The configuration of a gateway, and the parts that S3 and the console share, such as its client of the cluster."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from dfs.runtime.address import Networks
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
 
-KEY_CHECK_INTERVAL = 1.0  # seconds between two looks at the key file
+KEY_CHECK_INTERVAL = 1.0  # seconds between two reads of the key file
 _log = Logger()
 
 
@@ -100,7 +100,7 @@ class Services:
 
     @property
     def in_flight(self) -> int:
-        """Requests that have begun and not ended."""
+        """The number of requests that have begun and not ended."""
         return self.http.in_flight
 
     async def health(self, counts: bool = True) -> Health:
@@ -108,7 +108,9 @@ class Services:
         return await (await self.client()).monitor.health(counts, self.config.replication)
 
     async def health_without_members(self, last: Health | None, why: str) -> Health:
-        """See :func:`dfs.client.health.assessment.unreachable`.  A gateway of `dfs serve` always has a key file."""
+        """The health to show while no metadata server answers; see :func:`dfs.client.health.assessment.unreachable`.
+        Only a gateway with a key file, as each of `dfs serve` has, reads the reason of the outage.
+        """
         outage = await self.runtime.threads.run(outage_file.read, self.login.cluster) if self.config.key_file else None
         return unreachable(last, why, outage)
 
@@ -139,7 +141,9 @@ class Services:
             self._client.users._signing_keys.clear()
 
     async def _follow_key_file(self) -> None:
-        """`dfs key rotate` writes a new key there, and ends the login that followed from the old one."""
+        """Read the key file again.  `dfs key rotate` writes a new key there, and ends the login that followed from the
+        old one.
+        """
         now = self.runtime.reactor.seconds()
         try:
             self.login = await self.runtime.threads.run(key_login, self.config.key_file)

@@ -1,10 +1,11 @@
-"""Temporary files for the bodies that do not stay in memory: those of slow senders, and those for which it is short.
+"""Temporary files for the request bodies that do not stay in memory: those of slow senders, and all while memory is
+short.
 
 A file holds at most one chunk.  It has no name, so a crash leaves nothing behind.  It is encrypted with a key that only
 this process has, so the plain bytes reach no disk, whether the cluster's disks are encrypted or not.  Each block has a
 CRC, because the client's checksums were compared before the bytes went to the disk.
 
-The disks are shared with chunk servers and metadata members.  So the files stay above the mark for uploads
+The disks are shared with chunk servers and metadata members.  So the files stay above the watermark for uploads
 (:mod:`dfs.disk.watermarks`).  Each write asks the file system, because other processes write there too.
 """
 
@@ -33,8 +34,8 @@ from dfs.runtime.interfaces import ISerialExecutor, Runtime
 from dfs.runtime.ledger import Column, Ledger
 from dfs.runtime.timeout import deadline
 
-MIN_FREE_SPACE = 256 << 20  # bytes that a disk must have free above its mark for uploads, to take a new file
-LEFT_FREE = 128 << 20  # bytes above that mark that no file grows into, so that other uploads can be stored
+MIN_FREE_SPACE = 256 << 20  # bytes that a disk must have free above its upload watermark, to take a new file
+LEFT_FREE = 128 << 20  # bytes above that watermark that no file grows into, so that other uploads can be stored
 RETRY_AFTER = 10.0  # seconds for which a folder is left alone after a failure
 DISK_TIMEOUT = 60.0  # seconds that one call may take, with its wait for the folder's thread
 KEY_LENGTH = 16
@@ -46,7 +47,9 @@ T = TypeVar("T")
 
 @define
 class _Folder:
-    """A place for files.  Each has a thread of its own, so a disk that hangs holds up only its own files."""
+    """A folder that takes temporary files.  Each has a thread of its own, so a disk that hangs holds up only its own
+    files.
+    """
 
     path: str
     executor: ISerialExecutor | None = None
@@ -55,7 +58,7 @@ class _Folder:
 
     @property
     def depth(self) -> int:
-        """How many calls its thread has yet to finish."""
+        """The number of calls that the folder's thread has yet to finish."""
         return self.executor.depth if self.executor else 0
 
 
@@ -74,13 +77,13 @@ def _create(folder: str) -> BinaryIO:
 
 
 def _close(file: BinaryIO) -> None:
-    """Blocks.  An error does not matter, since nobody wants the bytes any more."""
+    """Close a temporary file.  Blocks.  An error does not matter, since nobody wants the bytes any more."""
     with suppress(OSError):
         file.close()
 
 
 class Spool:
-    """The folders that take temporary files, in turn."""
+    """Creates temporary files for request bodies, in several folders by turns."""
 
     def __init__(self, runtime: Runtime, folders: Sequence[str], ledger: Ledger) -> None:
         self._runtime = runtime
@@ -99,7 +102,7 @@ class Spool:
         return any(not folder.error for folder in self._folders)
 
     async def open(self) -> SpoolFile | None:
-        """A new file, which the caller closes.  None if no folder takes one."""
+        """Create a temporary file, which the caller closes.  None if no folder takes one."""
         self._folders.rotate()
         working = [folder for folder in self._folders if not folder.error]
         for folder in sorted(working, key=lambda each: each.depth):
@@ -156,7 +159,7 @@ class Spool:
 
 
 class SpoolFile:
-    """Bytes that are appended first, and then read any number of times."""
+    """An encrypted temporary file.  Its bytes are appended first, and then read any number of times."""
 
     def __init__(self, spool: Spool, folder: _Folder, file: BinaryIO, key: bytes) -> None:
         self._spool = spool
@@ -168,7 +171,9 @@ class SpoolFile:
         self._length = 0
 
     def _cipher_at(self, offset: int) -> CipherContext:
-        """In counter mode the same call encrypts and decrypts.  The key is used for one file only."""
+        """The cipher for the bytes from this offset on.  In counter mode the same call encrypts and decrypts.  The key
+        is used for one file only.
+        """
         counter = (offset // AES_BLOCK).to_bytes(AES_BLOCK)
         return Cipher(algorithms.AES(self._key), modes.CTR(counter)).encryptor()
 
@@ -181,7 +186,9 @@ class SpoolFile:
             raise Busy(f"the gateway could not keep the body on its disk: {error.strerror}; try again") from None
 
     def _write_or_close(self, pieces: Sequence[bytes]) -> None:
-        """A file that fails gives its space back at once, or the writes that wait behind this one would fail too."""
+        """Write the pieces, and close the file if that fails.  A file that fails gives its space back at once, or the
+        writes that wait behind this one would fail too.
+        """
         try:
             self._write(pieces)
         except OSError:
@@ -225,5 +232,5 @@ class SpoolFile:
         return block
 
     def close(self) -> None:
-        """Give the space back.  Call it once."""
+        """Close the file, which frees its space.  Call it once."""
         self._spool.discard(self._folder, self._file)

@@ -1,4 +1,4 @@
-"""``twistd dfs-s3``: options, the checks before the start, the service."""
+"""The plugin ``twistd dfs-s3``: it parses and checks the options of a gateway, and builds its service."""
 
 from __future__ import annotations
 
@@ -188,7 +188,9 @@ def makeService(options: Options) -> IService:
 def build(
     options: Options, runtime: Runtime, end: Callable[[str], None] | None = None, files: OpenFiles | None = None
 ) -> IService:
-    """The server, for twistd and for `dfs serve`.  A gateway never ends by itself, and keeps no file open for long."""
+    """Build the gateway's service, for twistd and for `dfs serve`.  ``end`` and ``files`` are not used: a gateway never
+    ends by itself, and keeps no file open for long.
+    """
     keep_freed_memory()
     release_when_idle(runtime.reactor)
     found = options.certificate

@@ -13,7 +13,9 @@ REMEMBER_SECONDS = 60.0
 
 
 class UploadWaits:
-    """Reads the ledger of all gateway processes.  Guests do not count, since they wait only for each other."""
+    """Watches whether the uploads of users wait for memory, in the ledger of all gateway processes.  Guests do not
+    count, since they wait only for each other.
+    """
 
     def __init__(self, seconds: Callable[[], float], ledger: Ledger) -> None:
         self._seconds = seconds
@@ -23,7 +25,7 @@ class UploadWaits:
         self._reason_ends = 0.0
 
     def sample(self) -> UploadLoad:
-        """The present state.  Call it about once a second."""
+        """Measure how many uploads are spooled or waiting, and why they wait.  Call it about once a second."""
         now = self._seconds()
         waiting = self._ledger[Column.USERS_WAITERS].total
         if not waiting:

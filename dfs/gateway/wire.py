@@ -29,7 +29,7 @@ _FIELDS = re.compile(rf"(?:{_NAME}: [^\0\r\n]*\r\n)*")
 
 
 class HttpError(Exception):
-    """A refusal, answered as plain text."""
+    """An HTTP error status with a message, which is sent to the client as plain text."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
@@ -48,7 +48,9 @@ class Head(NamedTuple):
 
 
 def plain_head(content: bytes) -> Head | None:
-    """The head of a plain request, given without its empty line; None for any other."""
+    """Parse the head of a plain request, given without its empty line.  Returns None for any other, which h11 then
+    parses.
+    """
     if (found := _PLAIN.fullmatch(content.decode("latin-1"))) is None:
         return None
     headers = {}
@@ -79,7 +81,8 @@ def _in_origin_form(head: Head) -> Head:
 
 
 class RequestParser:
-    """One request.  Its methods raise HttpError, and give None where they need more bytes.
+    """Parses one HTTP request from received bytes.  Its methods raise HttpError, and give None where they need more
+    bytes.
 
     :param received: bytes of it that came with the former request.
     :ivar in_body: the head was parsed, and the body has not ended.
@@ -97,7 +100,7 @@ class RequestParser:
 
     @property
     def rest(self) -> bytes:
-        """What came behind the request."""
+        """The bytes that were received behind this request, and so belong to the next."""
         return self._received if self._general is None else self._general.trailing_data[0]
 
     def receive(self, data: bytes) -> None:
@@ -208,7 +211,7 @@ class ResponseFramer:
         return f"{_status_line(self._status)}{fields}\r\n".encode("latin-1")
 
     def body(self, pieces: tuple[Any, ...], length: int) -> tuple[Any, ...]:
-        """What to send for these pieces of the body, which have ``length`` bytes."""
+        """Frame these pieces of the body, which have ``length`` bytes, and return the pieces to send."""
         if self._missing is not None:
             self._missing -= length
             if self._missing < 0:

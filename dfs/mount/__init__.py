@@ -1,7 +1,7 @@
-"""The cluster as a folder of this machine (doc/mount.md, doc/adr/mount.md).
+"""Mounts the cluster as a folder of this machine, by FUSE (doc/mount.md, doc/adr/mount.md).
 
 - :mod:`~dfs.mount.fusermount`: mounting and unmounting;
-- :mod:`~dfs.mount.channel`: answers the kernel's requests; :mod:`~dfs.mount.operations`: what each means;
+- :mod:`~dfs.mount.channel`: answers the kernel's requests; :mod:`~dfs.mount.operations`: their handlers;
 - :mod:`~dfs.mount.callers`: the process behind a request, and its signals;
 - :mod:`~dfs.mount.namespace`: names, folders and attributes; :mod:`~dfs.mount.listing`: an open folder;
 - :mod:`~dfs.mount.files`: open files, and when they are stored; :mod:`~dfs.mount.local_copy`: their bytes until then;

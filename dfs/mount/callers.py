@@ -1,4 +1,5 @@
-"""The process behind a request.  The kernel names only the calling thread, and /proc tells the rest.
+"""Finds the process behind a FUSE request, and its pending signals.  The kernel names only the calling thread, and
+/proc tells the rest.
 
 These read ``status`` and never ``stat``, which waits for a process that closes its files in ``execve``.
 """

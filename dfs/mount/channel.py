@@ -1,4 +1,4 @@
-"""/dev/fuse on the reactor: each request of the kernel runs as a coroutine, and fails alone."""
+"""Reads the kernel's requests from /dev/fuse on the reactor.  Each request runs as a coroutine, and fails alone."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ INVALIDATE_ENTRY = 3
 MAX_INODES = 200_000  # beyond these the kernel is asked to forget files
 STORE_INTERVAL = 1.0  # seconds between two rounds of what is stored without a request
 STORES_AT_ONCE = 32  # of such a round, at once
-SIGNAL_POLL_INTERVAL = 0.25  # seconds between two looks at the signals of an interrupted caller
+SIGNAL_POLL_INTERVAL = 0.25  # seconds between two polls of the signals of an interrupted caller
 
 
 @implementer(IReadDescriptor)
 class Channel:
-    """The descriptor of one mount.
+    """Serves one mount: it reads requests from the FUSE descriptor, runs them, and writes the answers.
 
     :param warn: told why a program got EIO.
     """
@@ -75,7 +75,9 @@ class Channel:
         os.close(self._descriptor)
 
     def stop(self) -> None:
-        """The process may be killed soon, so from now on files are stored while they are still open."""
+        """Prepare for the end of the process.  The process may be killed soon, so from now on files are stored while
+        they are still open.
+        """
         self._is_stopping = True
         self._rest.cancel()
 
@@ -180,15 +182,17 @@ class Channel:
             await self._evict()
 
     def _finish(self, number: int, code: int, body: bytes | None = None) -> None:
-        """Answer a request, unless it has its answer."""
+        """Send the answer to a request, unless it was answered already."""
         if self._running.pop(number, None) is not None:
             self._send(number, -code, b"" if code else body or b"")
 
     def _interrupt(self, number: int) -> None:
-        """A signal waits for the caller of this request.  The kernel says so once, for any signal.
+        """Handle the kernel's notice that a signal waits for the caller of a request.  The kernel says so once, for any
+        signal.
 
         Any signal ends the wait for a lock.  Other calls on files are not expected to fail with EINTR, so they go on
-        unless they take long and the signal is meant to end the program."""
+        unless they take long and the signal is meant to end the program.
+        """
         request = self._running.get(number)
         if request is not None and request.lock is not None:
             request.lock.cancel()
@@ -204,7 +208,7 @@ class Channel:
             self._interrupt(number)
 
     def _number_of(self, error: Exception, inode: Inode) -> int:
-        """The errno for a program.  Where EIO hides the reason, the user is warned."""
+        """The errno that the calling program gets for an error.  Where EIO hides the reason, the user is warned."""
         number: int | None = getattr(error, "errno", None)
         is_plain = number in (errno.ENOENT, errno.EEXIST, errno.ENOTEMPTY, *PASSED_ON)
         if number and (is_plain or not isinstance(error, DFSError)):
@@ -230,7 +234,8 @@ class Channel:
         await self._threads.run(notify)
 
     async def _invalidate(self) -> None:
-        """Return when the kernel has dropped all stale pages.  No request that holds a page may wait for this."""
+        """Have the kernel drop all stale pages, and wait until it has.  No request that holds a page may wait for
+        this."""
         stale = self._inodes.stale
         lock = self._invalidating
         async with Holding(self._reactor, lock.acquire(), lock.release):

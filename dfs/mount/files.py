@@ -52,7 +52,7 @@ PASSED_ON = (errno.ENOSPC, errno.EDQUOT, errno.EACCES)
 
 @frozen
 class WriteOptions:
-    """How a mount stores files.  ``folder`` holds the local copies."""
+    """The options with which a mount stores files.  ``folder`` holds the local copies."""
 
     folder: str
     replication: int | None
@@ -70,7 +70,8 @@ class EarlyUpload:
 
 @define(eq=False)
 class OpenFile:
-    """What the handles of an inode share.  The flags tell of the changes since it was last stored.
+    """The state that all open handles of one inode share.  The flags describe the changes since the file was last
+    stored.
 
     :ivar stored: the size of the stored version.
     :ivar checked_at: when its name was last seen to be that of a regular file, by the reactor's clock.
@@ -115,9 +116,9 @@ class Handle:
 
 
 class Files:
-    """Calls raise OSError, DiskError and DFSError.
+    """Opens, reads, changes and stores the files of a mount.  Calls raise OSError, DiskError and DFSError.
 
-    :param warn: takes a sentence for the user.
+    :param warn: takes a message for the user.
     """
 
     def __init__(
@@ -132,7 +133,9 @@ class Files:
         self._user: Principal | None = None
 
     async def check_writable(self, name: str) -> None:
-        """The cluster would refuse only the ``close``, whose errors many programs ignore.  Raises EACCES."""
+        """Raises EACCES if the user may not write this name.  The cluster would refuse only the ``close``, whose errors
+        many programs ignore.
+        """
         if self._user is None or not self._user.may(Right.WRITE, name):
             access = await self._client.users.whoami()
             self._user = Principal.of(access) if access.protected else Principal(ADMIN)
@@ -219,7 +222,9 @@ class Files:
     # ---- changing --------------------------------------------------------------------------
 
     async def write(self, file: OpenFile, offset: int | None, data: memoryview, thread: int, is_direct: bool) -> None:
-        """:param offset: None appends.
+        """Write bytes into the file's local copy.
+
+        :param offset: None appends.
         :param is_direct: the bytes are not in the kernel's cache, so the pages that it has there are wrong now.
         """
         if (offset or 0) + len(data) > MAX_FILE_SIZE:
@@ -320,7 +325,9 @@ class Files:
                 raise refusal(file.error or errno.EIO) from error
 
     async def _give_up_append(self, file: OpenFile, error: Unavailable) -> None:
-        """A second try could store the bytes twice."""
+        """Give up an append that the cluster has not answered, and leave its bytes to the user.  A second try could
+        store them twice.
+        """
         file.losses += 1
         await self._leave_copy(file, error.message)
         await self._discard(file)
@@ -359,9 +366,10 @@ class Files:
     # ---- storing ---------------------------------------------------------------------------
 
     async def flush(self, handle: Handle, thread: int) -> None:
-        """Called at each ``close``.  Two kinds store nothing, because they would put half a file in place of a whole
-        one: that of a shell before the command of ``command > file`` has written, and that of a process that wrote none
-        of the changes, such as a child that only inherited the descriptor."""
+        """Store the file at a ``close``.  Two kinds of ``close`` store nothing, because they would put half a file in
+        place of a whole one: that of a shell before the command of ``command > file`` has written, and that of a
+        process that wrote none of the changes, such as a child that only inherited the descriptor.
+        """
         file = handle.file
         if not handle.writes:
             return
@@ -370,7 +378,9 @@ class Files:
             await self.sync(handle, may_retry=False)
 
     async def sync(self, handle: Handle, may_retry: bool = True) -> None:
-        """Store the file.  Each handle hears once of appends that were given up, whoever tried to store them."""
+        """Store the file, as for ``fsync``.  Each handle gets EIO once for appends that were given up, whoever tried to
+        store them.
+        """
         try:
             await self.store(handle.file, may_retry)
             if handle.losses != handle.file.losses:
@@ -438,7 +448,9 @@ class Files:
         return await self._upload(file.inode, await self._source(copy, 0, self.options.chunk_size))
 
     async def _append(self, file: OpenFile) -> None:
-        """The bytes go to whatever regular file has the name now, and the inode becomes that file."""
+        """Store the new bytes as an append.  The bytes go to whatever regular file has the name now, and the inode
+        becomes that file.
+        """
         inode = file.inode
         client = self._client
         if self._inodes.reactor.seconds() - file.checked_at > CACHE_SECONDS:
@@ -492,7 +504,7 @@ class Files:
         return evolve(for_other_bytes(inode.properties).changed({S3_TIME: None}), modified_ns=inode.modified_ns)
 
     def _replication(self, inode: Inode) -> int | None:
-        """A file keeps the copies that its writer asked for."""
+        """The number of copies to store a file with: those that its writer asked for, or else the mount's option."""
         info = inode.info
         is_own = info is not None and not follows_policy(info.replication, info.spec)
         return info.replication if info and is_own else self.options.replication

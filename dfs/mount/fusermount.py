@@ -32,7 +32,9 @@ def prepare(folder: str) -> None:
 
 
 def mount(folder: str, read_only: bool, allow_other: bool, source: str = "dfs") -> int:
-    """The descriptor on which the kernel asks; `df` shows ``source``.  Raises LocalFileError."""
+    """Mount the folder, and return the descriptor on which the kernel sends its requests.  `df` shows ``source``.
+    Raises LocalFileError.
+    """
     options = [f"fsname={source}", "subtype=dfs", "default_permissions", "nosuid", "nodev", "noatime"]
     options += ["ro"] * read_only + ["allow_other"] * allow_other
     ours, theirs = socket.socketpair()
@@ -46,7 +48,9 @@ def mount(folder: str, read_only: bool, allow_other: bool, source: str = "dfs") 
 
 
 def unmount(folder: str) -> None:
-    """The folder is free at once; the kernel goes on asking until the last file is closed.  Raises LocalFileError."""
+    """Unmount lazily.  The folder is free at once; the kernel goes on asking until the last file is closed.  Raises
+    LocalFileError.
+    """
     _run("-u", "-z", "--", folder)
 
 

@@ -45,12 +45,14 @@ MAX_PASSED_ON = 1024
 
 
 def refusal(number: int) -> OSError:
-    """The error that the calling program gets."""
+    """The OSError by which the calling program gets this errno."""
     return OSError(number, os.strerror(number))
 
 
 def pair(text: str) -> tuple[int, int] | None:
-    """The numbers of OWNER or SPECIAL.  Any client may have written the text."""
+    """Parse the two numbers in the property OWNER or SPECIAL.  None if the text is malformed, since any client may have
+    written it.
+    """
     found = re.fullmatch(r"([0-9]{1,10}):([0-9]{1,10})", text) if text else None
     return (int(found[1]), int(found[2])) if found and max(map(int, found.groups())) < 1 << 32 else None
 
@@ -74,7 +76,9 @@ def with_mode(properties: Properties, mode: int) -> Properties:
 
 
 def serial_of(name: str, version: int) -> int:
-    """The ``st_ino`` on which all mounts agree.  A folder without a marker has nothing but its name."""
+    """The ``st_ino`` of a file or folder, on which all mounts agree.  It comes from the file id, or from the name for a
+    folder without a marker.
+    """
     if version:
         return version + 1  # the root is 1
     return HASHED + int.from_bytes(hashlib.sha256(name.encode()).digest()) % HASHED
@@ -121,7 +125,9 @@ class Dentry:
 
 @define(eq=False)
 class Inode:
-    """:ivar number: the kernel's name for it.
+    """One version of a file, or a folder, that the kernel knows.
+
+    :ivar number: the kernel's name for it.
     :ivar serial: its ``st_ino``.
     :ivar version: the file id, that of its marker for a folder; 0 while nothing is stored.
     :ivar info: the version as the cluster last told it; this mount may have stored another since.
@@ -195,7 +201,7 @@ class Inode:
         return [inode for inode in latest if inode.is_dirty and not inode.version]
 
     def cache(self, end: int) -> None:
-        """Note that the kernel keeps the pages of a read or a write that ends there."""
+        """Note that the kernel has cached the pages of a read or a write up to the offset ``end``."""
         self.cached = max(self.cached, end + -end % PAGE)
 
 
@@ -221,7 +227,7 @@ class Inodes:
     def add(
         self, parent: Inode, part: str, kind: int, properties: Properties, changed_ns: int, serial: int = 0
     ) -> Inode:
-        """A new inode, in place of the one that has this name.  Without a serial it gets a spare one."""
+        """Create an inode, in place of the one that has this name.  Without a ``serial`` it gets a spare ``st_ino``."""
         dentry = parent.children.get(part)
         if dentry is not None:
             dentry.inodes[-1].is_outdated = True
@@ -236,7 +242,8 @@ class Inodes:
         return inode
 
     def learn(self, parent: Inode, part: str, info: FileInfo | None, asked_at: float, opening: bool = False) -> Inode:
-        """The inode for what the cluster told: a file, a marker, or with None a folder that has no marker.
+        """Find or create the inode for an answer of the cluster: a file, a marker, or with None a folder that has no
+        marker.
 
         :param opening: the kernel repeats an ``open`` that found a newer version.
         """
@@ -260,11 +267,13 @@ class Inodes:
         return inode
 
     def _inherit(self, parent: Inode, part: str, asked_at: float, opening: bool) -> int:
-        """The serial of the file's former version, or 0.  ``cp`` compares the serials before and after its ``open``.
+        """The ``st_ino`` that a new version takes over from the file's former version, or 0.  ``cp`` compares the
+        serials before and after its ``open``.
 
         A version that is being read keeps its serial to itself where it can: ``tail -F`` takes a new one as its sign to
         open the file again.  The kernel forgets a replaced inode and then looks the name up once more, so the serial is
-        remembered for a moment."""
+        remembered for a moment.
+        """
         key = (parent.number, part)
         dentry = parent.children.get(part)
         serial, noted_at = self._passed_on.pop(key, (0, 0.0))
@@ -298,7 +307,9 @@ class Inodes:
         inode.version, inode.size = (info.file_id, info.size) if info else (0, 0)
 
     def is_ahead(self, inode: Inode, asked_at: float) -> bool:
-        """Whether this mount may know better than the answer to a question of that time."""
+        """Whether this mount may have changed the inode since the cluster was asked at ``asked_at``, so that the answer
+        is outdated.
+        """
         return inode.is_dirty or inode.dentry.lock.locked or inode.edited_at >= asked_at
 
     def edited(self, inode: Inode, modified: bool = False) -> None:
@@ -330,7 +341,7 @@ class Inodes:
             del self._serials[inode.serial]
 
     def locked(self, dentry: Dentry | None) -> AbstractAsyncContextManager[None]:
-        """Held by whatever changes the file, in any of its versions."""
+        """The lock that every change of a file holds, whichever version it changes."""
         return Holding(self.reactor, dentry.lock.acquire(), dentry.lock.release) if dentry else nullcontext()
 
     def owner(self, inode: Inode) -> tuple[int, int]:

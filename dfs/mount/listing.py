@@ -1,4 +1,4 @@
-"""An open folder: its names by their position, with one page of them in memory."""
+"""Lists an open folder for ``readdir``: its names by their position, with one page of them in memory."""
 
 from __future__ import annotations
 
@@ -27,8 +27,10 @@ class Name(NamedTuple):
 
 
 class Listing:
-    """The first page is what the cluster does not know: ``.``, ``..`` and new files that are still being written.
-    Names that no folder can hold are left out, and so is a file that has the name of a folder."""
+    """The names of one open folder, read page by page.  The first page is what the cluster does not know: ``.``, ``..``
+    and new files that are still being written.  Names that no folder can hold are left out, and so is a file that has
+    the name of a folder.
+    """
 
     def __init__(self, client: Client, inodes: Inodes, folder: Inode) -> None:
         self._client = client
@@ -41,7 +43,7 @@ class Listing:
         self._asked_at = 0.0
 
     async def names(self, position: int, limit: int) -> list[Name]:
-        """Some names from this position on; none at the end of the folder."""
+        """Up to ``limit`` names from this position on.  The list is empty at the end of the folder."""
         if position < self._start or not position or not self._local:
             self._page = [Name(".", modes.S_IFDIR), Name("..", modes.S_IFDIR)]
             self._page += [Name(each.dentry.part, each.type) for each in self.folder.unstored()]

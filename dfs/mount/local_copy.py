@@ -1,4 +1,4 @@
-"""The bytes of a file that is being written, in a file of this machine.
+"""Keeps the bytes of a file that is being written in a local file, until they are stored (write-back).
 
 A write is in the local copy before it is answered, so a mount that is killed leaves whole copies.  They are not synced.
 """
@@ -33,11 +33,12 @@ MAX_INLINE_SECONDS = 0.002
 
 
 class CopyFolder:
-    """Where the local copies are.
+    """The local folder that holds the copies.  It also runs the calls on them.
 
     Handing a small job to a thread costs several times as much as the job, which only changes the page cache.  So jobs
     of up to MAX_INLINE_BYTES bytes run on the reactor, as long as the job before took less than MAX_INLINE_SECONDS
-    seconds."""
+    seconds.
+    """
 
     def __init__(self, threads: IThreads, path: str) -> None:
         self.threads = threads
@@ -60,7 +61,7 @@ class CopyFolder:
 
 
 def abandoned(folder: str) -> list[str]:
-    """The paths of the copies that no mount is writing.  Blocks."""
+    """The paths of the local copies that no mount is writing, as after a crash.  Blocks."""
     found = []
     for name in sorted(os.listdir(folder)):
         with suppress(OSError), open(path := os.path.join(folder, name), "rb") as file:  # in use, or just removed
@@ -86,7 +87,7 @@ class LocalCopy:
         self.missing = self.size = missing
 
     async def read(self, offset: int, length: int) -> bytes:
-        """Read bytes that are not missing."""
+        """Read a range of the copy.  It must lie behind the ``missing`` bytes."""
         if offset >= self.size:
             return b""
         assert self.file is not None
@@ -149,7 +150,7 @@ class LocalCopy:
 
 @implementer(IResizableSource)
 class CopySource:
-    """The chunks of a local copy from ``start`` on, each as soon as it is written.
+    """The source of an upload that gives the chunks of a local copy from ``start`` on, each as soon as it is written.
 
     :ivar taken: the bytes before this offset belong to the upload and must not change.
     """
@@ -163,7 +164,9 @@ class CopySource:
         self.size: int | None = None
 
     async def choose_chunk_size(self, large: int) -> int:
-        """The bytes wait on the disk, so large chunks cost no memory here."""
+        """Take the large chunk size that the folder advises, if the file is longer than one usual chunk.  The bytes
+        wait on the disk, so large chunks cost no memory here.
+        """
         if large and self._copy.size - self._start > self._chunk_size:
             self._chunk_size = large
         return self._chunk_size

@@ -49,13 +49,15 @@ class Locks:
         self._waiting: dict[Deferred[None], tuple[Hashable, Lock]] = {}  # each is a thread that waits in the kernel
 
     def conflicts(self, file: Hashable, lock: Lock) -> Iterator[Lock]:
-        """The locks of others that forbid this one."""
+        """Yield the locks of other owners that conflict with this one."""
         for held in self._held.get(file, ()):
             if held.owner != lock.owner and held.meets(lock) and (held.is_exclusive or lock.is_exclusive):
                 yield held
 
     def take(self, file: Hashable, lock: Lock, wait: bool) -> Deferred[None]:
-        """Fires when the lock is held; cancelling it ends the wait.  Raises EAGAIN, EDEADLK or ENOLCK."""
+        """Take a lock.  The Deferred fires when it is held; cancelling it ends the wait.  Raises EAGAIN, EDEADLK or
+        ENOLCK.
+        """
         if len(self._held.get(file, ())) >= MAX_LOCKS:
             raise refusal(errno.ENOLCK)
         if not any(self.conflicts(file, lock)):
@@ -80,7 +82,7 @@ class Locks:
         self._wake(file)
 
     def release(self, file: Hashable, ends: Callable[[Lock], bool]) -> None:
-        """Release whole locks, when a file is closed."""
+        """Release each lock on the file for which ``ends`` is true, as when the file is closed."""
         if file in self._held:
             self._keep(file, [held for held in self._held[file] if not ends(held)])
             self._wake(file)

@@ -1,4 +1,5 @@
-"""Names, folders and attributes.  The cluster has acknowledged a change before its call returns.
+"""Looks up and changes the names, folders and attributes of a mount.  The cluster has acknowledged a change before its
+call returns.
 
 The kernel checks permissions and types first, and lets nothing else change or look up the names of a folder meanwhile.
 """
@@ -29,7 +30,7 @@ LOOKUP_NAMES = 4  # names asked for in a look-up: "a.txt" lies between "a" and "
 
 
 class Namespace:
-    """Calls raise OSError and DFSError.
+    """The operations of a mount on names, folders and attributes.  Calls raise OSError and DFSError.
 
     :ivar touched: the folders whose names changed, each with the time that its marker is still to get.
     """
@@ -48,7 +49,9 @@ class Namespace:
                 self._inodes.update(root, info)
 
     async def look_up(self, folder: Inode, part: str, opening: bool) -> Inode:
-        """A folder hides a file of its name.  ``opening`` is that of :meth:`Inodes.learn`."""
+        """Find the inode of a name in a folder, or raise ENOENT.  A folder hides a file of its name.  ``opening`` is
+        that of :meth:`Inodes.learn`.
+        """
         name = folder.name_of(part)
         asked_at = self._inodes.reactor.seconds()
         if (known := folder.child(part)) is not None and known.is_dirty:
@@ -130,7 +133,9 @@ class Namespace:
             raise refusal(errno.ENOTEMPTY)
 
     async def rename(self, folder: Inode, part: str, target: Inode, new_part: str, replace: bool) -> None:
-        """A file is stored first.  While a folder is renamed nothing else may run: the names below it change."""
+        """Rename a file or a folder.  A file is stored first.  While a folder is renamed nothing else may run: the
+        names below it change.
+        """
         inode = folder.child(part)
         former = target.children.get(new_part)
         name = target.name_of(new_part)
@@ -166,7 +171,7 @@ class Namespace:
             raise DFSError(f"{result.left} files stay in {name!r}: a quota is full or their new names are too long")
 
     async def _keep(self, folder: Inode) -> None:
-        """A folder without a marker would vanish with its last name."""
+        """Give a folder a marker before a name leaves it.  Without one it would vanish with its last name."""
         if not folder.version and folder is not self._inodes.root:
             with suppress(FileExists, Forbidden):  # who may delete need not be allowed to write
                 folder.version = await self._store(folder.name, folder.properties)
@@ -247,7 +252,9 @@ class Namespace:
             self._inodes.edited(inode)
 
     async def _set_properties(self, inode: Inode, changed: Callable[[], Properties]) -> None:
-        """What others have set meanwhile stays: tags, say, or the CORS rules of a bucket."""
+        """Store changed properties of an inode in the cluster.  Properties that others have set meanwhile stay, such as
+        tags or the CORS rules of a bucket.
+        """
 
         async def send() -> None:
             await self._client.set_properties(inode.name, changed(), if_version=inode.version, former=inode.properties)
@@ -268,7 +275,7 @@ class Namespace:
             raise refusal(errno.ESTALE) from error
 
     async def space(self) -> tuple[int, int]:
-        """Bytes in all and free, for files with the mount's redundancy."""
+        """The total and the free bytes of the cluster, for files with the mount's redundancy."""
         servers = [each for each in (await self._client.status()).chunk_servers if each.state == NodeState.ALIVE]
         scheme = Scheme.copies(self._files.options.replication or DEFAULT_COPIES)
         policy = (await self._client.folders.redundancy(top_folder(self._inodes.root.name))).policy

@@ -1,4 +1,4 @@
-"""What each request of the kernel means: protocol 7.31 of ``linux/fuse.h``, see fuse(4).
+"""The handlers of the kernel's FUSE requests: protocol 7.31 of ``linux/fuse.h``, see fuse(4).
 
 A request has the fixed fields of its kind, then names or bytes, all in the machine's byte order.  What OPERATIONS lacks
 the kernel does by itself (``copy_file_range``) or refuses (extended attributes, ``fallocate``).
@@ -57,7 +57,9 @@ AT_ONCE = 256  # requests at work; each of the others is a thread that waits in 
 
 @define(eq=False)
 class Request:
-    """:ivar signals: the mask of signals at which the caller gets EINTR.  The request goes on, ``is_abandoned``.
+    """One request of the kernel, while it is being served.
+
+    :ivar signals: the mask of signals at which the caller gets EINTR.  The request goes on, ``is_abandoned``.
     :ivar lock: the answer waits until this lock is granted.
     :ivar needs_fresh_pages: the answer waits until the kernel has dropped stale pages.
     """
@@ -80,7 +82,7 @@ class Request:
 
 
 class Operations:
-    """A method for each kind of request: from its fields to the body of its answer."""
+    """The handlers of FUSE requests.  Each method takes the fields of a request, and returns the body of its answer."""
 
     def __init__(self, inodes: Inodes, namespace: Namespace, files: Files) -> None:
         self.inodes = inodes
@@ -109,7 +111,9 @@ class Operations:
         )  # fmt: skip
 
     def _entry(self, request: Request, inode: Inode) -> bytes:
-        """The kernel counts each entry that it gets, and forgets as many."""
+        """Encode an inode for an answer, and count the look-up.  The kernel counts each entry that it gets, and forgets
+        as many.
+        """
         if request.is_abandoned:
             self.inodes.forget(inode.number, 0)
         else:
@@ -231,7 +235,9 @@ class Operations:
         return await self.files.read(self._handles[handle], offset, length)
 
     def before_write(self, request: Request, number: int, offset: int, kind: int, flags: int) -> bool:
-        """Whether pages must be dropped first: one that was changed through a map would overwrite a direct write."""
+        """Whether the kernel must drop cached pages before this write.  A page that was changed through a map would
+        overwrite a direct write.
+        """
         inode = request.inode
         if offset >= inode.cached or kind & FROM_CACHE or flags & os.O_APPEND or not self._handles[number].is_direct:
             return False
@@ -239,7 +245,9 @@ class Operations:
         return True
 
     async def write(self, request: Request, number: int, offset: int, kind: int, flags: int) -> bytes:
-        """The kernel follows a cached write with ``fsync`` for O_SYNC and O_DSYNC.  For a direct one it does not."""
+        """Write to an open file, and store it at once if a direct write asks for that.  The kernel follows a cached
+        write with ``fsync`` for O_SYNC and O_DSYNC.  For a direct one it does not.
+        """
         handle = self._handles[number]
         is_mapped = bool(kind & FROM_CACHE)
         at = None if flags & os.O_APPEND and not is_mapped else offset
@@ -307,7 +315,9 @@ class Operations:
         del self._listings[handle]
 
     async def release_all(self) -> None:
-        """The kernel may drop its last releases when it unmounts."""
+        """Release all handles that are still open after the unmount.  The kernel may drop its last releases when it
+        unmounts.
+        """
         while self._handles:
             with suppress(OSError):  # the user was warned
                 await self.files.release(self._handles.popitem()[1])

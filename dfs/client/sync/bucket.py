@@ -1,4 +1,4 @@
-"""The calls to an S3 service, made by boto3 on threads, and their errors as ours.
+"""Makes the calls to an S3 service with boto3 on threads, and turns their errors into DFSErrors.
 
 boto3 finds endpoint and credentials, signs, and repeats a request that failed.  A download that breaks off in the
 middle is continued here.
@@ -107,7 +107,7 @@ class ServiceFailed(DFSError):
 
 
 class ServerError(ServiceFailed, RequestFailed):
-    """It answered with a status of 5xx, or hung up."""
+    """The service answered with a status of 5xx, or hung up."""
 
 
 class Unsupported(ServiceFailed):
@@ -115,7 +115,7 @@ class Unsupported(ServiceFailed):
 
 
 class NotAllowed(Refused):
-    """Some services say so instead."""
+    """The service answered MethodNotAllowed, which some services say of an operation that they do not have."""
 
 
 UNSUPPORTED = (Unsupported, NotAllowed)
@@ -148,7 +148,7 @@ UNANSWERED = (PermissionDenied, Refused, ServiceFailed, FileNotFound)
 
 @frozen
 class _Resource:
-    """What a GetObject asks for instead of an object.
+    """The document that a GetObject request is redirected to, such as a bucket's setting or a page of metrics.
 
     :ivar url: "" for that of the bucket.
     :ivar credentials: headers that take the place of the signature.
@@ -247,11 +247,11 @@ class Service:
             self.now_ms = int(parsedate_to_datetime(http_response.headers.get("date", "")).timestamp()) * 1000
 
     def ask_for_checksums(self) -> None:
-        """From now on, downloads have the checksum that their object was stored with."""
+        """Make all later downloads ask for the checksum that their object was stored with."""
         self.client.meta.events.register("before-call.s3.GetObject", _ask_for_checksum)
 
     async def run(self, function: Callable[..., T], *arguments: Any) -> T:
-        """Call a function that uses ``client`` on a thread.  Raises DFSError."""
+        """Run a blocking function that uses ``client`` on a thread, and translate its errors.  Raises DFSError."""
         try:
             with self._translated():
                 result: T = await self._threads.run(function, *arguments)
@@ -284,7 +284,9 @@ class Service:
             self._spacing.note(at["Bucket"], at["Key"])
 
     async def document(self, bucket: str, query: Mapping[str, str], limit: int, path: str = "") -> bytes:
-        """GET a resource of a bucket as it is, or else what lies at ``path``.  It may have ``limit`` bytes."""
+        """Fetch a sub-resource of a bucket as raw bytes, or else the document at ``path``.  Raises Refused if it
+        reaches ``limit`` bytes.
+        """
         resource = _Resource(path and self.url.rstrip("/") + path, urlencode(query, quote_via=quote))
         return await self.run(self._fetch, bucket, resource, limit, path or f"/{bucket}?{next(iter(query))}")
 
@@ -318,9 +320,11 @@ class Service:
         return self._fetch(bucket, resource, limit, title, tries - 1)
 
     async def host_id(self, bucket: str) -> str:
-        """The header by which a service tells which of its machines answered.  A gateway of dfs names its cluster.
+        """Make a first request, and return the host id in its answer.  In that header a gateway of dfs names its
+        cluster.
 
-        Call it first: it also learns which kind of service this is."""
+        Call it first: it also learns which kind of service this is.
+        """
         answer = await (self.call("list_objects_v2", Bucket=bucket, MaxKeys=1) if bucket else self.call("list_buckets"))
         server = answer["ResponseMetadata"]["HTTPHeaders"].get("server", "")
         host_id = str(answer["ResponseMetadata"].get("HostId", ""))
@@ -332,7 +336,9 @@ class Service:
         return host_id
 
     async def probe_cors(self) -> None:
-        """Sets ``allows_any_origin``.  MinIO has one list of origins for all buckets, which S3 does not show."""
+        """Find out whether the service allows requests from any origin, and set ``allows_any_origin``.  MinIO has one
+        list of origins for all buckets, which S3 does not show.
+        """
         self.client.meta.events.register("before-call.s3.ListBuckets", _send_origin)
         answer = await self.call("list_buckets")
         self.allows_any_origin = "access-control-allow-origin" in answer["ResponseMetadata"]["HTTPHeaders"]
@@ -348,8 +354,9 @@ class Service:
         }
 
     async def identity(self, bucket: str) -> str:
-        """Tells a bucket from one of the same name that is at another address, or was made anew.  It is "" if the keys
-        may not list the buckets."""
+        """A hash of the bucket's address, name and time of creation.  It tells a bucket from one of the same name that
+        is at another address, or was made anew.  It is "" if the keys may not list the buckets.
+        """
         async with self._asking:
             if self._buckets is None:
                 try:
@@ -399,7 +406,9 @@ def required(answer: Mapping[str, Any], field: str) -> Any:
 
 
 def _keep_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
-    """Our parameter ``Headers`` is sent as it is.  boto3 would refuse metadata that is not ASCII, and parse Expires."""
+    """A hook of boto3 that takes our parameter ``Headers`` aside, to be sent as it is. boto3 would refuse metadata that
+    is not ASCII, and parse Expires.
+    """
     context["dfs_headers"] = params.pop("Headers")
 
 
@@ -413,7 +422,9 @@ def _keep_resource(params: dict[str, Any], context: dict[str, Any], **_: Any) ->
 
 
 def _accept_gzip(request: Any, **_: Any) -> None:
-    """Add the header after the signature, because Google Cloud Storage changes it before it verifies that."""
+    """Add ``Accept-Encoding: gzip`` to a request that is already signed.  Google Cloud Storage changes that header
+    before it verifies the signature.
+    """
     if request.context.get("dfs_accepts_gzip"):
         request.headers["Accept-Encoding"] = "gzip"
 
@@ -444,7 +455,7 @@ def _ask_for_checksum(params: dict[str, Any], context: dict[str, Any], **_: Any)
 
 
 def _ask_for_tags(params: dict[str, Any], **_: Any) -> None:
-    """MinIO then sends an object's tags along with it, which saves a request for each."""
+    """Add the header that makes MinIO send an object's tags along with it, which saves a request for each."""
     params["headers"]["x-amz-tagging-directive"] = "ACCESS"
 
 
@@ -490,8 +501,9 @@ def md5_of(data: bytes) -> bytes:
 
 @frozen
 class Bucket:
-    """The objects of a bucket whose keys begin with ``prefix``.  With ``until_ms``, as its versions show them at
-    that time.  Those are only read."""
+    """The objects of a bucket whose keys begin with ``prefix``.  With ``until_ms`` it is a read-only view of the bucket
+    at that time, made from its versions.
+    """
 
     service: Service
     name: str
@@ -564,7 +576,7 @@ class Bucket:
             yield page
 
     def _listed(self, found: dict[str, Any]) -> tuple[str, Entry]:
-        """An object of a listing.  A size that is missing is -1, which no file has."""
+        """Turn an object of a listing into its path and its Entry.  A size that is missing is -1, which no file has."""
         time_ns = _time_ms(found) * 10**6 if found.get("LastModified") else 0
         entry = Entry(found.get("Size", -1), time_ns, etag=_etag(found), version=found.get("VersionId") or "")
         return _key(found).removeprefix(self.prefix), entry
@@ -718,7 +730,8 @@ class Download:
         return ""
 
     def _ends(self, count: int) -> list[int]:
-        """Where each part ends.  None are returned if the service does not tell."""
+        """Ask the service for the offset at which each part of the object ends.  The list is empty if it does not
+        tell."""
         ends = [0]
         for number in range(1, count + 1):
             try:

@@ -33,7 +33,7 @@ Granted = tuple[m.Rule | m.Statement, ...]
 
 
 class Fate(enum.Enum):
-    """What becomes of a setting when the files go to another bucket."""
+    """The outcome for a setting when a bucket's files are renamed, restored or imported into another bucket."""
 
     CARRIED = enum.auto()
     NAMED = enum.auto()  # the owner is told that it is left out
@@ -59,7 +59,7 @@ class Stored:
 
     @classmethod
     async def read(cls, client: BaseClient, folder: str) -> Stored:
-        """Fetch them.  This needs only the rights to read and list."""
+        """Fetch all settings of a top folder from the cluster.  This needs only the rights to read and list."""
         settings = (await client.folders.info(folder)).settings
         usage = await anext(client.folders.usage(folder), None)
         quota = usage.quota if usage is not None and usage.folder == folder else None
@@ -77,7 +77,7 @@ def _has_any(answer: dict[str, Any]) -> bool:
 
 @frozen
 class Probe:
-    """How to ask an S3 service whether a bucket has a setting: boto3's operation, and a test of its answer."""
+    """The way to ask an S3 service whether a bucket has a setting: boto3's operation, and a test of its answer."""
 
     operation: str
     is_set: Callable[[dict[str, Any]], Any] = _has_any
@@ -85,7 +85,7 @@ class Probe:
 
 @frozen(kw_only=True)
 class BucketSetting:
-    """One row.
+    """A row of the table: one setting of a bucket.  CONTRIBUTING.md has the steps for adding one.
 
     :ivar stored: the fields of Stored that hold it, as dotted paths.
     :ivar subresources: those by which S3 shows it.
@@ -120,7 +120,7 @@ async def _set_versioning(client: BaseClient, folder: str, value: m.Versioning |
 
 
 def _locking(stored: Stored) -> m.Locking | None:
-    """Without the longest lock, which S3 does not have."""
+    """The bucket's object lock setting as S3 knows it, which is without the limit ``longest_ms``."""
     found = stored.settings.locking
     return found and m.Locking(found.mode, found.default_ms)
 
@@ -133,7 +133,9 @@ async def _set_locking(client: BaseClient, folder: str, value: m.Locking | None)
 
 
 def granted_by(policy: m.PublicPolicy) -> Granted | None:
-    """A policy without its text, which MinIO sends in another order each time."""
+    """The statements or rules of a policy, for comparing it with another.  Its text is left out, because MinIO sends
+    that in another order each time.
+    """
     return policy.statements or merged(policy.rules) or None
 
 

@@ -1,4 +1,5 @@
-"""``fs.sync``, ``fs.import_from`` and the calls of ``fs.mirrors`` that copy.  Client and Mirrors document them.
+"""Implements ``fs.sync``, ``fs.import_from`` and the calls of ``fs.mirrors`` that copy.  Client and Mirrors document
+them.
 
 A program gets only DFSErrors.  It is not told of each failure unless it asks, so a call that had one raises Incomplete.
 """
@@ -44,7 +45,7 @@ ERROR_BY_EXIT_CODE: dict[int, type[DFSError]] = {2: BadRequest, 3: FileNotFound,
 
 
 class Recorder(SyncObserver):
-    """Keeps the sums, and calls the program's functions."""
+    """The observer of a sync that a program has started: it adds up the results, and calls the program's callbacks."""
 
     def __init__(
         self,
@@ -102,7 +103,9 @@ class Recorder(SyncObserver):
 
 
 class MirrorRecorder(Recorder):
-    """A mirror may run for ever, so no result could carry its warnings and outages.  They are logged."""
+    """A Recorder that logs warnings and outages.  A mirror may run for ever, so no result could carry its warnings and
+    outages.  They are logged.
+    """
 
     def warn(self, message: str, hint: str = "") -> None:
         _log.warn("{text}", text=f"{message}; {hint}" if hint else message)

@@ -1,4 +1,4 @@
-"""The route from the cluster to a folder of another one."""
+"""Copies files from this cluster to a folder of another cluster, as a mirror does."""
 
 from __future__ import annotations
 
@@ -94,7 +94,10 @@ class ToCluster(FlatRoute):
     async def _pieces(
         self, file: RemoteFile, reads: deque[Deferred[bytes]], advance: Callable[[int], None]
     ) -> AsyncIterator[bytes]:
-        """:param reads: holds the reads that are under way and not yet waited for."""
+        """Yield the bytes of a file in order, reading ahead.
+
+        :param reads: holds the reads that are under way and not yet waited for.
+        """
         length = max(READ_LENGTH, file.info.chunk_size)
         offsets = iter(range(0, file.size, length))
         ahead = 1 if length > LARGE_CHUNK_SIZE else max(2, READ_AHEAD_BYTES // length)  # the upload holds one more

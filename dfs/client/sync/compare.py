@@ -1,4 +1,4 @@
-"""How two sides differ.
+"""Compares the two sides of a sync, and yields the changes that make the target like the source.
 
 A disk is compared folder by folder, so only the names of the folders on one path are held in memory.  No link is
 followed.  A bucket has flat names, as the cluster has, so their two sorted listings are merged.  That takes one request
@@ -39,7 +39,8 @@ USUAL_FOLDER_MODES = (0o055, 0o075)
 
 @frozen
 class Entry:
-    """A file, a link to ``link``, or a folder.  What is ``skipped`` is left alone on both sides.
+    """A name on one side of a sync: a file, a link to ``link``, or a folder.  If it is ``skipped``, both sides are left
+    alone there.
 
     A file of the cluster has ``info``, and an object has an ``etag``, and ``headers`` if they were asked for.
     One of the past has a ``version``.
@@ -62,7 +63,7 @@ Level = dict[str, Entry]
 
 @frozen
 class Change:
-    """What a sync does with one path.  ``path`` is relative to both folders."""
+    """One step of a sync: copy a path, delete it, or leave it as it is.  ``path`` is relative to both folders."""
 
     action: Literal["copy", "delete", "same"]
     path: str
@@ -71,7 +72,7 @@ class Change:
 
     @property
     def kind(self) -> Literal["missing", "different", "extra"]:
-        """What is wrong with the target, unless the action is "same"."""
+        """The kind of difference that this change mends at the target.  It has no meaning for the action "same"."""
         if self.action == "delete":
             return "extra"
         return "different" if self.former else "missing"
@@ -79,7 +80,9 @@ class Change:
 
 @frozen
 class Swap:
-    """What the target has at ``path`` is of another kind.  It goes by ``removals`` once all ``copies`` are made."""
+    """The replacement of a file by a folder at ``path``, or the reverse.  The ``removals`` run once all ``copies`` are
+    made.
+    """
 
     path: str
     removals: AsyncIterator[Change]
@@ -126,7 +129,8 @@ def _local_entry(found: os.DirEntry[str]) -> tuple[str, Entry]:
 
 
 async def stored_level(client: BaseClient, folder: str) -> Level:
-    """A file that was stored without a time has that of its upload."""
+    """The entries of one folder of the cluster, by name.  A file that was stored without a time has that of its
+    upload."""
     level: Level = {}
     after = ""
     while True:
@@ -154,13 +158,15 @@ def always(path: str) -> bool:
 
 
 def _folded(name: str) -> str:
-    """What the spellings of a name have in common on a disk that ignores case."""
+    """Normalise a name as a disk that ignores case does, so that its spellings compare equal."""
     return unicodedata.normalize("NFC", name.removesuffix("/")).casefold()
 
 
 @frozen
 class TreeComparison:
-    """:ivar source, target: give the level of a relative path.
+    """Compares a local folder with a folder of the cluster, one folder at a time.
+
+    :ivar source, target: give the level of a relative path.
     :ivar makes_folders: the target needs each folder made, not just the empty ones.
     :ivar checksum: size and time do not prove that files are the same.
     :ivar copies: a file of the cluster that has fewer is stored again.
@@ -181,8 +187,9 @@ class TreeComparison:
     has_same_bytes: Callable[[str, FileInfo], Awaitable[bool]] | None = None
 
     async def changes(self, folder: str = "", is_new: bool = False, replaces: bool = False) -> AsyncIterator[Step]:
-        """What makes the target like the source, in an order in which it can be done.  A folder that ``replaces`` a
-        file is made even if all in it is left out."""
+        """Yield the steps that make the target like the source, in an order in which they can be done.  A folder that
+        ``replaces`` a file is made even if all in it is left out.
+        """
         source = await self.source(folder)
         target = {} if is_new else await self.target(folder)
         is_made = "" in target or "/" in target  # the second may be a file with bytes, named like the marker
@@ -249,8 +256,9 @@ class TreeComparison:
         return not has_any(await self.source("")) and has_any(await self.target(""))
 
     async def _respell(self, folder: str, source: Level, target: Level) -> None:
-        """Where the disk takes a name of the source for one that it spells otherwise, they are the same file.  Without
-        this the file would be written under one spelling, and then deleted under the other."""
+        """Match up the names that differ only in spelling, if the disk takes them for the same file.  Without this the
+        file would be written under one spelling, and then deleted under the other.
+        """
         missing = [name for name in source if name not in target and _counterpart(name) not in target]
         spelled = {_folded(name): name for name in target} if missing and self.exists else {}
         for name in missing:
@@ -290,7 +298,7 @@ class TreeComparison:
         return False
 
     async def _removals(self, path: str, entry: Entry) -> AsyncIterator[Change]:
-        """A folder comes after what is in it."""
+        """Yield the deletions that remove a path from the target.  A folder comes after its contents."""
         if entry.skipped or self.exclude.match(path):
             return
         if not path.endswith("/"):
@@ -319,7 +327,7 @@ class TreeComparison:
 
 
 def _counterpart(name: str) -> str:
-    """The folder of a file's name, and the other way round."""
+    """The folder name ``a/`` for the file name ``a``, and the other way round."""
     return name[:-1] if name.endswith("/") else f"{name}/"
 
 
@@ -335,7 +343,9 @@ async def stored_listing(client: BaseClient, prefix: str) -> Listing:
 
 @define
 class FlatComparison:
-    """:ivar is_same: judges two entries of one size, which may take a request.  Only the first pass asks it.
+    """Compares two sides that have flat names, such as a bucket and the cluster, by merging their sorted listings.
+
+    :ivar is_same: compares two entries of one size, which may take a request.  Only the first pass asks it.
     :ivar top: stands before each path when it is matched with ``exclude``.
     :ivar is_visible: as in TreeComparison.
     """
@@ -352,7 +362,7 @@ class FlatComparison:
     _differing: set[int] | None = None  # hashes of the paths for which is_same said no
 
     async def changes(self, is_new: bool = False) -> AsyncIterator[Step]:
-        """What makes the target like the source."""
+        """Yield the steps that make the target like the source."""
         differing = set[int]() if self._differing is None else self._differing
         async for batch in self._batches():
             if self._differing is None:
@@ -366,6 +376,9 @@ class FlatComparison:
         return not await anext(self._listed(self.source), None) and bool(await anext(self._listed(self.target), None))
 
     async def _find_differing(self, changes: list[Change], differing: set[int]) -> None:
+        """Ask ``is_same`` about each change, in parallel, and add the hashes of the paths that differ to
+        ``differing``."""
+
         async def work() -> None:
             while changes:
                 change = changes.pop()

@@ -1,4 +1,4 @@
-"""The routes between the cluster and a folder of this machine."""
+"""Copies and deletes files between the cluster and a folder of this machine, for a sync."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class DiskRoute(Route):
 
 
 class FromDisk(DiskRoute):
-    """Carries out changes in the cluster."""
+    """The route of a sync from a local folder: it makes its changes in the cluster."""
 
     async def transfer(self, changes: AsyncIterator[Change], on_file_done: OnFileDone, progress: Observer) -> None:
         options = self.options
@@ -73,7 +73,9 @@ class FromDisk(DiskRoute):
         )
 
     async def make(self, change: Change) -> None:
-        """The target of a link is its content too, for programs that do not know links."""
+        """Store a folder's marker or a link, or change a folder's mode.  The target of a link is its content too, for
+        programs that do not know links.
+        """
         link = change.entry.link
         if change.former and change.path.endswith("/"):
             return await self.touch(change)
@@ -96,7 +98,7 @@ class FromDisk(DiskRoute):
 
 
 class ToDisk(DiskRoute):
-    """Carries out changes on this machine, never by way of a link."""
+    """The route of a sync to a local folder: it makes its changes on this machine, and never follows a link."""
 
     async def transfer(self, changes: AsyncIterator[Change], on_file_done: OnFileDone, progress: Observer) -> None:
         async def files() -> AsyncIterator[FileInfo]:

@@ -19,8 +19,9 @@ _MEMBER = re.compile(r"\[:(\w+):\]|\\?(.)(?:-\\?(.))?", re.DOTALL)
 
 
 class Excludes:
-    """``*`` and ``?`` match within one part of a path, and ``**`` matches across parts.  A pattern is compared with the
-    end of a path, or with all of it if the pattern begins with ``/``.  One that ends in ``/`` matches folders only.
+    """The patterns of ``--exclude``, which say which paths a sync leaves alone.  ``*`` and ``?`` match within one part
+    of a path, and ``**`` matches across parts.  A pattern is compared with the end of a path, or with all of it if the
+    pattern begins with ``/``.  One that ends in ``/`` matches folders only.
 
     :raises UsageError: a pattern is malformed.
     """
@@ -29,13 +30,15 @@ class Excludes:
         self._patterns = [_compile(pattern) for pattern in patterns if pattern]
 
     def match(self, path: str) -> bool:
-        """Whether a path is left alone.  It is relative to the top folder, and that of a folder ends in ``/``."""
+        """Whether a pattern matches the path.  The path is relative to the top folder, and that of a folder ends in
+        ``/``.
+        """
         name = "/" + path.removesuffix("/")
         is_folder = path.endswith("/")
         return any(pattern.search(name) for pattern, for_files in self._patterns if is_folder or for_files)
 
     def cover(self, path: str) -> bool:
-        """Whether the path or a folder above it is left alone."""
+        """Whether a pattern matches the path, or a folder above it."""
         folders = (path[: slash.end()] for slash in re.finditer("/", path))
         return bool(self._patterns) and (self.match(path) or any(map(self.match, folders)))
 

@@ -1,4 +1,4 @@
-"""Whether a folder shows files to strangers that the bucket which they come from did not.  Pure."""
+"""Decides whether a folder is more public than the bucket that its files come from.  Pure."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from dfs.protocol.messages.folders import top_folder
 
 @frozen
 class Exposure:
-    """What a bucket has opened to everyone.
+    """The rights that a bucket gives to anonymous users.
 
     :ivar rights: by the prefix of a key, those that no pattern, condition or denial limits.
     :ivar digest: of all its rules and statements, which also name the bucket.

@@ -1,4 +1,4 @@
-"""An object's headers as a file's properties, and back; and how a copy is recognised without reading it.
+"""Converts an S3 object's headers to a file's properties and back, and recognises a copy without reading it.
 
 Content type, metadata and tags are kept as the gateway keeps them, so S3 clients see the same on both sides.
 
@@ -73,7 +73,7 @@ FORMS = (
 
 
 def essence(properties: Properties) -> tuple[str, int, list[tuple[str, str]]]:
-    """What a copy must have too, apart from the time."""
+    """The properties that a file and its copy must have in common, apart from the time."""
     own = sorted((each.key, each.value) for each in properties.own if each.key not in _INESSENTIAL)
     return properties.content_type, properties.mode, own
 
@@ -83,7 +83,9 @@ def _hash(*values: object) -> str:
 
 
 def _receipt(listed: Entry, properties: Properties) -> str:
-    """A change of the file's bytes removes its ETAG."""
+    """The hash that ties a file to the object that it was copied from.  A change of the file's bytes removes its ETAG,
+    and so breaks the tie.
+    """
     file = properties.get(ETAG), properties.modified_ns, essence(properties)
     return _hash(listed.etag, listed.modified_ns, listed.size, file)
 
@@ -93,7 +95,7 @@ def _stamp(info: FileInfo) -> str:
 
 
 def with_receipt(properties: Properties, listed: Entry, etag: str, identity: str = "") -> Properties:
-    """The properties of a file that is copied from an object."""
+    """Add the ETag and the receipt to the properties of a file that is copied from an object."""
     tagged = properties.changed({ETAG: etag})
     return tagged.changed({RECEIPT: _receipt(listed, tagged) + identity})
 
@@ -122,14 +124,14 @@ def for_other_cluster(info: FileInfo) -> Properties:
         given = given.changed({REPAIRED: None})
     properties = evolve(given, modified_ns=given.modified_ns or info.created_ms * 10**6)
     if is_composed(info):
-        with suppress(BadRequest):  # there is no room for it, so the file may be copied once too often
+        with suppress(BadRequest):  # it does not fit, so the file may be copied once too often
             check_properties(marked := properties.changed({RECEIPT: _hash(info.digest)}))
             return marked
     return properties
 
 
 def as_repaired(properties: Properties) -> Properties:
-    with suppress(BadRequest):  # there is no room for the mark, so a promotion asks whether to undo this file
+    with suppress(BadRequest):  # the mark does not fit, so a promotion asks whether to undo this file
         check_properties(marked := properties.changed({REPAIRED: "1"}))
         return marked
     return properties
@@ -140,7 +142,8 @@ def is_repaired(info: FileInfo | None) -> bool:
 
 
 def has_bytes_of(copy: FileInfo, info: FileInfo) -> bool:
-    """Whether a file of another cluster is known to have the bytes and the checksums of this one."""
+    """Whether ``copy``, a file of another cluster, is known to have the bytes and the checksums of the file
+    ``info``."""
     ours = properties_of(info)
     theirs = properties_of(copy)
     is_marked = copy.digest == info.digest or theirs.get(RECEIPT) == _hash(info.digest)
@@ -241,7 +244,9 @@ def _without(headers: Mapping[str, str], beginnings: Iterable[str]) -> dict[str,
 def _described(
     headers: Mapping[str, str], tags: Sequence[tuple[str, str]], record: Mapping[str, str], follows_edits: bool
 ) -> Properties:
-    """The type and the own properties of an object: those of its record, and for the rest those that it shows."""
+    """The content type and the user's properties of an object: those in its record, and for the rest those in its
+    headers.
+    """
     holds = record.get("holds", "").split()
     own = {key.removeprefix(OWN): value for key, value in record.items() if key.startswith(OWN)}
     written_by_dfs = (EXTRA, META + S3_TIME) if record else ()

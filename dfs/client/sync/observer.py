@@ -1,4 +1,4 @@
-"""What the caller of a sync or a mirror is told while it runs."""
+"""The observer that receives the events of a sync or a mirror while it runs."""
 
 from __future__ import annotations
 
@@ -16,28 +16,28 @@ class SyncObserver:
         """Called with the number of names that were compared."""
 
     def differs(self, found: Mismatch) -> None:
-        """A dry run or a check has found a difference."""
+        """Called when a dry run or a check has found a difference."""
 
     def progress(self, progress: Progress) -> None:
-        """Bytes have moved."""
+        """Called when more bytes have been copied."""
 
     def ended(self, end: Ended) -> None:
-        """A file was copied, was there already, or has failed."""
+        """Called when a file was copied, was there already, or has failed."""
 
     def deleted(self, path: str) -> None:
-        """A name was removed from the target."""
+        """Called when a name was removed from the target."""
 
     def failed(self, name: str, error: DFSError) -> None:
-        """Something could not be done for one name.  The others go on."""
+        """Called when the work on one name has failed.  The others go on."""
 
     def skipped(self, path: Skipped) -> None:
-        """A path is left alone."""
+        """Called when a path is left alone, such as a file that cannot be read."""
 
     def warn(self, message: str, hint: str = "") -> None:
-        """Something that the user should know, but that is no failure."""
+        """Called with a warning for the user, which is no failure."""
 
     def problem(self, error: DFSError, hint: str) -> None:
-        """A mirror is held up.  It is told at each try."""
+        """Called at each try while a mirror is held up."""
 
     def round_ended(self, result: RoundResult) -> None:
-        """A round of a mirror has run to its end."""
+        """Called when a round of a mirror has run to its end."""

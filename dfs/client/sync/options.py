@@ -1,4 +1,4 @@
-"""What a sync is asked to do, and which sides that names."""
+"""The options of a sync: its two sides, and how files are compared and copied."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ FAR_AT_ONCE = 64
 
 @frozen
 class TransferOptions:
-    """How files are compared and moved.
+    """The options that say how files are compared and copied.
 
     :ivar parallel: files in flight.  Between two clusters, ``small_files`` of those up to 256 KiB are.
     :ivar replication: copies of the files that are stored.  None follows their folder.
@@ -79,7 +79,7 @@ class SyncOptions:
 
     @property
     def other(self) -> str:
-        """The side outside the cluster."""
+        """The side of the sync that is outside the cluster: a local folder or a bucket."""
         return self.target if self.fetches else self.source
 
     @property

@@ -1,4 +1,6 @@
-"""What a run needs of its two sides."""
+"""The base classes of routes.  A *route* copies and deletes files in one direction between the cluster and another
+side.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +60,7 @@ class Route(ABC):
 
 @define
 class RateLimit:
-    """Bytes a second that all transfers of a run share.  Time that was not used is not saved up."""
+    """A rate limit in bytes a second that all transfers of a run share.  Time that was not used is not saved up."""
 
     reactor: Any
     rate: int
@@ -66,7 +68,7 @@ class RateLimit:
 
     @property
     def piece(self) -> int:
-        """About a quarter of a second's worth, in whole checksummed pieces."""
+        """The bytes to read at once: about a quarter of a second's worth, in whole checksummed pieces."""
         return max(1, min(self.rate // 4, READ_LENGTH) // MIN_READ_LENGTH) * MIN_READ_LENGTH
 
     async def take(self, count: int) -> None:
@@ -78,7 +80,7 @@ class RateLimit:
 
 
 class Budget:
-    """What bounds the memory of transfers.  Routes that run side by side share one.
+    """The semaphores that bound the memory of transfers.  Routes that run side by side share one Budget.
 
     :ivar large_files: a turn for each file above MAX_SMALL_FILE bytes that is in flight.
     """
@@ -88,7 +90,7 @@ class Budget:
         self._memory: dict[int, ByteSemaphore] = {}
 
     def memory(self, limit: int) -> ByteSemaphore:
-        """The one semaphore of so many bytes."""
+        """The shared semaphore of ``limit`` bytes, which is made at its first use."""
         if limit not in self._memory:
             self._memory[limit] = ByteSemaphore(limit)
         return self._memory[limit]
@@ -129,11 +131,11 @@ class FlatRoute(Route):
         await for_each(reactor, changes, work, self._small_at_once())
 
     def _small_at_once(self) -> int:
-        """How many files of up to MAX_SMALL_FILE bytes are in flight."""
+        """The number of files of up to MAX_SMALL_FILE bytes that are copied at once."""
         return self.options.at_once
 
     async def _read(self, file: RemoteFile, offset: int, length: int) -> bytes:
-        """A range of a stored file, within the rate limit."""
+        """Read a range of a stored file, within the rate limit."""
         if self.limit is None:
             return await file.read_range(offset, length)
         pieces = []

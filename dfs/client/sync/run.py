@@ -1,4 +1,4 @@
-"""One run of a sync, whatever its sides are.
+"""Runs one sync, whatever its sides are: it compares, copies, and then deletes.
 
 The sides are compared several times, so that no list of all files is kept: to count the bytes, to copy, and to delete.
 
@@ -56,7 +56,10 @@ class Sync:
         self._total = self._compared = self._failures = 0
 
     async def run(self, is_new: bool = False) -> None:
-        """:param is_new: the target does not exist yet."""
+        """Compare the sides, copy what differs, and delete what the source lacks.
+
+        :param is_new: the target does not exist yet.
+        """
         actions = await self._survey(self._comparison.changes(is_new=is_new))
         self.has_work = bool(actions)
         if self._dry_run:
@@ -112,7 +115,7 @@ class Sync:
     async def _files(
         self, route: Route, steps: AsyncIterator[Step], left: list[Swap | Skipped]
     ) -> AsyncIterator[Change]:
-        """The files to copy; folders and links are made on the way.  Swaps and failures are added to ``left``."""
+        """Yield the files to copy, and make folders and links on the way.  Swaps and failures are added to ``left``."""
         async for change in steps:
             if len(self._touched) >= AT_ONCE:
                 await self._touch()

@@ -1,4 +1,4 @@
-"""Where a sync begins: it opens the two sides, and refuses those that look like a mistake."""
+"""The entry point of a sync: it opens the two sides, and refuses those that look like a mistake."""
 
 from __future__ import annotations
 
@@ -36,8 +36,7 @@ if TYPE_CHECKING:
 
 
 async def sync(client: BaseClient, options: SyncOptions, runtime: Runtime, observer: SyncObserver) -> str:
-    """
-    Run a sync.  Returns the address of the S3 service, or "".  What fails for single names is only told to the
+    """Run a sync.  Returns the address of the S3 service, or "".  Failures of single names are reported only to the
     observer.
 
     Raises DFSError, CommandFailed, UsageError.
@@ -59,7 +58,7 @@ async def sync(client: BaseClient, options: SyncOptions, runtime: Runtime, obser
 
 @asynccontextmanager
 async def open_service(options: TransferOptions, runtime: Runtime) -> AsyncIterator[Service]:
-    """The S3 service that the options name, with real threads of its own.  Raises CommandFailed."""
+    """Connect to the S3 service that the options name, with real threads of its own.  Raises CommandFailed."""
     try:
         from dfs.client.sync.bucket import Service
     except ModuleNotFoundError as error:
@@ -84,7 +83,9 @@ class _Sides:
     excludes: Excludes
 
     async def _check_source(self, comparison: Comparison, top: str = "") -> None:
-        """An empty source is more often a mistake than an order to delete everything.  Raises DFSError."""
+        """Raises DFSError if --delete would remove everything because the source is empty, which is most often a
+        mistake.
+        """
         options = self.options
         if options.delete and await comparison.would_empty():
             target = under(options.target) + top if top and options.target != SCHEME else options.target + top
@@ -94,7 +95,9 @@ class _Sides:
             )
 
     async def _visibility(self) -> Callable[[str], bool]:
-        """Which paths the source would list.  A name that the login may not list is no proof that a file is gone."""
+        """A function that says whether the source would list a path.  A name that the login may not list is no proof
+        that a file is gone.
+        """
         if self.options.fetches and self.options.delete:
             user = await principal_of(self.client.users)
             prefix = self.options.prefix
@@ -163,7 +166,9 @@ class _Sides:
             return service.url
 
     def _check_same_cluster(self, url: str, prefix: str) -> None:
-        """The AWS variables often still point at the cluster's own gateway.  Raises UsageError if the sides overlap."""
+        """Warn that the S3 service is this cluster's own gateway, at which the AWS variables often still point.  Raises
+        UsageError if the sides overlap.
+        """
         message = f"{url} is a gateway of this same cluster"
         hint = "choose the other service with --endpoint-url and --profile"
         if prefix.startswith(self.options.prefix) or self.options.prefix.startswith(prefix):
@@ -215,7 +220,9 @@ class _Sides:
         return True
 
     async def _make_bucket(self, route: BucketRoute, names_settings: bool) -> None:
-        """A copy gets a marker, so that it stays while it is empty.  The settings that it does not get are named."""
+        """Give the copy of a bucket a marker, so that it stays while it is empty, and warn of the settings that are not
+        copied.
+        """
         is_whole = not route.bucket.prefix
         if route.prefix and (is_whole or route.prefix == top_folder(route.prefix)) and not self.options.dry_run:
             with suppress(FileExists):
@@ -235,7 +242,7 @@ class _Sides:
 
 
 def _check_apart(given: str, folder: str, prefix: str, mounts: dict[str, str | None]) -> None:
-    """A folder within a mount is a folder of the cluster too.  Raises UsageError if it overlaps ``prefix``."""
+    """Raises UsageError if the local folder lies in a mount of the cluster, and there overlaps ``prefix``."""
     for mount, shown in mounts.items():
         if shown is not None and under(folder).startswith(under(mount)):
             same = shown + under(folder).removeprefix(under(mount))

@@ -1,6 +1,6 @@
-"""The web console, and the gateway's figures (doc/console.md).
+"""The web console, and the gateway's metrics (doc/console.md).
 
-routes     which address leads where; errors become sentences
+routes     the handler of each address; errors become messages
 cluster/   the pages about the cluster: Safety, Growth and Notifications
 files      folders, uploads, downloads, shared links
 details    one file: metadata, copies or shards, lock, versions

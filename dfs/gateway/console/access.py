@@ -1,4 +1,6 @@
-"""Users, groups, keys, policies and quotas.  The cluster lets those who are no admins manage only their own keys."""
+"""The console's calls on users, groups, keys, policies and quotas.  The cluster lets those who are no admins manage
+only their own keys.
+"""
 
 from __future__ import annotations
 
@@ -60,13 +62,14 @@ async def overview(call: Call) -> Document:
 
 
 async def _reach(call: Call) -> tuple[Users, str]:
-    """The calls on users that whoever asks may make, and their name."""
+    """The API for managing users, limited to the caller's own account unless that is an admin; and the caller's
+    name."""
     user = (await call.fs.users.whoami()).user
     return call.fs.users if user.admin else call.fs.users.only(user.name), user.name
 
 
 async def own_keys(call: Call) -> Document:
-    """Without the key that has signed in.  For a user who is no admin, that is the main key."""
+    """List the caller's keys, except the one that has signed in.  For a user who is no admin, that is the main key."""
     users, name = await _reach(call)
     account = await users.get(name)
     further = tuple(key for key in account.keys if access_key_id(key.number) != call.access_key)
@@ -74,7 +77,7 @@ async def own_keys(call: Call) -> Document:
 
 
 def _allow(text: str) -> bytes | list[str]:
-    """An IAM document, or a rule on each line."""
+    """Parse the text of a policy, which is an IAM document or has a rule on each line."""
     text = text.strip().removeprefix("\ufeff")
     return text.encode() if text.startswith("{") else [line.strip() for line in text.splitlines() if line.strip()]
 
@@ -88,7 +91,9 @@ async def remove_user(call: Call) -> None:
 
 
 async def add_key(call: Call) -> Document:
-    """It may have a ``label``, a policy of its own as ``text``, and an end after ``seconds``."""
+    """Make a key for a user.  The request may give a ``label``, a policy of its own as ``text``, and an expiry in
+    ``seconds``.
+    """
     name = call.text("name")
     given = {"label": "", "text": "", "seconds": 0} | cast(Document, call.arguments)
     label = argument(given, "label", str)
@@ -127,7 +132,7 @@ async def attach(call: Call) -> None:
 
 
 async def enable(call: Call) -> None:
-    """A user, or one ``key`` unless that is empty."""
+    """Enable or disable a user, or only one ``key`` if that is not empty."""
     key = key_number(call.text("key")) if call.text("key") else None
     await (await _reach(call))[0].enable(call.text("name"), key, argument(call.arguments, "on", bool))
 
@@ -137,7 +142,7 @@ async def set_policy(call: Call) -> None:
 
 
 async def change_group(call: Call) -> None:
-    """One ``step`` at a time, with the member or the policy as its ``word``."""
+    """Make one change to a group.  ``step`` names the change, and ``word`` the member or the policy."""
     name = call.text("name")
     step = call.text("step")
     word = call.text("word")

@@ -1,4 +1,4 @@
-"""Folders and selections as one ZIP, which is sent while it is made.
+"""Sends folders and selections as one ZIP, which is streamed while it is made.
 
 The files are those of one moment.  They are not compressed, and are read only as fast as the browser takes them.  What
 stays in memory is the ZIP's index; it is counted against the gateway's memory before the first byte is sent.
@@ -45,7 +45,9 @@ LATEST = (1 << 31) - 1
 
 @frozen
 class Contents:
-    """The names that go into an archive, the client that reads them, their bytes, and the memory of their index."""
+    """The files of an archive: their names, the client that reads them, their total size, and the memory that their
+    index takes.
+    """
 
     fs: Client
     names: list[str]
@@ -74,7 +76,7 @@ def unique_paths(names: Iterable[str]) -> list[str]:
 
 
 def header_of(path: str, info: FileInfo) -> ZipInfo:
-    """The size that is given here makes zipfile choose ZIP64 where that is needed."""
+    """The ZIP header of a file.  The size that is given here makes zipfile choose ZIP64 where that is needed."""
     properties = properties_of(info)
     seconds = min(max(properties.modified_ns // 10**9 or info.created_ms // 1000, EARLIEST), LATEST)
     header = ZipInfo(path, time.localtime(seconds)[:6])
@@ -100,7 +102,7 @@ class Outbox:
         """Do nothing: bytes leave only through :meth:`send`."""
 
     async def send(self, reactor: Any) -> None:
-        """Return when the client has taken all that was written."""
+        """Send all that was written, and return when the client has taken it."""
         pieces = self._pieces
         self._pieces = []
         for start in range(0, len(pieces), 1000):
@@ -155,7 +157,9 @@ async def _contents(call: Call) -> Contents:
 
 
 async def measure(call: Call) -> Document:
-    """The page asks this first, because a browser does not show why a download was refused."""
+    """Count the files and bytes of an archive without sending it.  The page asks this first, because a browser does not
+    show why a download was refused.
+    """
     contents = await _contents(call)
     return {"files": sum(not name.endswith("/") for name in contents.names), "size": contents.size}
 
@@ -202,7 +206,8 @@ async def _write_archive(call: Call, contents: Contents, outbox: Outbox) -> None
 
 
 async def _open(fs: Client, name: str) -> tuple[RemoteFile, bytes | None]:
-    """A file, with its bytes if it is small.  Small reads that run at the same time share their requests."""
+    """Open a file, and read its bytes too if it is small.  Small reads that run at the same time share their
+    requests."""
     file = await fs.open(name)
     return file, await file.read_range() if file.size <= MAX_READ_AHEAD_FILE else None
 

@@ -1,4 +1,4 @@
-"""One request of a user who is signed in, as a handler sees it."""
+"""The request of a signed-in user as the console's handlers get it, and helpers that read its arguments."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class Call:
         return argument(self.arguments, key, str)
 
     def optional(self, key: str) -> str:
-        """A text that may be left out."""
+        """A text argument of the request, or "" if it is left out."""
         return self.text(key) if isinstance(self.arguments, dict) and key in self.arguments else ""
 
 
@@ -72,9 +72,11 @@ def argument(document: object, key: str, kind: type[T]) -> T:
 
 
 def selection(call: Call) -> list[str]:
-    """The whole names of the entries of ``folder`` that ``names`` chooses.  The name "" chooses the folder itself.
+    """The full names of the entries that the user has selected: ``names`` within ``folder``.  The name "" selects the
+    folder itself.
 
-    In a query the list is JSON.  Raises HttpError, BadName."""
+    In a query the list is JSON.  Raises HttpError, BadName.
+    """
     folder = call.text("folder")
     names = _json(call.text("names")) if call.request.method == "GET" else argument(call.arguments, "names", list)
     if not isinstance(names, list) or not all(isinstance(name, str) for name in names) or folder != under(folder):
@@ -97,7 +99,7 @@ def versions_in(call: Call) -> list[tuple[str, int]]:
 
 
 def message_of(error: Exception) -> str:
-    """What the page shows of an error."""
+    """The message that the console shows for an error, with a hint that names no command line."""
     text = str(error)
     if isinstance(error, DFSError):
         hint = HINTS.get(type(error), error.hint)
@@ -131,7 +133,7 @@ def endpoint(services: Services, request: Request) -> str:
 
 
 async def within(services: Services, seconds: float, work: Coroutine[Any, Any, T]) -> T:
-    """People wait less long than programs.  Raises Unavailable."""
+    """Await the work for at most so many seconds.  People wait less long than programs.  Raises Unavailable."""
     try:
         return await deadline(Deferred.fromCoroutine(work), seconds, services.runtime.reactor)
     except DeadlineExceeded:

@@ -1,4 +1,4 @@
-"""All about one file: its type, metadata and tags, how it is stored, its lock and its versions."""
+"""The console's details of one file: its type, metadata and tags, how it is stored, its lock and its versions."""
 
 from __future__ import annotations
 
@@ -33,7 +33,9 @@ class Stored:
 
 
 async def _storage(fs: Client, info: FileInfo) -> dict[Scheme, Stored]:
-    """A file has several schemes while it is converted, or if its last chunk is too short for a code."""
+    """Count a file's chunks and their live pieces, by scheme.  A file has several schemes while it is converted, or if
+    its last chunk is too short for a code.
+    """
     found: dict[Scheme, Stored] = {}
     async for chunk in fs.chunks(info):
         scheme = chunk.stripe.scheme if chunk.stripe else Scheme.copies(info.replication)
@@ -61,7 +63,7 @@ def _stored_document(scheme: Scheme, stored: Stored) -> Document:
 
 
 def _metadata(info: FileInfo) -> list[tuple[str, str]]:
-    """The user's own keys, after the HTTP headers that S3 keeps with a file."""
+    """A file's metadata as pairs: first the HTTP headers that S3 keeps with it, then the user's own keys."""
     properties = metadata.properties_of(info)
     headers = [(name, properties.get(metadata.S3 + name.lower())) for name in metadata.KEPT]
     own = [(each.key, each.value) for each in properties.own if not each.key.startswith(metadata.RESERVED)]
@@ -88,7 +90,7 @@ async def details(call: Call) -> Document:
 
 
 def _version_document(version: KeptVersion) -> Document:
-    """A former file is read at the last moment at which it had the name."""
+    """The JSON of one version of a file.  A former file is read at the last moment at which it had the name."""
     info = version.info
     return {
         "at": version.since_ms,

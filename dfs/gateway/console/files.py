@@ -1,4 +1,4 @@
-"""Folders, uploads, downloads and shared links.
+"""The console's calls on folders, uploads, downloads and shared links.
 
 They do not go through S3's addresses, which cannot name a file outside of every bucket.  File ids are sent as text:
 JavaScript's numbers have 53 bits.
@@ -76,7 +76,9 @@ async def list_folder(call: Call) -> Document:
 
 
 async def check_upload(call: Call) -> None:
-    """Refuse now what the cluster would refuse after the last byte."""
+    """Refuse an upload before it begins if the cluster would refuse it after its last byte: for rights, a taken name or
+    the quota.
+    """
     name = call.text("name")
     needed = argument(call.arguments, "size", int)
     if not (await principal_of(call.fs.users)).may(Right.WRITE, name):
@@ -147,7 +149,9 @@ def _send(request: Request, file: RemoteFile) -> Response:
 
 
 async def share(call: Call) -> Document:
-    """A link names one version, so it never gives away what is stored under that name later."""
+    """Make a signed link to a file.  A link names one version, so it never gives away what is stored under that name
+    later.
+    """
     seconds = argument(call.arguments, "seconds", int)
     now = call.services.runtime.wall_time()
     if not 1 <= seconds <= LIFETIMES["link"]:

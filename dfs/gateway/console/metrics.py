@@ -31,7 +31,7 @@ from dfs.runtime.ledger import Column
 from dfs.runtime.periodic import Ticker
 
 IDLE_TICKS = round(IDLE_REPORT_INTERVAL / REPORT_INTERVAL)
-SPACE_INTERVAL = 60.0  # seconds between two looks whether this hour has its sample
+SPACE_INTERVAL = 60.0  # seconds between two checks whether this hour has its sample
 SPACE_TIMEOUT = 5.0  # seconds; the reports wait meanwhile, and must not seem to have stopped
 STOP_TIMEOUT = 1.0  # seconds that a stop waits for the leader
 _log = Logger()
@@ -55,7 +55,10 @@ class Reporter:
         services.observers += [self._count, self._proxies.observe]
 
     def start(self, addresses: Sequence[Any]) -> None:
-        """:param addresses: where the gateway listens; that of HTTPS comes last."""
+        """Start reporting to the leader.
+
+        :param addresses: where the gateway listens; that of HTTPS comes last.
+        """
         config = self._services.config
         machine = config.advertise or socket.gethostname()
         places = [Address(machine if each.host in ("0.0.0.0", "::") else each.host, each.port) for each in addresses]
@@ -88,7 +91,9 @@ class Reporter:
             self._first_byte.add(exchange.first_byte)
 
     def _wake(self) -> None:
-        """The leader lacks something, so the next report comes after the usual interval."""
+        """Send the next report after the usual interval and not the idle one, because the leader lacks the latest
+        figures.
+        """
         self._latest = None
         self._ticker.rest(1)
 

@@ -1,4 +1,4 @@
-"""Folders as they were: moments, what differs from now, and restoring.  These are the calls of `dfs undo`.
+"""The console's calls on the past of folders: moments, what differs from now, and restoring.  They match `dfs undo`.
 
 The page looks a moment up once and then sends its *token* with each call: the stamp, followed by ``~`` if some files of
 that moment may be gone.  A token grants nothing, because the cluster checks the rights and the completeness itself.
@@ -38,7 +38,7 @@ def token_of(stamp: int, is_exact: bool) -> str:
 
 
 def moment_of(token: str, name: str) -> Moment:
-    """The moment in the top folder of this name.  Raises HttpError."""
+    """Parse a token into a moment of the top folder of this name.  Raises HttpError."""
     if not (found := re.fullmatch("([0-9]{1,19})(~?)", token)):
         raise HttpError(400, "This is not a moment. Choose the time again.")
     return Moment(top_folder(name), int(found[1]), 0, not found[2], 0)
@@ -95,7 +95,7 @@ async def _differences(call: Call, after: str | None) -> AsyncIterator[Differenc
 
 
 async def _present(call: Call) -> str:
-    """The token of this moment.  It is not exact, so it stays readable whatever the trash ends meanwhile."""
+    """The token of the present moment.  It is not exact, so it stays readable whatever the trash erases meanwhile."""
     return token_of((await call.fs.history.moment(call.text("folder"))).stamp, False)
 
 
@@ -109,9 +109,11 @@ async def _collect(call: Call, after: str) -> list[Difference]:
 
 
 async def compare(call: Call) -> Document:
-    """What differs from now, and so what a restore would do.  ``seen`` is the token of that now.
+    """List how the selection differs between a past moment and now, and so what a restore would do.  ``seen`` in the
+    answer is the token of now.
 
-    ``entries`` has the kinds of change below each entry of the folder."""
+    ``entries`` has the kinds of change below each entry of the folder.
+    """
     folder = call.text("folder")
     seen = await _present(call)
     comparing = Deferred.fromCoroutine(_collect(call, seen))
@@ -169,7 +171,7 @@ async def apply(
 
 
 def joined(earlier: Document, later: Document) -> Document:
-    """The answers of two calls of :func:`apply` as one.  ``earlier`` may be empty."""
+    """Merge the answers of two calls of :func:`apply` into one.  ``earlier`` may be empty."""
     if not earlier:
         return later
     back = earlier["back"] or later["back"]

@@ -1,4 +1,4 @@
-"""Which address leads where.
+"""Routes each address of the console to its handler.
 
 ``/_console/`` has the pages and ``/_console/api/`` their calls, ``/_share/`` the links, ``/metrics`` the figures.
 """
@@ -119,7 +119,9 @@ COUNTED = {"GET file": "ConsoleDownload", "GET zip": "ConsoleDownload", "PUT fil
 
 
 def is_for_console(request: Request) -> bool:
-    """What an S3 client signed is never the console's, so buckets may have any name."""
+    """Whether a request is for the console and not for S3.  What an S3 client signed is never the console's, so buckets
+    may have any name.
+    """
     if request.headers.get("authorization", "").startswith("AWS") or "Signature=" in request.raw_query:
         return False
     if request.headers.get("content-type", "").startswith("multipart/") and request.path == "/metrics":
@@ -130,7 +132,9 @@ def is_for_console(request: Request) -> bool:
 
 
 def needs_first_gateway(request: Request) -> bool:
-    """Whether a console request depends on the first gateway's memory: its tickets, and what it last saw."""
+    """Whether only the first gateway process can answer a console request, because it holds the used tickets and the
+    last health.
+    """
     return request.path.startswith(PAGES) and f"{request.method} {request.path.removeprefix(API)}" not in CALLS
 
 
@@ -150,7 +154,7 @@ def _refusal(error: Exception, advice: str = "") -> Response:
 
 
 async def _without_session(request: Request) -> object:
-    """The arguments of a call that signs in."""
+    """Read the arguments of a call that signs in, and so has no session yet."""
     if "x-dfs-token" not in request.headers:  # another site's form cannot send it
         raise HttpError(403, f"Sign in at {PAGES}.")
     return await read_json(request)
@@ -233,7 +237,9 @@ class Console:
         return _json(self._describe(request, session, signer), self._sessions.cookie(request, session))
 
     async def _by_typed(self, request: Request, access_key: str, secret: str) -> Signer:
-        """A long key stays out of the audit log: it is more likely a secret in the wrong field."""
+        """Authenticate by a key and a secret that the user has typed.  A long key stays out of the audit log: it is
+        more likely a secret in the wrong field.
+        """
         shown = access_key if len(access_key) <= 32 else ""
         await self._services.refusals.before_secret(request, shown)
         try:
@@ -265,7 +271,9 @@ class Console:
         return Response(200, {"Content-Type": CONTENT_TYPE}, text.encode())
 
     async def _snapshot(self, user: Principal) -> Snapshot:
-        """The gateway's own login takes it, so the folders that this user may not list are removed here."""
+        """The cluster's metrics, without the folders that this user may not list.  The gateway's own login reads them,
+        so they are filtered here.
+        """
         snapshot = await (await self._services.client()).monitor.snapshot(self._services.config.replication)
         snapshot.buckets = [usage for usage in snapshot.buckets if user.may(Right.LIST, usage.folder)]
         mirrors = snapshot.status.get("mirrors", ())

@@ -1,4 +1,4 @@
-"""Who is signed in.
+"""Signs users in to the console, and checks their sessions.
 
 A session is a token in an HttpOnly cookie; each change also carries a header that only the console's pages know.
 While the cluster is away, the keys that were seen last and admin's are believed.  That opens the page of health and
@@ -39,7 +39,7 @@ ENDED = {
 
 @frozen
 class Signer:
-    """A user with the signing key of one day."""
+    """A signed-in user, with the key that signs their tokens on one day."""
 
     user: Principal
     access_key: str
@@ -48,7 +48,7 @@ class Signer:
 
 
 def header_token(session: Token) -> str:
-    """What a change carries in X-Dfs-Token."""
+    """The CSRF token of a session, which each request that changes something carries in X-Dfs-Token."""
     return hashlib.sha256(str(session).encode()).hexdigest()
 
 
@@ -103,7 +103,9 @@ class Sessions:
         return token, signer
 
     async def by_ticket(self, text: str) -> Signer:
-        """A gateway takes a ticket once: it stands in a command line and in the browser's history."""
+        """Authenticate by the ticket of `dfs console`.  A gateway takes a ticket once: it stands in a command line and
+        in the browser's history.
+        """
         ticket, signer = await self.check(text, "ticket")
         self._used = {each: user for each, user in self._used.items() if each.expires > self._now()}
         if ticket in self._used or [*self._used.values()].count(signer.user.name) >= MAX_TICKETS:
@@ -131,7 +133,8 @@ class Sessions:
         return signer
 
     async def _by_chosen(self, access_key: str, *readings: str) -> Signer:
-        """The session is that of the key to which these S3 keys belong.
+        """Authenticate by an S3 access key and secret that the user has chosen.  The session is that of the key to
+        which they belong.
 
         :param readings: of the secret.  A chosen one may really begin or end with a space.
         """

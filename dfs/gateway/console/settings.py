@@ -1,6 +1,7 @@
-"""The settings of a bucket.  Each change makes the calls of its command, and the cluster checks the rights.
+"""The console's calls on the settings of a bucket.  Each change makes the calls of its command, and the cluster checks
+the rights.
 
-A change that a command would ask about answers ``{"ask": sentence}`` and does nothing.  The page shows the sentence,
+A change that a command would ask about answers ``{"ask": message}`` and does nothing.  The page shows the message,
 and sends the change again with ``confirmed``.
 """
 
@@ -63,7 +64,9 @@ def _age(call: Call, key: str) -> float:
 
 
 def _filter(call: Call) -> ExpiryFilter | None:
-    """Tags are separated by commas, which S3 does not allow in them."""
+    """Parse the tags and sizes to which an expiry rule is limited.  Tags are separated by commas, which S3 does not
+    allow in them.
+    """
     tags, *sizes = (call.optional(key).strip() for key in ("tags", "larger_than", "smaller_than"))
     pairs = [parse_tag(each.strip()) for each in tags.split(",")] if tags else []
     return ExpiryFilter.of(pairs, *(parse_size(text) if text else None for text in sizes))
@@ -132,7 +135,7 @@ async def _redundancy(call: Call, folder: str, is_admin: bool) -> Document:
 
 
 async def overview(call: Call) -> Document:
-    """A bucket's settings, with the user's rights in ``may``.  What the user may not see is None."""
+    """A bucket's settings as JSON, with the user's rights in ``may``.  A setting that the user may not see is None."""
     fs = call.fs
     folder = _bucket(call)
     info = await fs.folders.info(folder)
@@ -311,7 +314,7 @@ async def add_event_rule(call: Call) -> None:
 
 
 async def remove_event_rule(call: Call) -> Document | None:
-    """The request names the rule by the fields that the page has shown."""
+    """Remove a rule of bucket notifications.  The request names the rule by the fields that the page has shown."""
     folder = _bucket(call)
     given = {key: call.text(key) for key in ("target", "events", "prefix", "suffix")}
     if not _is_confirmed(call):

@@ -1,4 +1,6 @@
-"""The calls of single sign-on, which need no session, and the temporary keys of whoever has one."""
+"""The console's calls for single sign-on, which need no session, and the call by which a signed-in user gets a
+temporary key.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Tickets of `dfs console`, sessions and shared links: ``ACCESS_KEY.DAY.EXPIRES.SUBJECT.MAC``.  Pure.
+"""Signs and checks the tickets of `dfs console`, sessions and shared links: ``ACCESS_KEY.DAY.EXPIRES.SUBJECT.MAC``.
+Pure.
 
 The MAC is made with the user's signing key of that day.  So every gateway can check a token, none stores one, and it
 ends when the key is revoked.  The purpose is part of the MAC: a shared link is never a session.
@@ -63,6 +64,8 @@ class Token:
         return evolve(self, mac=hmac.digest(key, message, "sha256")[:16].hex())
 
     def is_valid(self, key: bytes, purpose: str, now: float) -> bool:
-        """A clock may be ahead by one lifetime."""
+        """Whether the token has the right MAC for this purpose, and has not expired.  The signer's clock may be ahead
+        by one lifetime.
+        """
         is_current = 0 < self.expires - now <= 2 * LIFETIMES[purpose]
         return hmac.compare_digest(self.signed(key, purpose).mac, self.mac) and is_current

@@ -1,9 +1,9 @@
-"""What was deleted or replaced and can be restored: the trash, and the deleted files of buckets with versions.
+"""Finds and restores deleted or replaced files for the console: those in the trash, and those of buckets with versions.
 
 The cluster keeps files, not deletions.  Files that went at about the same time, from a folder that is no longer there,
 are shown and restored as that folder.
 
-A search is bounded, and its answer says where it stopped.  The restore of a folder looks at everything in it.
+A search is bounded, and its answer says where it stopped.  The restore of a folder reads everything in it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.runtime.concurrency import gather, pause
 
 MAX_FILES = 60_000  # that one request holds at a time
-MAX_TRASHED = 200_000  # the newest, that one search looks at
+MAX_TRASHED = 200_000  # the newest, that one search reads
 MAX_VERSIONS = 20_000  # the same
 MAX_ROWS = 500
 MAX_RECENT = 5  # changes that are offered as moments
@@ -39,8 +39,9 @@ CHANGE_GAP_MS = 3_000  # a longer pause ends a change that is offered as a momen
 
 @frozen
 class Gone:
-    """A file that lost its name at ``at_ms``, which is 0 where an older server did not record it.  It is kept until
-    ``ends_ms``, or with None as an S3 version."""
+    """A file that was deleted or replaced at ``at_ms``, which is 0 where an older server did not record it.  It is kept
+    until ``ends_ms``, or with None as an S3 version.
+    """
 
     info: FileInfo
     at_ms: int
@@ -49,7 +50,9 @@ class Gone:
 
 @define
 class Row:
-    """One file, or a deleted folder with the last file of each name, the newest first."""
+    """A row of the page of deleted files: one file, or a deleted folder with the last file of each name, the newest
+    first.
+    """
 
     name: str
     files: dict[str, Gone]
@@ -64,8 +67,9 @@ class Row:
 
 
 class _Search:
-    """Finds the deleted files below a folder.  It sets ``stopped_at`` if the names behind that one were not looked at,
-    and ``is_cut`` if the older files of the trash were not."""
+    """Finds the deleted files below a folder.  It sets ``stopped_at`` if it did not search the names behind that one,
+    and ``is_cut`` if it did not search the older files of the trash.
+    """
 
     def __init__(self, call: Call, folder: str) -> None:
         self._call = call
@@ -112,7 +116,9 @@ class _Search:
             yield Gone(each.info, each.until_ms, began_ms + each.ends_ms)
 
     async def _behind_markers(self, after: str, limit: int | None) -> AsyncIterator[Gone]:
-        """The last version of each name that is deleted now.  It stops only between two names."""
+        """Yield the last version of each name that now has a delete marker on top.  At the ``limit`` it stops, but only
+        between two names.
+        """
         versions = self._call.fs.versions
         seen = 0
         last = after
@@ -147,7 +153,7 @@ class _Search:
 
 
 class _Folders:
-    """Asks once for each folder whether it is there."""
+    """Remembers which folders exist, so that the cluster is asked once for each."""
 
     def __init__(self, fs: Client) -> None:
         self._fs = fs
@@ -169,7 +175,7 @@ def _folders_above(name: str) -> list[str]:
 
 
 async def _rows(call: Call, gone: list[Gone], search: str) -> list[Row]:
-    """The newest first, and one more than MAX_ROWS if there are more."""
+    """Group deleted files into rows, the newest first.  It returns one more than MAX_ROWS if there are more."""
     rows: list[Row] = []
     folders = _Folders(call.fs)
     latest = dict[str, Row]()
@@ -207,7 +213,9 @@ async def _row_document(fs: Client, row: Row) -> Document:
 
 
 async def deleted(call: Call) -> Document:
-    """The rows whose names contain ``search``.  If it has ``stopped_at`` a name, it goes on ``after`` that one."""
+    """List the deleted files and folders whose names contain ``search``.  If the answer has ``stopped_at``, another
+    call can go on ``after`` that name.
+    """
     text = call.text("search").casefold()
     search = _Search(call, "")
     rows = await _rows(call, await search.newest(text, call.request.query.get("after", "")), text)
@@ -217,7 +225,9 @@ async def deleted(call: Call) -> Document:
 
 
 async def _whole_deletion(search: _Search, first: int, last: int) -> tuple[int, int]:
-    """The times between which the deletion took place.  A search that stopped early has seen only a part of it."""
+    """Widen the times ``first`` and ``last`` until they cover the whole deletion of a folder.  A search that stopped
+    early has seen only a part of it.
+    """
     spans: dict[int, tuple[int, int]] = {}  # no pause within one of them ends a deletion
     async for each in search.all():
         if 0 < max(first - each.at_ms, each.at_ms - last) <= MAX_DELETION_MS:
@@ -231,7 +241,8 @@ async def _whole_deletion(search: _Search, first: int, last: int) -> tuple[int, 
 
 
 async def _batches(search: _Search, first: int, last: int) -> AsyncIterator[tuple[list[FileInfo], bool]]:
-    """The last file that each name lost in that time, MAX_FILES names at a time; and whether more follow."""
+    """Yield the last file that each name lost between these times, MAX_FILES names at a time, and whether more
+    follow."""
     files: dict[str, Gone] = {}
     async for each in search.all():
         name = each.info.name
@@ -292,7 +303,7 @@ async def restore(call: Call) -> None:
 
 
 async def retention(call: Call) -> Document:
-    """How long the trash keeps files, how many more it takes if it has a limit, and why it may not keep them."""
+    """Report how long the trash keeps files, how many more it takes if it has a limit, and why it may erase early."""
     overview = await call.fs.monitor.overview()
     trash = overview.trash
     files_left = None if trash.limit is None else max(0, trash.limit - trash.files)
@@ -300,7 +311,9 @@ async def retention(call: Call) -> Document:
 
 
 async def timeline(call: Call) -> Document:
-    """The moments of a folder that are worth a visit: its snapshots, and those just before files lost their names."""
+    """List the moments of a folder's past that the page offers: its snapshots, and those just before files were deleted
+    or replaced.
+    """
     folder = call.text("folder")
     now = await call.fs.history.moment(folder)
     changes: list[Document] = []

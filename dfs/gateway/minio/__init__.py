@@ -4,6 +4,6 @@ api       the table of calls; authenticates an admin and answers errors
 call      one request, as a call sees it
 sealing   the encryption of bodies
 metrics   the page for Prometheus
-users, policies, keys, cluster
-          the calls
+users, groups, policies, keys, cluster
+          the handlers
 """

@@ -1,4 +1,4 @@
-"""The table of admin calls, and the way of a request to its call."""
+"""Routes each request of MinIO's admin API to its handler, after authenticating the caller."""
 
 from __future__ import annotations
 
@@ -69,7 +69,9 @@ async def respond(services: Services, request: Request) -> Response:
 
 
 async def _admit(services: Services, request: Request) -> AdminCall:
-    """A presigned link is refused: an application may sign links for any name that its users choose."""
+    """Authenticate an admin call, check the caller's right, and read its body.  A presigned link is refused: an
+    application may sign links for any name that its users choose.
+    """
     is_link = not {"X-Amz-Algorithm", "X-Amz-Signature", "Signature"}.isdisjoint(request.query)
     if is_link or not request.headers.get("authorization") or is_in_header(request):  # Version 2 signs no parameters
         raise S3Error("AccessDenied", "admin calls must be signed in their headers by Version 4")

@@ -1,4 +1,4 @@
-"""One request to MinIO's admin API, as a call sees it."""
+"""The request to MinIO's admin API as its handlers get it, and their errors."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ class AdminCall:
 
     @property
     def users(self) -> Users:
-        """All users for an admin, and otherwise only the one who asks."""
+        """The API for managing users: all of them for an admin, and otherwise only the caller's own account."""
         return self.fs.users if self.is_admin else self.fs.users.only(self.user)
 
     @property
@@ -84,7 +84,9 @@ class AdminCall:
         return [value for key, value in self.request.parameters if key == name]
 
     async def account(self, name: str) -> Account:
-        """MinIO calls a user by its access key, so the key that signed stands for its user, as does ""."""
+        """Look up the account of a user whom the caller may manage.  MinIO calls a user by its access key, so the key
+        that signed stands for its user, as does "".
+        """
         name = self.user if name in ("", self.access_key) else name
         if name != self.user and not self.is_admin:
             raise S3Error("AccessDenied", "only an admin may manage the keys of others")
@@ -92,7 +94,7 @@ class AdminCall:
             return await self.users.get(name)
 
     async def unsealed(self, *known: str) -> Fields:
-        """The fields of an encrypted body."""
+        """Decrypt the request's body, and parse its JSON fields.  Only the ``known`` ones are allowed."""
         seal = Seal.of(self.body)
         return Fields.parse(seal.open(await self._key(seal), self.body), "the request").only(*known)
 

@@ -1,4 +1,4 @@
-"""`mc admin info` and `mc quota`."""
+"""The handlers of `mc admin info` and `mc quota`."""
 
 from __future__ import annotations
 
@@ -28,7 +28,9 @@ def _drive(index: int, disk: Disk) -> dict[str, object]:
 
 
 async def info(call: AdminCall) -> Response:
-    """The cluster as one pool with one set of drives, whose parity is the number of disks that files survive."""
+    """Answer `mc admin info`.  The cluster is shown as one pool with one set of drives, whose parity is the number of
+    lost disks that files survive.
+    """
     health = await call.services.health()
     disks = health.layout.disks
     machines = health.layout.machines

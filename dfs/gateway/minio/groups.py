@@ -1,4 +1,4 @@
-"""`mc admin group`."""
+"""The handlers of `mc admin group`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,9 @@ from dfs.gateway.minio.call import NO_GROUP, NO_USER, AdminCall, is_disabled, mi
 
 
 async def update_members(call: AdminCall) -> Response:
-    """Adding creates the group.  Removing nobody removes it."""
+    """Add members to a group or remove them.  Adding creates the group, and removing with no members named removes the
+    group.
+    """
     fields = Fields.parse(call.body, "the request").only("group", "members", "groupStatus", "isRemove")
     name = fields.text("group")
     members = fields.texts("members")

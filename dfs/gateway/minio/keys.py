@@ -1,4 +1,4 @@
-"""`mc admin user svcacct` and `mc admin accesskey`.  A service account is any further key of a user."""
+"""The handlers of `mc admin user svcacct` and `mc admin accesskey`.  A service account is any further key of a user."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ async def add(call: AdminCall) -> Response:
 
 
 async def update(call: AdminCall) -> Response:
-    """What the request does not name stays, and so does the policy."""
+    """Change a service account.  Its policy and other fields stay as they are unless the request names them."""
     fields = await call.unsealed("newPolicy", "newSecretKey", "newStatus", "newName", "newDescription", "newExpiration")
     account, key = await _named(call)
     former = await call.users.key_settings(key)

@@ -1,4 +1,4 @@
-"""The few metrics of MinIO on which people's alerts stand, at MinIO's address and with its token."""
+"""Serves those few metrics of MinIO that people's alerts use, at MinIO's address and with its token."""
 
 from __future__ import annotations
 
@@ -19,13 +19,17 @@ NO_TOKEN = "Send the token that `mc admin prometheus generate` prints, or start 
 
 
 def is_scrape(request: Request) -> bool:
-    """What an S3 client has signed is for a bucket called `minio`."""
+    """Whether a request to the path of the metrics is Prometheus's.  What an S3 client has signed is for a bucket
+    called `minio`.
+    """
     is_signed = request.headers.get("authorization", "").startswith("AWS") or "Signature=" in request.raw_query
     return request.method == "GET" and not is_signed
 
 
 def figures(health: Health) -> dict[str, int]:
-    """By their names after ``minio_cluster_``.  What is not known is left out."""
+    """The values of the metrics, by their names without the prefix ``minio_cluster_``.  A value that is not known is
+    left out.
+    """
     disks = health.layout.disks
     machines = health.layout.machines.values()
     drives = sum(map(is_online, disks))
@@ -75,7 +79,9 @@ class Metrics:
         return Response(status, headers, (text or await self._probe.result()).encode())
 
     async def _is_allowed(self, request: Request) -> bool:
-        """The token is a JWT that is signed with the secret of an access key, so the cluster compares."""
+        """Whether the request has a valid bearer token.  The token is a JWT that is signed with the secret of an access
+        key, so the cluster compares.
+        """
         scheme, _, token = request.headers.get("authorization", "").partition(" ")
         signed, _, signature = token.rpartition(".")
         if scheme.lower() != "bearer" or len(token) > MAX_TOKEN:

@@ -1,4 +1,4 @@
-"""`mc admin policy`."""
+"""The handlers of `mc admin policy`."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ async def _changed(call: AdminCall, key: str, policies: set[str]) -> Response:
 
 
 async def replace(call: AdminCall) -> Response:
-    """`mc admin policy set` of older releases: the user or the group gets just these policies."""
+    """Answer `mc admin policy set` of older releases: the user or the group gets just these policies."""
     name = call.parameter("userOrGroup")
     user, group = ("", name) if call.request.query.get("isGroup") == "true" else (name, "")
     wanted = set(call.request.query.get("policyName", "").split(",")) - {""}

@@ -1,4 +1,4 @@
-"""The bodies that `mc` encrypts under the secret key of whoever signs.  Pure.
+"""Encrypts and decrypts the bodies of admin calls, which `mc` encrypts under the secret key of whoever signs.  Pure.
 
 ======  =====  ===========================================================================================
 offset  bytes  meaning
@@ -31,7 +31,7 @@ TAG = 16
 
 @frozen
 class Seal:
-    """The head of a body."""
+    """The header of an encrypted body: its salt, its method and its nonce."""
 
     salt: bytes
     method: int
@@ -65,7 +65,7 @@ class Seal:
         return ChaCha20Poly1305(key) if self.method == ARGON2_CHACHA else AESGCM(key)
 
     def _fragments(self, key: bytes, whole: bytes, length: int) -> Iterator[tuple[bytes, bytes, bytes]]:
-        """The nonce, bytes and associated data of each."""
+        """Cut a body into fragments, and yield the nonce, the bytes and the associated data of each."""
         first = self._cipher(key).encrypt(self.nonce + bytes(4), b"", None)
         for number, start in enumerate(range(0, len(whole) or 1, length), 1):
             flag = b"\x80" if start + length >= len(whole) else b"\0"

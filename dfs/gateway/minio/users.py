@@ -1,4 +1,4 @@
-"""`mc admin user`.  A user of MinIO is a user whose chosen access key is its name."""
+"""The handlers of `mc admin user`.  A user of MinIO is a user whose chosen access key is its name."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def _described(account: Account) -> dict[str, object]:
 
 
 def _other(call: AdminCall) -> str:
-    """The user whom the request names.  As at MinIO, it may be neither root nor whoever asks."""
+    """The name of the user whom the request is about.  As at MinIO, it may be neither root nor the caller."""
     if (name := call.parameter("accessKey")) in (ADMIN.name, call.user, call.access_key):
         message = f"{name} is the cluster's admin or your own user; choose another name, or use `dfs user`"
         raise AdminError(403, "XMinioIAMActionNotAllowed", message)
@@ -26,7 +26,7 @@ def _other(call: AdminCall) -> str:
 
 
 async def add(call: AdminCall) -> Response:
-    """A user who exists keeps the rights, and gets this secret and status."""
+    """Add a user.  A user who exists keeps the rights, and gets this secret and status."""
     is_own = call.parameter("accessKey") == call.user != ADMIN.name
     name = call.user if is_own else _other(call)
     users = call.fs.users

@@ -1,12 +1,12 @@
-"""Notifications: a gateway tells webhooks and commands when a problem begins and when it ends.
+"""Notifications: a gateway alerts webhooks and commands when a problem begins and when it ends.
 
 The same gateway posts the events of buckets, with dfs.client.events.
 
 ::
 
-    notices     which problems began or ended, from one look at the cluster's Health to the next (pure)
+    notices     which problems began or ended, from one poll of the cluster's Health to the next (pure)
     evidence    whether a problem that is no longer listed is known to have ended (pure)
-    all_clears  those that are owed, in a file that outlasts a restart and in messages for the next sender
+    all_clears  the notices of ended problems that are still owed: in a file, and in messages for the next sender
     delivery    one notice to one webhook or command, or one heartbeat; the connection for events
     notifier    the loop: who sends, what waits for which target, tests
 

@@ -1,4 +1,5 @@
-"""The all-clears that are owed, in a file and in messages.
+"""Keeps the *all-clears* that are owed, which are the notices that a reported problem has ended: in a file, and in
+messages for the next sender.
 
 A repair often includes a restart, as when a disk is swapped, and meanwhile another gateway may become the sender.
 """
@@ -24,7 +25,9 @@ _log = Logger()
 
 
 def to_share(owed: Iterable[Notice]) -> tuple[AllClear, ...]:
-    """The owed all-clears to hand to the next sender.  The end of an outage is told by the gateway that told of it."""
+    """The owed all-clears to hand to the next sender.  That of an outage is left out: the gateway that reported the
+    outage reports its end.
+    """
     shared = (AllClear(each.kind, _cut(each.subject), _cut(each.message)) for each in owed if each.kind != OUTAGE)
     return tuple(shared)[:MAX_OWED]
 

@@ -1,4 +1,4 @@
-"""Notices and events on their way to one target.  Everything here blocks, and runs on a thread."""
+"""Delivers notices and bucket events to one webhook or command.  Everything here blocks, and runs on a thread."""
 
 from __future__ import annotations
 
@@ -73,7 +73,8 @@ class _EventRefused(Exception):
 
 
 class Webhook:
-    """A :class:`dfs.client.events.sender.Receiver`.  It keeps its connection from one event to the next.
+    """Posts bucket events to one HTTP address, and keeps its connection from one event to the next.  It is a
+    :class:`dfs.client.events.sender.Receiver`.
 
     :param token: as at MinIO, one with a blank names its own scheme, and any other is a bearer token.
     """
@@ -105,7 +106,9 @@ class Webhook:
         return Posted(count)
 
     def probe(self) -> str:
-        """Any answer to HEAD shows that the receiver runs.  Only these two tell that it would refuse events."""
+        """Check the receiver by a HEAD request.  Returns why it would refuse events, or "".  Any answer shows that it
+        runs, and only 401 and 403 count as a refusal.
+        """
         try:
             self._connection.request("HEAD", self._path, headers=self._headers)
             response = self._connection.getresponse()
@@ -117,7 +120,9 @@ class Webhook:
         self._connection.close()
 
     def _post(self, body: bytes) -> str:
-        """Follows one redirect that keeps the method, as MinIO does.  It must stay on the same server."""
+        """Post one event, and return why it failed, or "".  As MinIO does, it follows one redirect that keeps the
+        method and stays on the same server.
+        """
         response = self._send(self._path, body)
         if response is not None and response.status in (307, 308):
             address = urljoin(self._origin + self._path, response.getheader("Location", ""))
@@ -136,8 +141,9 @@ class Webhook:
         return self._exchange(path, body)
 
     def _exchange(self, path: str, body: bytes) -> HTTPResponse | None:
-        """Returns None for the usual success, after one send and one receive.  The requests of http.client cost
-        several times as much."""
+        """Send one POST and read its answer.  Returns None for the usual success, after one send and one receive.  The
+        requests of http.client cost several times as much.
+        """
         if self._connection.sock is None:
             self._connection.connect()
         connection = self._connection.sock
@@ -153,7 +159,9 @@ class Webhook:
 
 
 def _read_to_end(response: HTTPResponse) -> bool:
-    """Whether the whole body has come.  Only the connection depends on that, because the status has decided."""
+    """Read the rest of a response, and return whether all of it came.  Only the reuse of the connection depends on
+    that; the status has decided the outcome.
+    """
     try:
         response.read(MAX_ANSWER)
     except (OSError, HTTPException):
@@ -162,7 +170,7 @@ def _read_to_end(response: HTTPResponse) -> bool:
 
 
 def _is_whole_success(received: bytes) -> bool:
-    """Whether this is all of a 2xx answer that leaves the connection open."""
+    """Whether these bytes are a complete 2xx response that leaves the connection open."""
     head, blank, body = received.lower().partition(b"\r\n\r\n")
     if not (blank and head.startswith(b"http/1.1 2")) or b"close" in head or b"chunked" in head:
         return False
@@ -170,7 +178,7 @@ def _is_whole_success(received: bytes) -> bool:
 
 
 class _Answer(io.RawIOBase):
-    """Stands for the socket of an HTTPResponse whose first bytes were received already.
+    """A stand-in for the socket of an HTTPResponse whose first bytes were received already.
 
     :param end: the monotonic time after which it receives no more.
     """
@@ -195,13 +203,16 @@ class _Answer(io.RawIOBase):
 
 
 def user_agent(host: str) -> str:
-    """Discord requires a form of its own, and may block a request without it."""
+    """The User-Agent header for a request to this host.  Discord requires a form of its own, and may block a request
+    without it.
+    """
     is_discord = f".{host}".endswith((".discord.com", ".discordapp.com"))
     return f"DiscordBot (dfs, {__version__})" if is_discord else f"dfs/{__version__}"
 
 
 def _for_chats(fields: dict[str, str]) -> dict[str, Any]:
-    """Slack and Mattermost show ``text``, and Discord shows ``content``.  Neither may ping anybody.
+    """The further fields of a notice that chat services need.  Slack and Mattermost show ``text``, and Discord shows
+    ``content``.  Neither may ping anybody.
 
     A message can hold the name of a folder, which any user may choose.
     """
@@ -223,7 +234,7 @@ def _failure(send: Callable[[], str]) -> str:
 
 
 def _prepare(url: SplitResult) -> tuple[HTTPConnection, str, dict[str, str]]:
-    """A connection that is not yet open, and the path and the headers of a request."""
+    """Prepare a request to this URL.  Returns a connection that is not yet open, the path and the headers."""
     path = (url.path or "/") + (url.query and f"?{url.query}")
     headers = {"User-Agent": user_agent(url.hostname or "")}
     if url.username is not None:
@@ -248,7 +259,9 @@ def _request(address: str, body: dict[str, Any] | None) -> str:
 
 
 def _refusal_in_body(response: HTTPResponse) -> str:
-    """Healthchecks answers 200 also to a call that it ignores, and says so only in a short body."""
+    """The reason why a heartbeat service has ignored a call, or "".  Healthchecks answers 200 also to a call that it
+    ignores, and says so only in a short body.
+    """
     longest = max(map(len, IGNORED_CALLS))
     if response.length is not None and response.length > longest + 1:
         return ""
@@ -264,7 +277,9 @@ def _outcome(response: HTTPResponse) -> str:
 
 
 def _run(command: str, body: dict[str, str]) -> str:
-    """The notice is passed as data, never as part of the command.  The gateway's DFS_ settings stay hidden."""
+    """Run a target's shell command, and return why it failed, or "".  The notice is passed as data, never as part of
+    the command.  The gateway's DFS_ settings stay hidden.
+    """
     environment = {name: value for name, value in os.environ.items() if not name.startswith("DFS_")}
     environment |= {f"DFS_NOTICE_{name.upper()}": body[name].replace("\0", "") for name in body}
     with (

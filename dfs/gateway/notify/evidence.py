@@ -1,4 +1,4 @@
-"""Whether a problem is known to have ended.  Pure.
+"""Decides whether a problem is known to have ended, so that its all-clear may be sent.  Pure.
 
 That Health no longer lists a problem proves little: a greater one may hide it, a new leader may not know of it, and a
 disk that has failed is no longer full.  So each kind names the facts that an all-clear needs.
@@ -19,7 +19,7 @@ OF_SPACE = (ProblemKind.FULL, ProblemKind.TOO_FEW_DISKS)
 
 @frozen
 class Absent:
-    """A problem that was told, and that Health does not list now.
+    """A problem that was reported, and that Health does not list now.
 
     :ivar disks: the names of those that it was about.  None after a restart, which forgets them.
     """
@@ -31,8 +31,7 @@ class Absent:
 
 @frozen
 class Evidence:
-    """
-    What is known for deciding whether a problem has ended.
+    """The facts from which a gateway decides whether a problem has ended.
 
     :ivar health: None if the cluster did not answer.
     :ivar gateways: the names of those that are known to run.
@@ -46,8 +45,9 @@ class Evidence:
 
     @property
     def is_well(self) -> bool:
-        """Whether a heartbeat may say so.  An unsafe file system does not count: an owner may stay on it for years,
-        and heartbeats that never come could not tell of a dead machine."""
+        """Whether the cluster is well, so that a heartbeat may be sent.  An unsafe file system does not count: an owner
+        may stay on it for years, and heartbeats that never come could not tell of a dead machine.
+        """
         health = self._complete()
         if health is None or health.can_upload is False:
             return False
@@ -126,7 +126,9 @@ def _machine_answers(health: Health, host: str) -> bool:
 
 
 def _server_answers(health: Health, name: str) -> bool:
-    """A server that is away raises no alarm.  True for a name that is no server's."""
+    """Whether the disk and the member of this name are up.  A server that is away raises no alarm, so the lack of one
+    proves nothing.  True for a name that is no server's.
+    """
     members = (member for member in health.layout.members if name in (member.name, member.disk))
     disks = [disk for disk in health.layout.disks if disk.name == name]
     return _any_is_sound(disks) and all(member.is_up for member in members)

@@ -1,4 +1,4 @@
-"""Which problems began or ended.  Pure."""
+"""Decides which problems have begun or ended between two polls of the cluster's health.  Pure."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from dfs.client.health import Problem, ProblemKind, Tone
 from dfs.gateway.notify.evidence import Absent, Evidence
 
 SETTLE_SECONDS = 10.0
-"""Seconds for which a problem or its end must last before that is told.  An election or a restart is shorter."""
+"""Seconds for which a problem or its end must last before that is reported.  An election or a restart is shorter."""
 RENOTIFY_AFTER = 3600.0
-"""Seconds for which a problem must be milder before it is told again that it got worse."""
+"""Seconds for which a problem must be milder before it is reported again that it got worse."""
 
 OUTAGE = ProblemKind.NO_LEADER
 
@@ -49,7 +49,7 @@ class _Absence:
     ended: float | None = None
 
     def is_settled(self, has_ended: bool, now: float) -> bool:
-        """Returns whether the all-clear is due."""
+        """Record whether the problem has ended, and return whether it has for so long that its all-clear is due."""
         if not has_ended:
             self.ended = None
             return False
@@ -60,8 +60,10 @@ class _Absence:
 
 @define
 class _Watched:
-    """:ivar reported: the problem as it was told.
-    :ivar news_since: since when there is something to tell of it.
+    """A problem that the gateway has seen, and what it has reported of it.
+
+    :ivar reported: the problem as it was reported.
+    :ivar news_since: since when there is something to report of it.
     :ivar worse_is_news: when it will be news that the problem is grave, as when nearly full disks refuse uploads.
     """
 
@@ -90,31 +92,32 @@ class _Watched:
 
 
 class Problems:
-    """The problems of the last looks.  A problem stays the same one while its kind and subject do."""
+    """Tracks the cluster's problems from poll to poll.  A problem stays the same one while its kind and subject do."""
 
     def __init__(self) -> None:
         self._watched: dict[tuple[ProblemKind, str], _Watched] = {}
         self._inherited: dict[Notice, _Absence] = {}
 
     def inherit(self, all_clears: Iterable[Notice]) -> None:
-        """Take over what the gateway owed before its restart, or what the former sender owed."""
+        """Take over the all-clears that the gateway owed before its restart, or that the former sender owed."""
         self._inherited |= {notice: _Absence() for notice in all_clears}
 
     def owed(self) -> list[Notice]:
-        """The all-clears of all that was told and has not ended."""
+        """The all-clears that are still to be sent: one for each reported problem that has not ended."""
         return [*self._inherited, *(_ended(each.reported) for each in self._watched.values() if each.reported)]
 
     def reported(self) -> list[Notice]:
-        """What a target that is new must hear."""
+        """A notice for each reported problem that is still open.  A new target gets these first."""
         return [_began(each.latest) for each in self._watched.values() if each.reported]
 
     def keep_only_outage(self) -> None:
-        """Forget the other problems, because another gateway tells them now."""
+        """Forget all problems but an outage, because another gateway reports them now."""
         self._watched = {key: each for key, each in self._watched.items() if each.latest.kind is OUTAGE}
         self._inherited = {notice: seen for notice, seen in self._inherited.items() if notice.kind == OUTAGE}
 
     def update(self, problems: Iterable[Problem], now: float, evidence: Evidence) -> list[Notice]:
-        """The notices that are due.  What began comes before what ended."""
+        """Take in the present problems, and return the notices that are due.  Those of problems that began come
+        first."""
         present = {(problem.kind, problem.subject): problem for problem in problems}
         notices = []
         for key, problem in present.items():
@@ -132,7 +135,9 @@ class Problems:
         return notices + self._end_inherited(now, evidence)
 
     def _end_inherited(self, now: float, evidence: Evidence) -> list[Notice]:
-        """A problem that goes on is told again, and then gets its all-clear like any other."""
+        """Return the inherited all-clears that are due.  A problem that goes on is reported again, and then gets its
+        all-clear like any other.
+        """
         watched = {(kind.value, subject): each for (kind, subject), each in self._watched.items()}
         ended = []
         for notice, absence in list(self._inherited.items()):

@@ -1,4 +1,4 @@
-"""The loop that looks for problems and keeps a queue of notices for each target."""
+"""The loop that polls the cluster for problems, and keeps a queue of notices for each target."""
 
 from __future__ import annotations
 
@@ -54,11 +54,11 @@ class _Outbox:
 
 
 class Notifier:
-    """Every gateway keeps the targets, but only the one that the leader names as the sender tells of problems,
-    and of the events of buckets.
+    """Sends the notifications of one gateway.  Every gateway keeps the targets, but only the one that the leader names
+    as the sender reports problems and the events of buckets.
 
-    An outage may take the sender with it, so then the remaining members name a gateway that tells of the outage alone.
-    That gateway also tells of its end.
+    An outage may take the sender with it, so then the remaining members name a gateway that reports the outage alone.
+    That gateway also reports its end.
 
     The others keep a copy of the all-clears that the sender owes.  They send from it only if they become the sender.
 
@@ -89,7 +89,10 @@ class Notifier:
         self._running: Deferred[None] | None = None
 
     def start(self, name: str) -> None:
-        """:param name: of this gateway."""
+        """Start polling.
+
+        :param name: of this gateway.
+        """
         self._name = name
         self._running = Deferred.fromCoroutine(self._run())
 
@@ -196,7 +199,9 @@ class Notifier:
                 outbox.wants_test = answer.tested != answer.test
 
     def _follow_members(self, answers: list[m.Notifications]) -> None:
-        """The first member that answers chooses who tells of the outage.  If none does, every gateway tells."""
+        """Learn from the members who reports an outage.  The first member that answers chooses; if none does, every
+        gateway reports it.
+        """
         self._reports_outage = not answers or answers[0].sender == self._name
         if answers and not self._has_heard_leader:  # a member may lag, so a leader's list is the better one
             self._set_targets(max(answers, key=lambda answer: len(answer.deliveries)))
@@ -211,7 +216,7 @@ class Notifier:
         return _Outbox(deque(() if target.name else self._problems.reported(), MAX_WAITING))
 
     async def _read_health(self) -> tuple[tuple[Problem, ...], Evidence]:
-        """The problems, and what tells whether others have ended."""
+        """Fetch the cluster's problems, and the evidence on whether others have ended."""
         try:
             self._health = await within(self._services, HEALTH_TIMEOUT, self._services.health(counts=False))
         except Unavailable as error:

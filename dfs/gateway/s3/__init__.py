@@ -11,5 +11,7 @@ payload      a request's body: ``aws-chunked``, and every check of its bytes
 conditions   If-Match and the like, and ranges
 auth/        who sent a request
 forms/       uploads by a browser's form
-checksums, documents, errors
+checksums    the CRCs and hashes that clients send beside MD5
+documents    reads and writes XML
+errors       the error codes of S3, and which errors of the cluster they stand for
 """

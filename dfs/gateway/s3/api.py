@@ -1,4 +1,6 @@
-"""The way of a request to its operation: route, sender, rights, and the answer to an error."""
+"""Takes an S3 request to its handler: it finds the operation, authenticates the sender, checks the rights, and answers
+errors.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +45,7 @@ _log = Logger()
 
 
 def route_of(request: Request, bucket: str, key: str) -> str:
-    """A key of OPERATIONS, if the request is one of them."""
+    """The route of a request: its method, kind of path and sub-resources, written as the keys of OPERATIONS are."""
     names = {
         name
         for name, value in request.query.items()
@@ -66,7 +68,7 @@ def route_of(request: Request, bucket: str, key: str) -> str:
 
 
 def _with_hoisted_headers(request: Request) -> Request:
-    """The request with the headers that its link has as parameters."""
+    """A copy of the request in which the parameters of a presigned URL that stand for headers are headers."""
     if LINK_PARAMETERS.issuperset(request.query):
         return request
     hoisted = headers_in_query(request)
@@ -85,7 +87,7 @@ class S3:
         self._buckets.forget_all()
 
     def hosted_bucket(self, request: Request) -> str:
-        """The bucket that the host name names, "" where the path does."""
+        """The bucket in the request's host name (virtual-hosted style), or "" if the bucket is in the path."""
         return self._services.config.bucket_of(request.headers.get("host", ""))
 
     async def visit(self, request: Request, site: str) -> Response:
@@ -175,7 +177,9 @@ class S3:
         return response
 
     async def _admit_guest(self, request: Request, operation: Operation | None, bucket: str) -> None:
-        """The cluster checks what guests may do.  This keeps from it what cannot be public at all."""
+        """Refuse an unsigned request that cannot be public at all, so that it never reaches the cluster.  The cluster
+        checks the rest.
+        """
         if operation is None or not operation.is_for_guests or request.query.get("versionId"):
             raise _not_public()
         if any(name.startswith("response-") and value for name, value in request.query.items()):
@@ -188,7 +192,9 @@ class S3:
 
 
 async def _for_view(call: Call, signed: Request, operation: str, action: int) -> Call:
-    """Check an action that the cluster cannot tell from others.  Raises S3Error."""
+    """Check in the gateway that the user's policies allow an action which the cluster cannot tell from others.  Returns
+    the call to run.  Raises S3Error.
+    """
     user = await principal_of(call.fs.users)
     subject = Tagged(call.name, ())
     if user.uses_tags and call.key:
@@ -210,7 +216,9 @@ def _check_name(bucket: str, key: str) -> None:
 
 
 def _check_unambiguous(request: Request) -> None:
-    """A signature does not cover the order of parameters, so it cannot tell which of two values counts."""
+    """Raises S3Error if a parameter has several values.  A signature does not cover the order of parameters, so it
+    cannot tell which of two values counts.
+    """
     for name, value in request.parameters:
         if value != request.query[name] and name != "events":  # all of those count
             raise S3Error("InvalidArgument", f"the parameter {name} has several values")

@@ -1,4 +1,4 @@
-"""Buckets: list, make and remove them; and the settings that are the same for all."""
+"""The S3 handlers that list, make and remove buckets, and those of the settings that are the same for all."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ async def head_bucket(call: Call) -> Response:
 
 
 async def delete_bucket(call: Call) -> Response:
-    """The cluster ends its settings."""
+    """Remove an empty bucket, and abort its multipart uploads.  The cluster ends its settings."""
     await call.fs.folders.remove(call.folder)
     call.buckets.forget(call.bucket)
     call.buckets.forget_rules(call.bucket)
@@ -107,7 +107,7 @@ async def get_location(call: Call) -> Response:
 
 
 def fixed(root: str, **elements: str) -> Callable[[Call], Awaitable[Response]]:
-    """The operation that gets a setting which is the same for all buckets."""
+    """Make the handler that gets a setting which is the same for all buckets."""
 
     async def get(call: Call) -> Response:
         await call.own_bucket()
@@ -117,7 +117,7 @@ def fixed(root: str, **elements: str) -> Callable[[Call], Awaitable[Response]]:
 
 
 def absent(code: str, what: str) -> Callable[[Call], Awaitable[Response]]:
-    """The operation that gets a setting which no bucket has."""
+    """Make the handler that gets a setting which no bucket has.  It always answers with the error ``code``."""
 
     async def get(call: Call) -> Response:
         await call.own_bucket()

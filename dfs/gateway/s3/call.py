@@ -1,4 +1,4 @@
-"""One authenticated request, as an operation sees it; and which buckets exist."""
+"""The authenticated request as S3's handlers get it, and the gateway's cache of buckets."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ MAX_TRIES = 5  # of a change that others get in the way of
 
 @frozen
 class Bucket:
-    """A top folder.  It has no marker if `dfs put` made it."""
+    """A bucket, which is a top folder of the cluster.  It has no marker if `dfs put` made it."""
 
     created_ms: int
     has_marker: bool
@@ -49,7 +49,8 @@ class Bucket:
 
 
 class Buckets:
-    """Looks for buckets with the gateway's own rights: a user may write where they may not list.
+    """Looks up buckets and caches them briefly.  It uses the gateway's own rights, because a user may write where they
+    may not list.
 
     Each change is counted in the ledger, so that the other gateway processes forget what they have seen.
     """
@@ -83,7 +84,9 @@ class Buckets:
         return bucket
 
     async def stored_key(self, name: str, key: str) -> str:
-        """The key that a request means.  Ask after its signature is checked, and before its rights are."""
+        """The key under which an object is stored: without extra slashes, if its bucket drops those.  Ask after the
+        request's signature is checked, and before its rights are.
+        """
         if key.startswith("/") and (bucket := await self.find(name, cached=True)):
             if bucket.properties.get(DROPS_SLASHES):
                 return re.sub("/+", "/", key)[1:] or key
@@ -153,7 +156,7 @@ class Call:
 
     @property
     def reader(self) -> Client:
-        """Reads the version that the request names, or else the present object."""
+        """The client that reads the version which the request names, or else the present object."""
         return self.fs if self.version_id is None else self.fs.at_version(self.version_id)
 
     @property
@@ -185,11 +188,14 @@ class Call:
         return self.request.query
 
     def limit(self, parameter: str) -> int:
-        """How many entries a page is to have."""
+        """The size of a page that the request asks for in this parameter, at most MAX_PAGE."""
         return min(MAX_PAGE, number(self.query.get(parameter) or str(MAX_PAGE), parameter))
 
     def payload(self, algorithm: str = "", own_checksum: bool = True) -> Payload:
-        """:param own_checksum: a checksum in the headers is that of the body."""
+        """The request's body, to be read once.
+
+        :param own_checksum: a checksum in the headers is that of the body.
+        """
         claimed = checksums.claimed(self.headers) if own_checksum else None
         threads = self.services.runtime.threads
         return Payload(self.request, self.sender.signature, self.sender.signing_key, threads, claimed, algorithm)
@@ -199,7 +205,7 @@ class Call:
         return documents.parse(await self.payload(own_checksum=own_checksum).read(documents.MAX_DOCUMENT, too_long))
 
     async def visible(self, actions: int = ALL_ACTIONS) -> Callable[[str], bool]:
-        """Tells of a folder whether the user has any right in it, or by a policy one of these actions."""
+        """A function that says whether the user has any right in a folder, or by a policy one of these actions."""
         if self.sender.is_guest:  # it comes this far only where something in the bucket is public
             return lambda folder: folder == self.folder
         access = await self.fs.users.whoami()
@@ -208,7 +214,7 @@ class Call:
         return partial(reaches, Principal.of(access), actions)
 
     async def own_bucket(self) -> Bucket:
-        """The bucket, for a user who has any right in it.  Raises S3Error."""
+        """Look up the request's bucket.  Raises S3Error if there is none, or the user has no right in it."""
         if not (await self.visible())(self.folder):
             raise S3Error("AccessDenied", f"this key has no right in {self.folder}")
         return await self.buckets.get(self.bucket)

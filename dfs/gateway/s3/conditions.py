@@ -22,7 +22,7 @@ def failed() -> S3Error:
 
 
 def _seconds(date: str | None) -> int | None:
-    """A date that cannot be read counts as absent."""
+    """Parse an HTTP date into seconds.  A date that cannot be read counts as absent, and gives None."""
     try:
         return mktime_tz(parsed) if date and (parsed := parsedate_tz(date)) else None
     except (ValueError, OverflowError):
@@ -45,7 +45,9 @@ def is_wanted(headers: dict[str, str], info: FileInfo, prefix: str = "") -> bool
 
 
 async def replaceable(fs: Client, name: str, headers: dict[str, str]) -> int:
-    """The ``if_version`` of a write.  The log entry that makes the name checks it, so one of several writers wins."""
+    """Turn the If-Match and If-None-Match of a write into its ``if_version``.  The log entry that makes the name checks
+    it, so one of several writers wins.
+    """
     wanted = headers.get("if-match")
     unwanted = headers.get("if-none-match")
     if wanted is None and unwanted in (None, "*"):
@@ -62,7 +64,9 @@ async def replaceable(fs: Client, name: str, headers: dict[str, str]) -> int:
 
 
 def parse_range(header: str) -> tuple[int | None, int | None]:
-    """The numbers before and behind the dash.  As in S3 a malformed header, or several ranges, count as absent."""
+    """Parse a Range header into the numbers before and behind its dash.  As in S3 a malformed header, or several
+    ranges, count as absent.
+    """
     if not header:
         return None, None
     found = re.fullmatch("bytes=([0-9]{0,30})-([0-9]{0,30})", header)
@@ -71,7 +75,7 @@ def parse_range(header: str) -> tuple[int | None, int | None]:
 
 
 def wanted_range(headers: dict[str, str], info: FileInfo) -> tuple[int, int] | None:
-    """Offset and length, None for the whole file.  Raises S3Error."""
+    """The offset and length that Range and If-Range ask for, or None for the whole file.  Raises S3Error."""
     first, last = parse_range(headers.get("range", ""))
     known = headers.get("if-range")
     if known is not None and not matches(known, info) and _seconds(known) != info.last_change_ms // 1000:

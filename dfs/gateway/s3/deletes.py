@@ -21,7 +21,9 @@ AT_ONCE = 128
 
 
 async def _delete(call: Call, bucket: Bucket, etags: str | None) -> Version | None:
-    """The marker that was added, or the version that was erased.  Raises FileNotFound if there was nothing to do."""
+    """Delete one object or version.  Returns the delete marker that was added or the version that was erased, and None
+    for a plain delete.  Raises FileNotFound if there was nothing to do.
+    """
     try:
         file_id = 0 if etags is None else await conditions.replaceable(call.reader, call.name, {"if-match": etags})
     except DeleteMarker:
@@ -45,7 +47,7 @@ async def _delete(call: Call, bucket: Bucket, etags: str | None) -> Version | No
 
 
 async def _keep_bucket(call: Call, bucket: Bucket) -> None:
-    """A bucket without a marker would go with its last object."""
+    """Give the bucket a marker after a delete.  Without one it would vanish with its last object."""
     if not bucket.has_marker:
         with suppress(Forbidden):  # for a user who may not make it
             await call.buckets.mark(call.bucket, call.fs)

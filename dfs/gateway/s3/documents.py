@@ -22,7 +22,7 @@ _ENTITIES = {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;"}
 
 
 class Markup(str):
-    """Text that is XML already."""
+    """A string that is XML already, and so is not escaped again."""
 
 
 def escape(text: str) -> str:
@@ -32,7 +32,9 @@ def escape(text: str) -> str:
 
 
 def element(tag: str, value: Any) -> str:
-    """A dict gives children, a list repeats the element, and None leaves it out.  ``tag`` may have attributes."""
+    """Write a value as an XML element.  A dict gives children, a list repeats the element, and None leaves it out.
+    ``tag`` may have attributes.
+    """
     if value is None:
         return ""
     if isinstance(value, list):
@@ -78,7 +80,9 @@ def exact_timestamp(wall_ms: int) -> str:
 
 
 class _Builder(TreeBuilder):
-    """Drops namespaces, and refuses a DOCTYPE, by which a small document could grow without bound."""
+    """Builds the tree of a request's XML.  It drops namespaces, and refuses a DOCTYPE, by which a small document could
+    grow without bound.
+    """
 
     count = 0
 
@@ -96,7 +100,7 @@ class _Builder(TreeBuilder):
 
 
 def parse(content: bytes) -> Element:
-    """An empty body gives an element without children.  Raises S3Error."""
+    """Parse the XML body of a request.  An empty body gives an element without children.  Raises S3Error."""
     parser = XMLParser(target=_Builder())
     try:
         parser.feed(content)

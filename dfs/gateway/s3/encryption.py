@@ -1,4 +1,5 @@
-"""SSE-S3.  It needs no cipher here: after `dfs protect --at-rest` every object lies on encrypted disks.
+"""Server-side encryption (SSE-S3).  It needs no cipher here: after `dfs protect --at-rest` every object lies on
+encrypted disks.
 
 From then on each object is reported as AES256, as at AWS, whether or not its writer asked for it.  Before, whatever
 asks for encryption is refused.  Keys of customers and of KMS are never supported.
@@ -50,7 +51,7 @@ def _not_encrypted() -> S3Error:
 
 
 class Encryption:
-    """Knows whether the cluster promises encrypted disks."""
+    """Caches whether the cluster promises encrypted disks."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -58,7 +59,9 @@ class Encryption:
         self._until = float("-inf")
 
     async def headers_for(self, headers: dict[str, str], operation: str) -> dict[str, str]:
-        """What to add to the answer.  Raises S3Error if the request asks for encryption and would not get it."""
+        """The headers on encryption for the response.  Raises S3Error if the request asks for encryption and would not
+        get it.
+        """
         if operation not in REPORTED:
             return {}
         now = self._services.runtime.reactor.seconds()

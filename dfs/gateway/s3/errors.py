@@ -96,7 +96,7 @@ def translate(error: S3Error | dfs.DFSError) -> S3Error:
 
 
 def number(text: str | None, what: str, minimum: int = 0, maximum: int = (1 << 63) - 1) -> int:
-    """A number that a client wrote.  Raises S3Error."""
+    """Parse a whole number that a client has sent, within these bounds.  Raises S3Error, which names it as ``what``."""
     text = (text or "").strip()
     if text.isascii() and text.isdigit() and len(text) < 20 and minimum <= int(text) <= maximum:
         return int(text)

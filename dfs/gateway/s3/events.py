@@ -64,7 +64,9 @@ async def _as_listener(call: Call, rule: EventRule, has_feed: bool, write: Write
 
 
 async def _follow(call: Call, rule: EventRule, has_feed: bool, write: Write) -> None:
-    """The cluster checks the user's rights for each page.  An error ends the answer, and the client connects anew."""
+    """Stream the bucket's events to a listener until the gateway stops.  The cluster checks the user's rights for each
+    page.  An error ends the answer, and the client connects anew.
+    """
     reactor = call.services.runtime.reactor
     position = None
     renew_at = blank_at = reactor.seconds()

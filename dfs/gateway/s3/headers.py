@@ -1,4 +1,4 @@
-"""Headers that change what a request means: an operation obeys each of them, or the request is refused.
+"""Refuses the headers that change what a request means, unless its operation obeys them.
 
 A test compares these tables with every header in botocore's model of S3, so a new one cannot be overlooked.  MinIO has
 no such model, so each of its headers is refused unless ONLY_FOR names it.

@@ -33,7 +33,9 @@ def _describe_filter(rule: ExpiryRule, folder: str) -> dict[str, Any]:
 
 
 def _describe(rule: ExpiryRule, folder: str) -> dict[str, Any]:
-    """Ages are rounded up, so a rule that is read and put again never deletes earlier."""
+    """The elements of an expiry rule as an S3 lifecycle rule.  Ages are rounded up, so a rule that is read and put
+    again never deletes earlier.
+    """
     files, uploads, older = (-(-ms // DAY_MS) for ms in (rule.after_ms, rule.uploads_after_ms, rule.older_after_ms))
     expiration = {"Days": files or None, MARKERS: rule.lone_markers or None}
     versions = {"NoncurrentDays": None if rule.keeps_only_newest else older, KEPT: rule.keep_older or None}
@@ -60,7 +62,9 @@ async def rules_shown(call: Call) -> Sequence[ExpiryRule]:
 def header(
     rules: Sequence[ExpiryRule], name: str, size: int, properties: Properties | None, aged_from_ms: int
 ) -> dict[str, str]:
-    """Says when the object will be deleted, and by which rule.  The marker of a folder never is."""
+    """The header x-amz-expiration, which says when the object will be deleted and by which rule.  The marker of a
+    folder never expires.
+    """
     if (rule := first_to_expire(rules, name, size, properties)) is None or name.endswith("/"):
         return {}
     date = formatdate(min(aged_from_ms + rule.after_ms, LAST_DATE_MS) // 1000, usegmt=True)

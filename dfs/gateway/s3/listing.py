@@ -1,4 +1,6 @@
-"""The three listings of a bucket's objects.  Each page is one question to the metadata; nothing is cached."""
+"""The three listings of a bucket's objects: ListObjects, ListObjectsV2 and ListObjectVersions.  Each page is one
+request to the metadata servers; nothing is cached.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +32,7 @@ _is_element = re.compile(r"[\w.-]+", re.ASCII).fullmatch
 
 
 def encoder(call: Call) -> Callable[[str], str]:
-    """How the client wants keys written."""
+    """The function that encodes keys as the request's encoding-type asks."""
     if call.query.get("encoding-type") not in (None, "", "url"):
         raise S3Error("InvalidArgument", "the only encoding-type is url")
     return _quoted if call.query.get("encoding-type") else str
@@ -49,7 +51,9 @@ def _object(key: str, modified: str, info: FileInfo | None, more: str) -> Markup
 
 
 async def _describer(call: Call) -> Callable[[FileInfo | None], str]:
-    """Gives the metadata and tags of a listed object, if MinIO's ``metadata=true`` asks for them."""
+    """Make the function that writes the metadata and tags of a listed object, if MinIO's ``metadata=true`` asks for
+    them.
+    """
     if call.query.get("metadata") != "true":
         return lambda info: ""
     access = None if call.sender.is_guest else await call.fs.users.whoami()
@@ -76,7 +80,9 @@ async def _describer(call: Call) -> Callable[[FileInfo | None], str]:
 
 
 def _modified(info: FileInfo) -> str:
-    """A time from another service is listed as it was there, with its milliseconds."""
+    """The LastModified of a listed object.  A time from another service is listed as it was there, with its
+    milliseconds.
+    """
     return (exact_timestamp if info.spec and info.spec.provenance else timestamp)(info.last_change_ms)
 
 
@@ -97,7 +103,9 @@ def _common(call: Call, folders: tuple[str, ...], is_truncated: bool) -> dict[st
 
 
 async def _page(call: Call, after: str, more: str) -> tuple[dict[str, Any], str | None]:
-    """The elements of a listing, each object with the markup ``more``; and where the next page begins."""
+    """Fetch one page of a listing.  Returns its elements, each object with the markup ``more``, and the key after which
+    the next page begins.
+    """
     prefix = call.query.get("prefix", "")
     delimiter = call.query.get("delimiter", "")
     limit = call.limit("max-keys")
@@ -172,7 +180,9 @@ def _version(version_id: int, is_latest: bool) -> str:
 
 
 async def _versions(call: Call, after: str, after_id: int | None) -> tuple[dict[str, Any], str | None, int]:
-    """As :func:`_page`.  Versions and markers stay in one order, and have milliseconds, since clients sort by time."""
+    """Fetch one page of a listing of versions.  Returns its elements, and the key and the version id after which the
+    next page begins.  Versions and markers stay in one order, and have milliseconds, since clients sort by time.
+    """
     prefix = call.folder + call.query.get("prefix", "")
     delimiter = call.query.get("delimiter", "")
     limit = call.limit("max-keys")

@@ -36,7 +36,7 @@ Handler = Callable[[Call], Awaitable[Response]]
 
 
 class Check(enum.Enum):
-    """How the action of an operation is enforced."""
+    """The place at which the policy action of an operation is enforced."""
 
     GATEWAY = "the gateway checks it before the handler runs, because the cluster cannot tell it from other actions"
     CLUSTER = "the handler asks in the user's name, and the cluster requires the action for that request"
@@ -45,7 +45,7 @@ class Check(enum.Enum):
 
 @frozen
 class Operation:
-    """A row of the table.
+    """A row of the table: one S3 operation, with its handler and the policy action that it needs.
 
     :ivar handler: None for a form, whose body has its key and its signature, and so gives the handler.
     :ivar is_for_guests: an unsigned request may ask for it, if the bucket's rules allow that.

@@ -1,5 +1,6 @@
-"""The operations on policies, ACLs and what blocks them.  They only store rules for guests; the cluster checks those on
-each request."""
+"""The S3 handlers for bucket policies, ACLs and the public access block.  They only store rules for guests; the cluster
+checks those on each request.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +31,7 @@ _GRANTEE = 'Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:ty
 
 
 async def get_policy(call: Call) -> Response:
-    """The text that was put, or one for the rules that `dfs public` has set."""
+    """Answer GetBucketPolicy with the text that was put, or with one made from the rules that `dfs public` has set."""
     policy = (await call.own_bucket()).settings.public.policy
     if policy == PublicPolicy():
         raise S3Error("NoSuchBucketPolicy", "the bucket has no policy")

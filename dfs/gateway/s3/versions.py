@@ -39,12 +39,14 @@ def id_in(bucket: Bucket | None, text: str | None) -> int | None:
 
 
 async def wanted_id(buckets: Buckets, bucket: str, text: str | None) -> int | None:
-    """As :func:`id_in`.  It looks the bucket up only where that matters."""
+    """The version that a request's versionId names, or None for the present object.  It looks the bucket up only for
+    "null".
+    """
     return id_in(await buckets.find(bucket) if text == "null" else None, text)
 
 
 def id_header(version_id: int, asked: int | None = None, name: str = VERSION_ID) -> dict[str, str]:
-    """The null version is named only to a client that asked for it."""
+    """The response header that gives a version id.  The null version is named only to a client that asked for it."""
     return {name: show_id(version_id)} if version_id or asked is not None else {}
 
 
@@ -53,7 +55,9 @@ def headers_of(version: Version) -> dict[str, str]:
 
 
 async def id_of_upload(call: Call, bucket: Bucket, file_id: int) -> int:
-    """The gateway asks with its own rights, because a writer need not be allowed to read."""
+    """The version id that an upload has got, or 0 in a bucket without versioning.  The gateway asks with its own
+    rights, because a writer need not be allowed to read.
+    """
     if bucket.settings.versioning:
         with suppress(FileNotFound):  # another client has erased the version already
             return await (await call.services.client()).versions.id_of(file_id)
@@ -61,7 +65,7 @@ async def id_of_upload(call: Call, bucket: Bucket, file_id: int) -> int:
 
 
 async def not_found(call: Call, error: FileNotFound) -> S3Error:
-    """The answer to a request whose object is missing.  It tells if a delete marker is the reason."""
+    """The S3 error for a request whose object is missing.  It says so if a delete marker is the reason."""
     bucket = await call.buckets.get(call.bucket, cached=bool(call.key))
     asked = call.version_id
     if isinstance(error, DeleteMarker) and asked is not None:

@@ -60,7 +60,10 @@ def _plain(status: int, message: str, **headers: str) -> Response:
 async def visit(
     request: Request, name: str, buckets: Buckets, s3: Callable[[Request], Awaitable[Response]]
 ) -> Response:
-    """:param s3: answers a request of S3 whose path names the bucket."""
+    """Answer a visitor of a bucket's website with a page, a redirect to a folder, or the error document.
+
+    :param s3: answers a request of S3 whose path names the bucket.
+    """
 
     async def fetch(key: str, method: str = request.method, passed: tuple[str, ...] = ()) -> Response:
         headers = {each: request.headers[each] for each in (*passed, *facts.HEADERS) if each in request.headers}

@@ -1,4 +1,4 @@
-"""How many gateway processes are in use, and which one gets a connection.  Pure.
+"""Load balancing among gateway processes: how many are in use, and which one gets a connection.  Pure.
 
 Requests that meet in one process share batches, so as few processes as possible are in use.  One more is taken when
 those in use are busy, and the last one is given up when the others could do its work with ease.
@@ -26,7 +26,7 @@ class Load:
 
     :ivar busy: the share of the last round in which it did not wait for work.
     :ivar active: its connections that have a request, or just had one.
-    :ivar spare: those that it may close to make room.
+    :ivar spare: those that it may close for a new connection.
     """
 
     busy: float = 0.0
@@ -36,7 +36,8 @@ class Load:
 
 
 class Balance:
-    """The methods take the loads of the processes that answer, by row.
+    """Decides how many gateway processes run, and which one gets each connection.  The methods take the loads of the
+    processes that answer, by their row in the ledger.
 
     :ivar width: the rows below it are in use.
     """
@@ -47,7 +48,7 @@ class Balance:
         self._calm = 0
 
     def choose(self, loads: Mapping[int, Load], is_full: bool) -> int:
-        """The row that gets a new connection, which is counted in its load.
+        """Choose the process that gets a new connection, count the connection in its load, and return its row.
 
         :param is_full: all together have as many connections as they may, so one of them has to close one.
         """
@@ -61,7 +62,9 @@ class Balance:
         return row
 
     def plan(self, loads: Mapping[int, Load]) -> dict[int, int]:
-        """Once a round: adjust the width, and say how many connections each row sheds in the next round."""
+        """Adjust the number of processes in use, and return how many connections each must close in the next round.
+        Call it once a round.
+        """
         used = [load for row, load in loads.items() if row < self.width]
         work = sum(load.busy for load in used)
         active = sum(load.active for load in used)

@@ -45,7 +45,7 @@ _log = Logger()
 
 @define
 class _Further:
-    """One start of a further gateway.
+    """The first gateway's record of one further gateway process.
 
     :ivar queue: the end to write and the end to read; empty until it has come to the lobby.
     :ivar load: None until it has reported.
@@ -84,7 +84,9 @@ class First:
         self._ticker.start()
 
     def stop(self) -> None:
-        """`dfs serve` stops the further gateways when the first has ended, or at the same time."""
+        """Close the links to all further gateways.  `dfs serve` stops the further gateways when the first has ended, or
+        at the same time.
+        """
         self._ticker.stop()
         self._lobby.close()
         for row in list(self._further):
@@ -122,7 +124,9 @@ class First:
             self._ledger.clear(row)
 
     def _plan(self) -> dict[int, int]:
-        """A process that is out of use ends once its last connection has."""
+        """Start and dismiss further gateways as the load asks, and return how many connections each must close.  A
+        process that is out of use ends once its last connection has.
+        """
         for row, further in list(self._further.items()):
             if row >= self._balance.width and not (further.load and further.load.connections):
                 self._dismiss(row)
@@ -133,7 +137,9 @@ class First:
         return shed
 
     def _admit(self) -> None:
-        """A further gateway says which start it is.  One that is no longer wanted finds its link closed."""
+        """Link up with the further gateways that have just started.  One that is no longer wanted finds its link
+        closed.
+        """
         while (found := next_sockets(self._lobby, 3))[0]:
             row, start = map(int, found[0].split())
             ends = found[1]

@@ -106,7 +106,9 @@ class Further:
         self._unreported.clear()
 
     def _lose(self) -> None:
-        """The first gateway has ended, or has dismissed this one.  `dfs serve` stops it soon."""
+        """Stop taking connections, because the first gateway has ended or has dismissed this one.  `dfs serve` stops
+        the process soon.
+        """
         self._is_linked = False
         self._http.shed = SHED_ALL
         self.stop_taking()

@@ -1,4 +1,4 @@
-"""What the first and a further gateway send to each other.
+"""The messages and sockets that the first gateway process and a further one send to each other.
 
 A further gateway makes two pairs of sockets, and sends one end of its *link* and both ends of its *queue* to the lobby.
 The link carries the messages below.  The queue carries the clients' connections; the first can read it too, and so
@@ -33,7 +33,7 @@ SECURE = b"https"
 
 @frozen
 class Turn:
-    """The first asks for a report.
+    """The first gateway's request for a report, which it sends to each further one every tick.
 
     :ivar shed: how many connections to shed from now on; None leaves that as it is.
     :ivar certificate: with its key, as PEM; empty unless it is new.
@@ -57,7 +57,7 @@ class Report:
 
 @frozen
 class Question:
-    """A request that only the first can answer."""
+    """An HTTP request that a further gateway passes on, because only the first can answer it."""
 
     number: int
     method: str
@@ -86,7 +86,7 @@ class Link(Int32StringReceiver):
         self._lose = lose
 
     def adopt(self, reactor: Any, end: socket.socket) -> None:
-        """Run on this socket, which is the link's from now on."""
+        """Start the link on this socket, which it owns from now on."""
         factory: Any = Factory.forProtocol(lambda: self)
         with end:
             end.setblocking(False)
@@ -103,7 +103,9 @@ class Link(Int32StringReceiver):
 
 
 def next_sockets(end: socket.socket, limit: int) -> tuple[bytes, list[socket.socket]]:
-    """The next datagram, or an empty one, and its sockets.  A process that is out of descriptors gets fewer of them."""
+    """Receive the next datagram and the sockets that it carries.  The datagram is empty if none waits.  A process that
+    is out of descriptors gets fewer sockets.
+    """
     descriptors = array("i")
     try:  # socket.recv_fds drops its flags
         datagram, extras, _, _ = end.recvmsg(64, socket.CMSG_LEN(limit * descriptors.itemsize), socket.MSG_CMSG_CLOEXEC)
@@ -124,7 +126,7 @@ def send_sockets(end: socket.socket, datagram: bytes, sockets: Sequence[socket.s
 
 
 def serve_queue(queue: socket.socket, http: HttpServer, tls: Any) -> None:
-    """Take all connections that wait in a queue."""
+    """Serve all client connections that wait in a queue between two gateway processes."""
     while (found := next_sockets(queue, 1))[0]:
         for connection in found[1]:
             http.adopt(connection, tls if found[0] == SECURE else None)

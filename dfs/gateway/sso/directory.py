@@ -1,4 +1,4 @@
-"""The cluster's providers as this gateway knows them, and whether they answer."""
+"""Keeps the cluster's OpenID Connect providers for this gateway, and checks whether they answer."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _log = Logger()
 
 
 class Directory:
-    """The methods raise DFSError."""
+    """The gateway's list of OpenID Connect providers, each with its Issuer.  The methods raise DFSError."""
 
     def __init__(self, services: Services) -> None:
         self._services = services

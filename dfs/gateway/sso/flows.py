@@ -38,7 +38,7 @@ class CodeFlow:
     seed: str = field(repr=False)
 
     def address(self) -> str:
-        """Where the browser is to go."""
+        """The URL of the provider's sign-in page, to which the browser is sent."""
         provider = self.issuer.provider
         if not (endpoint := provider.endpoints.authorization):
             raise BadRequest(f"{provider.name} only issues tokens, and has no page to sign in at")
@@ -82,7 +82,9 @@ class CodeFlow:
 
 @frozen
 class DeviceCode:
-    """The person opens ``url`` and confirms ``user_code``.  Times are in seconds."""
+    """A sign-in by the device flow that has begun.  The person opens ``url`` and confirms ``user_code``.  Times are in
+    seconds.
+    """
 
     provider: str
     device_code: str
@@ -101,7 +103,9 @@ class Pending:
 
 
 async def begin_device_flow(issuer: Issuer, entropy: bytes) -> DeviceCode:
-    """RFC 8628 has no PKCE, but Keycloak can demand it here too.  Other providers must ignore it (3.1)."""
+    """Ask the provider for a code that the person confirms in a browser.  RFC 8628 has no PKCE, but Keycloak can demand
+    it here too.  Other providers must ignore it (3.1).
+    """
     provider = issuer.provider
     verifier = _base64(entropy)
     if not provider.endpoints.device:
@@ -146,7 +150,9 @@ async def _person(issuer: Issuer, answer: Answer, nonce: str | None) -> Person:
 
 
 async def _with_userinfo(issuer: Issuer, claims: Claims, tokens: Mapping[str, Any]) -> Claims:
-    """Many providers keep groups and names out of their ID tokens (OpenID Connect Core 1.0, 5.4)."""
+    """Add the claims from the provider's userinfo endpoint.  Many providers keep groups and names out of their ID
+    tokens (OpenID Connect Core 1.0, 5.4).
+    """
     if not (access_token := tokens.get("access_token")) or str(tokens.get("token_type")).lower() != "bearer":
         hint = "ask an admin to check the client's type of token there"
         raise BadToken(f"the provider {issuer.provider.name} gave no bearer token", hint)

@@ -23,7 +23,7 @@ PublicKey = dict[str, Any]
 
 
 class BadToken(PermissionDenied):
-    """The token proves nothing."""
+    """An ID token is malformed, wrongly signed or meant for another client."""
 
 
 class ExpiredToken(BadToken):
@@ -35,7 +35,7 @@ class UnknownSigner(BadToken):
 
 
 def addressee(token: str, providers: Sequence[Provider]) -> Provider:
-    """The provider by whose keys the token is to be checked.  Raises BadToken."""
+    """Find the provider whose keys must verify a token, by its unverified issuer and audience.  Raises BadToken."""
     claims = _unverified(token)[1]
     issuer = claims.get("iss")
     audience = claims.get("aud")
@@ -48,7 +48,9 @@ def addressee(token: str, providers: Sequence[Provider]) -> Provider:
 
 
 def verified(token: str, provider: Provider, keys: Sequence[PublicKey]) -> Claims:
-    """Keys and addresses in the token's own header are never used.  Raises BadToken."""
+    """Verify a token with the provider's keys, and return its claims.  Keys and addresses in the token's own header are
+    never used.  Raises BadToken.
+    """
     import jwt
 
     header = _unverified(token)[0]

@@ -1,4 +1,6 @@
-"""The calls to one provider, and its keys.  Each provider has a thread, so one that hangs holds up nothing else."""
+"""Makes the calls to one OpenID Connect provider, and caches its keys.  Each provider has a thread, so one that hangs
+holds up nothing else.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,7 @@ FETCH_GAP = 1.0  # seconds between two fetches, however many unknown tokens come
 
 
 class Issuer:
-    """The methods raise Unavailable.
+    """The gateway's client for one OpenID Connect provider.  The methods raise Unavailable.
 
     :ivar failure: why the last fetch of the keys failed; "" if it worked.
     :ivar failures: how many have failed in a row.
@@ -121,7 +123,9 @@ class Issuer:
         is_wanted = True
 
         def unless_given_up() -> Answer:
-            """A serial executor runs even cancelled calls.  They would delay later ones, and the end of the process."""
+            """Make the call, unless it was given up.  A serial executor runs even cancelled calls, which would delay
+            later ones and the end of the process.
+            """
             if self._is_stopped or not is_wanted:
                 raise ThreadsStopped(self.provider.name)
             return fetch(url, body, headers, self.provider.authority)

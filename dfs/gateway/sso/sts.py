@@ -135,7 +135,7 @@ def _parameters(request: Request, body: bytes) -> Parameters:
 
 
 def _wish(given: Parameters) -> tuple[int | None, bytes | None, str]:
-    """The lifetime, the session policy and the label."""
+    """Parse the lifetime, the session policy and the label that a request wants for its temporary key."""
     label = given.get("RoleSessionName", "")
     duration = given.get("DurationSeconds")
     if not re.fullmatch(r"[\w+=,.@-]{0,64}", label, re.ASCII):

@@ -37,8 +37,8 @@ def _digest(value: object) -> str:
 
 
 class BucketImport:
-    """Call ``survey``, ``decide_on_deletions``, ``copy`` and ``compare``, in this order.  They raise DFSError if the
-    whole bucket fails.
+    """Imports one bucket.  Call ``survey``, ``decide_on_deletions``, ``copy`` and ``compare``, in this order.  They
+    raise DFSError if the whole bucket fails.
 
     :param made_ms: when the bucket was made at the source, or 0.
     :param deployment: the id of the MinIO that has it, or "".
@@ -70,7 +70,7 @@ class BucketImport:
 
     @property
     def is_moved(self) -> bool:
-        """Whether a move into its folder has ever begun, from any source."""
+        """Whether a move into the bucket's folder has ever begun, from any source."""
         return self._record.moved is not None
 
     @property
@@ -79,7 +79,8 @@ class BucketImport:
         return self._record.moving == self._identity
 
     async def survey(self, default: Scheme) -> None:
-        """Read both sides, and tell what is to be copied.  ``default`` is the scheme of a folder that has none."""
+        """Read both sides, and report how much is to be copied.  ``default`` is the scheme of a folder that has
+        none."""
         folder = await self._client.folders.info(self._folder)
         made_ms = self._record.made_ms
         self._exists = folder.exists
@@ -129,18 +130,22 @@ class BucketImport:
         self._observer.report(f"{self.name}: {', '.join(steps)}")
 
     def _keep_versioning_unless_needed(self) -> None:
-        """A move leaves versioning on at the source.  The folder gets that only if versions would be lost otherwise."""
+        """After a move, leave the folder's versioning as it is, unless versions would be lost without it.  The source's
+        setting says nothing then, because a move leaves versioning on there.
+        """
         was_moved = self._surveyed.moved is not None and self._surveyed.made_ms == self._record.made_ms
         is_needed = self._mode is not None and self.totals.needs_versioning
         if was_moved and not is_needed:
             self._wanted = [(setting, value) for setting, value in self._wanted if setting.row is not table.VERSIONING]
 
     async def reclaimable(self) -> Reclaimable:
-        """What MinIO is sure to free on its drives when this bucket is moved."""
+        """The space that MinIO is sure to free on its drives when this bucket is moved."""
         return await (await self._pass()).reclaimable()
 
     def decide_on_deletions(self, keeps_trash: bool) -> None:
-        """On full disks the owner may have deleted at the source to make room, and the trash would not undo that."""
+        """Decide whether the source's deletions are repeated in dfs, and warn if they are not.  They are not if they
+        are many, or if the trash has no free space: the owner may have deleted at the source only to free space.
+        """
         found = self.totals
         self._follows = keeps_trash and not found.is_mass_delete
         if found.gone and not (self._follows or self._options.delete):
@@ -172,7 +177,9 @@ class BucketImport:
             self._observer.warn(message, "--checksum reads both sides again and compares them")
 
     async def compare(self) -> None:
-        """Versioning or locks may have been enabled during a long copy, so the source is asked again."""
+        """Compare both sides after the copy, and end a move that has nothing left to erase.  Versioning or locks may
+        have been enabled during a long copy, so the source is asked again.
+        """
         await self._read_modes(lambda message: None)
         self.totals = found = await (await self._pass()).compare()
         if self._options.move and not self._options.dry_run and not (found.differing or found.conflicts):
@@ -182,7 +189,8 @@ class BucketImport:
                 await self._client.users.set_import_note(MOVE_NOTE + self._folder, "")
 
     async def _move(self, advance: Callable[[int], None]) -> None:
-        """The mark is stored after the last deletions were followed, and before anything is erased.
+        """Move the bucket's versions.  The folder is marked as moved after the last deletions were followed, and before
+        anything is erased.
 
         Versioning is turned on first.  A mark without that would claim that the owner's later versions are the move's.
         """
@@ -224,13 +232,16 @@ class BucketImport:
             )
 
     async def _may_delete(self, so_far: Totals) -> bool:
-        """Ask after the source was seen to lack something: a move may have begun since this import did."""
+        """Whether a version that the source lacks may be deleted in dfs.  Call it after the source was seen to lack it,
+        because a move may have begun since this import did.
+        """
         if not (self._options.delete or (self._follows and not so_far.has_many_gone)):
             return False
         record = ImportRecord.of((await self._client.folders.info(self._folder)).settings.properties)
         return record is not None and record.mark == self._surveyed.mark
 
     async def _pass(self) -> VersionImport:
+        """Set up a new pass over the bucket's versions, with the folder's present rules."""
         source = self._source
         folders = self._client.folders
         past = (await folders.info(self._folder)).past
@@ -293,21 +304,26 @@ class BucketImport:
                         self.echoes.append(row.title)
 
     async def _withhold_harmful_settings(self) -> None:
-        """Leave out those that would publish or delete the files of an earlier source.  --force does not change that,
-        because a second source needs it anyway."""
+        """Leave out the settings that would publish or delete the files of an earlier source. --force does not change
+        that, because a second source needs it anyway.
+        """
         for index, (setting, wanted) in enumerate(self._wanted):
             if setting.is_harmful and wanted is not None and wanted != await setting.here():
                 self._wanted[index] = setting, None
                 self._left_out(f"its {setting.row.title}, which would also apply to files moved from another bucket")
 
     def _check_exposure(self, at_source: Exposure, public: Public) -> None:
-        """A folder that was here before the first import from this source must not publish what arrives."""
+        """Raises FileExists if the folder, which was here before the first import from this source, would publish the
+        files that arrive.
+        """
         if self.totals.missing and at_source.is_exceeded_by(public, self._folder):
             message = "it is more public in dfs than at the source, so nothing is copied into it"
             raise FileExists(message, "make it private with `dfs public`, and import again")
 
     async def _check_own_lifecycle(self) -> None:
-        """A folder that was here before the first import must not drop what arrives."""
+        """Raises FileExists if the folder, which was here before the first import, has rules that would delete the
+        files that arrive.
+        """
         if self.totals.expired and await self._client.folders.expiry(self._folder) != self._at_source(table.LIFECYCLE):
             message = f"its lifecycle rules in dfs would delete {count(self.totals.expired, 'version')} of the source"
             raise FileExists(f"{message}, so nothing is copied", "remove them with `dfs expire`, and import again")

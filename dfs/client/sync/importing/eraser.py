@@ -1,4 +1,4 @@
-"""The requests that change the source.  Only a move builds an Eraser.
+"""Erases versions at the source of an import.  Only a move builds an Eraser; nothing else changes the source.
 
 MinIO ignores the conditions of a DELETE, so nothing is ever erased by its name alone: with versioning on, whatever is
 written later gets an id of its own.  No lock is bypassed, and MinIO's forced delete, which takes ``a/b`` along with
@@ -23,7 +23,7 @@ class Eraser:
     bucket: Bucket
 
     async def begin(self) -> None:
-        """Turn versioning on, for all keys."""
+        """Turn on versioning for the whole bucket at the source.  Raises Refused if it stays off."""
         service = self.bucket.service
         service.client.meta.events.register("before-call.s3.DeleteObjects", _send_md5, unique_id="dfs-md5")
         enabled = {"Status": "Enabled"}
@@ -53,5 +53,5 @@ class Eraser:
 
 
 def _send_md5(params: dict[str, Any], **_: Any) -> None:
-    """MinIO before 2025 insists on it, and boto3 no longer sends it."""
+    """Add Content-MD5 to a DeleteObjects request.  MinIO before 2025 insists on it, and boto3 no longer sends it."""
     params["headers"]["Content-MD5"] = b64encode(hashlib.md5(params["body"], usedforsecurity=False).digest()).decode()

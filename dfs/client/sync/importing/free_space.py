@@ -1,4 +1,4 @@
-"""Whether an import fits on the disks, and what MinIO has there.  Pure.
+"""Decides whether an import fits into the free space of the disks, which MinIO may share.  Pure.
 
 All sizes are bytes on the disks, with copies and parity, unless a name says otherwise.
 """
@@ -39,19 +39,24 @@ RISKS = (
 
 
 def obstacle(health: Health) -> Problem | None:
-    """A problem during which dfs must not hold the only copy of anything more.  Full disks are normal in a move."""
+    """The first problem of the cluster that forbids a move to erase at the source, or None.  Full disks do not count,
+    because they are normal in a move.
+    """
     grave = (each for each in health.problems if each.kind in RISKS or each.tone is Tone.MISSING)
     return next((each for each in grave if each.kind is not ProblemKind.FULL), None)
 
 
 def cost_of(size: int, scheme: Scheme) -> int:
-    """What a file of ``size`` bytes takes.  Small files are never coded."""
+    """The bytes that a file of ``size`` bytes takes on the disks, with copies or parity.  Small files are never
+    coded."""
     return int(size * (scheme.overhead if size > PIECE else scheme.written_copies))
 
 
 @define
 class Reclaimable:
-    """What MinIO frees on all its drives in a move.  ``at_once`` is the part of the names that need no copy first."""
+    """The bytes that MinIO frees on all its drives in a move.  ``at_once`` is the part of the names that need no copy
+    first.
+    """
 
     total: int = 0
     at_once: int = 0
@@ -79,7 +84,9 @@ class Drives:
             raise BadAnswer("the source does not describe its drives as MinIO does") from None
 
     def has(self, disk: Disk) -> bool:
-        """Whether a disk of dfs is one of them.  Containers hide the paths, so equal space counts too."""
+        """Whether a disk of dfs is one of MinIO's drives.  Containers hide the paths, so equal size and free space
+        count as a match too.
+        """
         free = disk.free + watermarks_of(disk.size).uploads
         slack = disk.size // SLACK_PART
         is_alike = any(abs(size - disk.size) <= slack and abs(left - free) <= slack for size, left in self.spaces)
@@ -87,32 +94,33 @@ class Drives:
 
     @property
     def scheme(self) -> Scheme:
-        """The nearest one of dfs, which a move asks for no more than MAX_CHOSEN_PARITY."""
+        """The redundancy of dfs that is nearest to MinIO's, with a parity of at most MAX_CHOSEN_PARITY."""
         parity = min(self.parity, MAX_CHOSEN_PARITY)
         return Scheme(min(self.per_set - parity, MAX_DATA), parity)
 
     def share(self, size: int) -> int:
-        """What each drive holds of so many bytes on all of them."""
+        """The part of ``size`` bytes that lies on each drive, if they are spread over all."""
         return size // max(1, len(self.spaces))
 
 
 @frozen
 class Space:
-    """The working disks, and the scheme of new files in a folder without a setting."""
+    """The free space of the cluster: its working disks, and the scheme of new files in a folder without a setting."""
 
     disks: Sequence[Disk]
     scheme: Scheme
 
     @classmethod
     def of(cls, health: Health) -> Space | None:
-        """None while a new leader has not heard from all disks."""
+        """Read the free space from the cluster's health.  None while a new leader has not heard from all disks."""
         if health.room is None or not health.layout.has_all_reports:
             return None
         return cls([disk for disk in health.layout.disks if disk.is_working], health.room.written)
 
     def beside(self, drives: Drives) -> Space:
-        """With no more free space on MinIO's drives than MinIO sees.  dfs seldom measures a disk that it does not write
-        to, so it may not know yet what others have stored there."""
+        """A copy in which no disk that MinIO shares has more free space than MinIO sees. dfs seldom measures a disk
+        that it does not write to, so it may not know yet what others have stored there.
+        """
 
         def measured(disk: Disk) -> Disk:
             alike = [left for size, left in drives.spaces if abs(size - disk.size) <= disk.size // SLACK_PART]
@@ -123,7 +131,7 @@ class Space:
         return evolve(self, disks=[measured(disk) for disk in self.disks])
 
     def available(self, drives: Drives | None = None, freed: int = 0) -> int:
-        """What an import may take, once MinIO has ``freed`` so much on its ``drives``."""
+        """The bytes that an import may take, once MinIO has freed ``freed`` bytes on its ``drives``."""
 
         def free(disk: Disk) -> int:
             of_others = max(0, disk.size - disk.free - disk.used)
@@ -133,24 +141,26 @@ class Space:
         return self._fitting([free(disk) for disk in self.disks])
 
     def has_too_few_drives(self, drives: Drives) -> bool:
-        """Whether its folders share so few drives that no scheme matches MinIO's.  On MinIO's own, nothing is lost."""
+        """Whether the folders of dfs lie on too few drives to survive as many losses as MinIO does.  If they all lie on
+        MinIO's own drives, nothing is lost.
+        """
         is_few = len({disk.drive for disk in self.disks}) <= drives.scheme.parity
         return is_few and not all(drives.has(disk) for disk in self.disks)
 
     def keeps_trash(self, cost: int) -> bool:
-        """Whether the trash would still have room after so much was stored."""
+        """Whether the trash would still have free space after ``cost`` more bytes were stored."""
         watermarks = [watermarks_of(disk.size) for disk in self.disks]
         free = [disk.free - (mark.quarantine - mark.uploads) for disk, mark in zip(self.disks, watermarks, strict=True)]
         return cost < self._fitting(free)
 
     def check_copy(self, cost: int) -> None:
-        """Raises ClusterFull unless so much fits beside the source."""
+        """Raises ClusterFull unless ``cost`` bytes fit while the source keeps all its objects."""
         if cost > (available := self.available()):
             hint = f"if MinIO is on these disks, add --move; or {TOO_FULL}"
             raise ClusterFull(f"the copy does not fit: {self.lack(cost, available)}", hint)
 
     def check_move(self, drives: Drives, cost: int, at_once: int, reclaimable: Reclaimable) -> None:
-        """Raises ClusterFull unless a move has room from its beginning to its end.
+        """Raises ClusterFull unless a move has enough free space from its beginning to its end.
 
         :param at_once: what has to fit before more is erased than the names that need no copy.
         """

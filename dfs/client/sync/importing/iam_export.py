@@ -1,4 +1,4 @@
-"""Reads the zip of MinIO's export-iam.  Pure; nothing is unpacked to a disk."""
+"""Parses the ZIP of users, groups and policies that MinIO's export-iam gives.  Pure; nothing is unpacked to a disk."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _ENABLED = ("enabled", "on")
 
 @frozen
 class SourceUser:
-    """A user of the source.  ``is_shut_out``: one of the ``groups`` is disabled."""
+    """A user of the source.  ``is_shut_out`` says that one of the user's ``groups`` is disabled."""
 
     name: str
     secret: str = field(repr=False)
@@ -43,9 +43,8 @@ class ServiceAccount:
 
 @frozen
 class IamExport:
-    """
-    The policies, users, groups and service accounts that MinIO exports.  ``gaps`` has the name of a policy, or "" for
-    that of a key, with a sentence on what it has lost.
+    """The policies, users, groups and service accounts that MinIO exports.  ``gaps`` lists what dfs cannot express: the
+    name of a policy, or "" for that of a key, with a message on what it has lost.
     """
 
     policies: tuple[NamedPolicy, ...]

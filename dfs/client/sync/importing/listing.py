@@ -1,4 +1,4 @@
-"""What an S3 service says about the versions of its objects.  Pure.
+"""Parses an S3 service's listing of the versions of its objects.  Pure.
 
 boto3 cannot be used for this: it sorts versions and delete markers into two lists, and so loses their order.
 """
@@ -35,7 +35,7 @@ class BadAnswer(BadRequest):
 
 @frozen
 class TagsAndLock:
-    """The mutable attributes of a version."""
+    """The tags and the object lock of a version, which can change after it was stored."""
 
     tags: tuple[tuple[str, str], ...] = ()
     lock: Lock = Lock()
@@ -72,7 +72,7 @@ class SourceVersion:
 
     @property
     def fingerprint(self) -> int:
-        """The id is not enough, because the null version can be replaced."""
+        """A hash that identifies this version.  The id is not enough, because the null version can be replaced."""
         described = ascii((self.version_id, self.time_ms, self.size, self.etag))
         return int.from_bytes(hashlib.sha256(described.encode()).digest()[:8])
 

@@ -1,6 +1,6 @@
 """Moves the versions of one bucket: what dfs has proven to hold is erased at the source.
 
-Names go in batches, each no larger than the room on the disks.  A batch takes these steps:
+Names go in batches, each no larger than the free space on the disks.  A batch takes these steps:
 
 1. Copy what is missing, as any import does.
 2. Read every version back, and see that each of its chunks has all its copies or shards.
@@ -64,7 +64,10 @@ class StillWritten(DFSError):
 
 @define
 class _Batch:
-    """:ivar after: the key that was listed before its first one."""
+    """Names that are copied, proven and erased together.
+
+    :ivar after: the key that was listed before its first one.
+    """
 
     after: str = ""
     names: list[Name] = Factory(list)
@@ -73,7 +76,9 @@ class _Batch:
 
 @frozen
 class _Proof:
-    """The ``versions`` of a key that may be erased, oldest first, once their ``copies`` are read back and whole."""
+    """The ``versions`` of a key that may be erased at the source, oldest first, once their ``copies`` in dfs are read
+    back and have full redundancy.
+    """
 
     key: str
     versions: list[SourceVersion]
@@ -81,7 +86,8 @@ class _Proof:
 
 
 class BucketMove:
-    """The folder must be marked as moved, and the source's versioning be on.
+    """Moves the versions of one bucket from MinIO into dfs.  The folder must be marked as moved, and the source's
+    versioning be on.
 
     :param may_expire: the source's own rules delete the versions that dfs leaves out as expired.
     :param may_delete: what was deleted at the source since the move began is deleted here too.
@@ -120,9 +126,9 @@ class BucketMove:
         self._full_since: float | None = None
 
     async def run(self, has_copies: bool) -> None:
-        """Raises DFSError.
+        """Repeat passes over the bucket until one erases nothing.  Raises DFSError.
 
-        :param has_copies: some names are here already.  They go first, because that makes room.
+        :param has_copies: some names are here already.  They go first, because that frees space.
         """
         await self._route.client.users.set_import_note(MOVER_NOTE + self._route.prefix, self._token)
         if has_copies:
@@ -134,12 +140,15 @@ class BucketMove:
         await self._route.client.users.set_import_note(MOVER_NOTE + self._route.prefix, "")
 
     async def _check_turn(self) -> None:
+        """Raises FileExists if another move of this bucket has taken over."""
         notes = await self._route.client.users.import_notes(MOVER_NOTE + self._route.prefix.removesuffix("/"))
         if notes.get("/") != self._token:
             raise FileExists("another move of it has taken over", "run only one at a time")
 
     async def _pass(self, copies: bool = True) -> int:
-        """Returns the sum of the fingerprints that it has erased."""
+        """Move all names once, batch by batch.  Returns the sum of the fingerprints of the erased versions, as a sign
+        of progress.
+        """
         self._progress = 0
         batch = _Batch()
         has_failed_to_fit = False
@@ -169,7 +178,8 @@ class BucketMove:
         return self._progress
 
     async def _move(self, batch: _Batch) -> bool:
-        """Returns False if the disks took less than they had promised."""
+        """Copy, prove and erase one batch.  Returns False if the disks were full although they had reported free
+        space."""
         proven: dict[str, list[SourceVersion]] = {}
         weak: list[_Proof] = []  # read back, but a copy or shard is still missing
         full: list[str] = []  # the keys that did not fit
@@ -251,7 +261,11 @@ class BucketMove:
         self._have_early_uploads_ended = True
 
     async def _unchanged(self, after: str, proven: dict[str, list[SourceVersion]]) -> list[Name]:
-        """The uploads are listed first, so each is either among them or has ended before the second listing."""
+        """List the proven names at the source again, and return those that may be erased.  Raises StillWritten if one
+        has changed.
+
+        The uploads are listed first, so each is either among them or has ended before the second listing.
+        """
         unfinished = await self._eraser.unfinished()
         last = max(proven)
         same = set()
@@ -274,6 +288,7 @@ class BucketMove:
         return found
 
     async def _erase(self, names: list[Name]) -> None:
+        """Erase these names' versions at the source, the oldest of each name first."""
         rank = 0
         while versions := [name.theirs[rank] for name in names]:
             refused = await self._eraser.erase(versions)
@@ -293,7 +308,9 @@ class BucketMove:
         self._observer.failed(self._route.prefix + key, error)
 
     def _check_quiet(self, theirs: Sequence[SourceVersion]) -> None:
-        """A time in the future comes from a clock that was wrong."""
+        """Raises StillWritten if the newest version was written during the move.  A time in the future does not count:
+        it comes from a clock that was wrong.
+        """
         if self._began_ms <= theirs[-1].time_ms < self._service.now_ms + 1000:
             raise self._still_written(theirs[-1].key)
 
@@ -304,7 +321,9 @@ class BucketMove:
     # ---- waiting
 
     async def _unmet_condition(self, cost: int = 0) -> str:
-        """What the cluster lacks for going on, or "".  Only who needs room learns of more."""
+        """Read the cluster's health, and return what the move has to wait for, or "".  Only a call with a ``cost`` may
+        raise the estimate of the free space.
+        """
         health = await self._route.client.monitor.health(False, self._route.options.replication)
         if (space := Space.of(health)) is None:
             return "the reports of all disks"

@@ -1,4 +1,4 @@
-"""What an import is asked to do, and what its caller is told."""
+"""The options of an import, and the observer that receives its events."""
 
 from __future__ import annotations
 
@@ -59,10 +59,10 @@ class ImportObserver(SyncObserver):
     """Receives the events of an import.  ``ended`` and ``deleted`` are called for each version."""
 
     def report(self, message: str) -> None:
-        """What is to be copied, or a change of a setting or of a user."""
+        """Receive a message on what is to be copied, or on a change of a setting or of a user."""
 
     def left_out(self, message: str) -> None:
-        """The source has something that dfs cannot express."""
+        """Receive a message on something that the source has and dfs cannot express."""
 
     def updated(self, name: str) -> None:
-        """A version has got other tags or another lock."""
+        """Called when an imported version has got other tags or another lock."""

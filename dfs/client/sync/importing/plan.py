@@ -1,4 +1,4 @@
-"""What has to be done so that a name has the versions that its key has at the source.  Pure.
+"""Plans the steps that give a name in dfs the versions that its key has at the source.  Pure.
 
 An imported version carries the id of the import and a fingerprint of the original (doc/adr/import.md).  Every other
 version was written to dfs, and puts its name into conflict.  All lists here have the oldest version first.
@@ -24,7 +24,7 @@ SLACK_MS = 2000  # between the clock that dates a delete marker and the one by w
 
 @frozen
 class Plan:
-    """The steps for one name, in their order.  A plan with a ``conflict`` has none.
+    """The steps of an import for one name, in their order.  A plan with a ``conflict`` has no steps.
 
     :ivar same: the versions that are here, and ``outdated`` those whose tags or lock have changed at the source.
     :ivar missing: to be stored on top.
@@ -173,7 +173,11 @@ class Planner:
     def _match(
         self, theirs: Sequence[SourceVersion], ours: Sequence[Version]
     ) -> tuple[list[Pair], Sequence[SourceVersion], list[Version]]:
-        """A version can only be stored on top.  So those above the first gap count as missing too."""
+        """Pair our versions with the source's, oldest first.  Returns the pairs, the source's missing versions, and our
+        other ones.
+
+        A version can only be stored on top.  So those above the first gap count as missing too.
+        """
         matched = list[Pair]()
         rest = []
         for version in ours:
@@ -268,7 +272,7 @@ def _matches(rule: ExpiryRule, version: SourceVersion) -> bool:
 
 
 def in_force(lock: Lock | None, now_ms: int) -> Lock:
-    """``lock`` without its retention, if that has expired."""
+    """The part of a lock that is still in force: a retention that has expired is dropped."""
     lock = lock or Lock()
     return lock if lock.until_ms > now_ms else evolve(Lock(), legal_hold=lock.legal_hold)
 

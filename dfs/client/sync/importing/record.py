@@ -1,4 +1,4 @@
-"""What a folder remembers of its import.  It is one of the folder's properties, so any machine can continue."""
+"""The record that a folder keeps of its import.  It is one of the folder's properties, so any machine can continue."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ MIXED = "mixed"
 
 @frozen
 class ImportRecord:
-    """:ivar import_id: the imported versions have it in their Provenance.
+    """The state of the import into one folder: its source, its settings, and whether it was moved.
+
+    :ivar import_id: the imported versions have it in their Provenance.
     :ivar made_ms: when the bucket was made at the source, or 0.  Unlike an address, that does not change.
     :ivar settings: by name, a hash of each setting as it was last imported.
     :ivar moved: the source's versioning before the latest move, and None until a move begins.  That it is set stays
@@ -58,7 +60,7 @@ class ImportRecord:
 
     @property
     def mark(self) -> tuple[Versioning | None, str]:
-        """All that the record says about moves."""
+        """The fields of the record that are about moves.  They change when a move begins or ends."""
         return self.moved, self.moving
 
     async def store(self, client: BaseClient, folder: str, last_read: ImportRecord) -> ImportRecord:

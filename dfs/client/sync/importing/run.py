@@ -45,9 +45,8 @@ async def run_import(
     observer: ImportObserver,
     confirm: Confirm | None = None,
 ) -> ImportResult:
-    """
-    Run an import, and return its final comparison.  What is copied, and what fails for one name or bucket, is only told
-    to the observer.
+    """Run an import, and return its final comparison.  Copies, and failures of one name or bucket, are reported only to
+    the observer.
 
     ``confirm`` is told what a move will do before it changes anything, and raises to prevent it.
 
@@ -68,13 +67,14 @@ async def run_import(
 
 
 def _deployment_in(info: bytes) -> str:
-    """MinIO's id, which stays when its address changes, or ""."""
+    """Find MinIO's deployment id in its answer to ``info``, or return "".  The id stays when MinIO's address
+    changes."""
     found = re.search(rb'"deploymentID": ?"([\w-]{1,64})"', info)
     return found[1].decode() if found else ""
 
 
 def _question(buckets: Sequence[BucketImport], length: str) -> str:
-    """What the owner agrees to before a move that takes so long."""
+    """The text that the owner must confirm before a move.  ``length`` is how long the move will take."""
     versions = count(sum(each.totals.movable for each in buckets), "version")
     size = format_size(sum(each.totals.movable_bytes for each in buckets))
     messages = [f"the move erases {versions} with {size} in MinIO, and the only way back is a copy"]
@@ -187,7 +187,7 @@ class _Import:
         return set(made)
 
     async def _each(self, step: Callable[[BucketImport], Awaitable[None]]) -> None:
-        """A bucket that fails takes no further steps, and the others go on."""
+        """Run one step for each bucket.  A bucket that fails takes no further steps, and the others go on."""
         for bucket in list(self._buckets):
             try:
                 await step(bucket)
@@ -220,7 +220,7 @@ class _Import:
             return ""
 
     async def _prepare_move(self, health: Health, space: Space, cost: int, confirm: Confirm | None) -> None:
-        """Refuse a move that could lose files or could not end, and ask."""
+        """Refuse a move that could lose files or could not end.  Otherwise ask the owner to confirm it."""
         if not self._service.is_minio:
             raise UsageError("--move erases only in MinIO", "import without it")
         drives = Drives.parse(await self._info())
@@ -271,8 +271,9 @@ class _Import:
     async def _check_free_space(self, space: Space, drives: Drives) -> None:
         """Raises ClusterFull unless the buckets whose move is to begin fit.
 
-        Those that are half moved only get a warning.  Their room may be on its way back, which cannot be seen, and a
-        refusal would keep their applications stopped."""
+        Buckets that are half moved only get a warning.  MinIO may be about to free their space, which cannot be seen,
+        and a refusal would keep their applications stopped.
+        """
         await self._check_fit([each for each in self._buckets if not each.is_half_moved], space, drives)
         try:
             await self._check_fit([each for each in self._buckets if each.is_half_moved], space, drives)
@@ -281,7 +282,7 @@ class _Import:
             self._observer.warn(f"the move that has begun may stop again, because {error.message}", hint)
 
     async def _check_fit(self, buckets: Sequence[BucketImport], space: Space, drives: Drives) -> None:
-        """Raises ClusterFull unless these buckets fit, with the room that erasing them frees."""
+        """Raises ClusterFull unless these buckets fit, counting the space that erasing them at the source frees."""
         totals = [each.totals for each in buckets]
         cost = sum(each.cost for each in totals)
         if cost <= space.available():

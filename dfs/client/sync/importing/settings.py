@@ -1,4 +1,5 @@
-"""Reads the settings of a bucket at the source.  dfs.client.sync.bucket_settings reads and makes them here.
+"""Reads the settings of a bucket at the source of an import. dfs.client.sync.bucket_settings reads and sets them in
+dfs.
 
 A value is None where nothing is set.  Values of both sides are in the terms of dfs, so they can be compared.
 """
@@ -97,7 +98,9 @@ class Setting(ABC, Generic[T]):
         return parse_xml(await self._get({resource: ""}) or b"<None/>")
 
     async def _rare_xml(self, resource: str) -> Element:
-        """As :meth:`_xml`, for a setting that many services do not know, and refuse in words of their own."""
+        """Fetch and parse a setting that many services do not know.  Any refusal counts as not set, since each service
+        has a code of its own for it.
+        """
         try:
             return await self._xml(resource)
         except Refused:
@@ -189,7 +192,9 @@ class PolicySetting(Setting[Granted]):
         return table.granted_by(policy)
 
     async def set(self, value: Granted | None) -> None:
-        """A public access block refuses even a narrower policy.  The wider one must not stay in its place."""
+        """Set the bucket's policy, or remove it if a public access block refuses the new one.  A block refuses even a
+        narrower policy, and the wider one must not stay in its place.
+        """
         try:
             await super().set(value)
         except Forbidden:
@@ -282,7 +287,9 @@ class TagSetting(Setting[dict[str, str]]):
 
 
 class SlashSetting(Setting[bool]):
-    """MinIO stores ``/a//b`` as ``a/b``, and nobody can see which applications rely on that."""
+    """Makes a bucket that comes from MinIO drop extra slashes in keys.  MinIO stores ``/a//b`` as ``a/b``, and nobody
+    can see which applications rely on that.
+    """
 
     row = table.SLASHES
     name = "slashes"
@@ -300,7 +307,9 @@ class SlashSetting(Setting[bool]):
 
 
 class NotificationSetting(Setting[tuple[EventRule, ...]]):
-    """The rules whose webhooks dfs has under the same names.  The source does not give out their tokens."""
+    """The source's notification rules, as far as dfs has a webhook of the same name.  The source does not give out
+    their tokens.
+    """
 
     row = table.NOTIFICATIONS
     name = "notifications"
@@ -322,7 +331,7 @@ class NotificationSetting(Setting[tuple[EventRule, ...]]):
         return tuple(rules[:MAX_EVENT_RULES]) or None
 
     async def notifies_of_deletes(self) -> bool:
-        """Whether any rule at the source does, also one that is left out."""
+        """Whether any notification rule at the source reports deleted objects, also a rule that is not imported."""
         return any("ObjectRemoved" in (each.text or "") for each in (await self._xml("notification")).iter("Event"))
 
     def describe(self, value: tuple[EventRule, ...]) -> str:

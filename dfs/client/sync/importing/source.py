@@ -33,9 +33,11 @@ class SourceBucket:
     has_locks: bool
 
     async def keys(self, after: str = "") -> AsyncIterator[list[SourceVersion]]:
-        """The versions of each key, the oldest first.  Only a listing of versions begins at the key ``after``.
+        """Yield the versions of each key, the oldest first.  Only a listing of versions can begin behind the key
+        ``after``.
 
-        MinIO can skip or repeat versions where a page ends, so a key that lies there is listed again by itself."""
+        MinIO can skip or repeat versions where a page ends, so a key that lies there is listed again by itself.
+        """
         done = None
         async for versions, is_last in self._pages("", PAGE_VERSIONS, after):
             for key, group in groupby(versions, attrgetter("key")):
@@ -58,7 +60,9 @@ class SourceBucket:
         return list(found.values())[::-1]
 
     async def can_read(self, key: str) -> bool:
-        """MinIO serves ``a/b`` without listing it, once there is an object or a delete marker ``a``."""
+        """Whether the source still serves this key.  MinIO serves ``a/b`` without listing it, once there is an object
+        or a delete marker ``a``.
+        """
         try:
             await self.bucket.head(key)
         except FileNotFound:
@@ -116,7 +120,9 @@ class SourceBucket:
         return 0 if COMPRESSED in (headers or {}) else version.on_drives
 
     async def check_rights(self, version: SourceVersion) -> None:
-        """S3 leaves tags and locks out of its answers if the keys may not read them.  Raises PermissionDenied."""
+        """Raises PermissionDenied unless the keys may read tags and locks.  S3 would silently leave those out of its
+        answers.
+        """
         at = self.bucket.at(version.key, self.entry(version).version)
         for what in ("tagging", "retention", "legal_hold") if self.has_locks else ("tagging",):
             with suppress(FileNotFound, Refused, Unsupported):  # it has none

@@ -1,4 +1,5 @@
-"""The disks that are deleted with their container.  Their `dfs serve` notes them, and a move refuses to fill them.
+"""Keeps a move from filling disks that are deleted with their container.  The `dfs serve` of such a disk stores a note
+on it in the cluster.
 
 It is a note and not an alarm.  A container without a volume is fine for a trial, and a note is there at once after a
 change of the leader.

@@ -1,4 +1,4 @@
-"""Brings the users, groups, service accounts and policies of MinIO's export.
+"""Imports the users, groups, service accounts and policies of MinIO's export.
 
 What an import creates carries its origin, and a later one changes only that.  A change by an admin clears the
 origin.  Each step is one command, and policies come before their groups, and those before their users, so an
@@ -36,9 +36,10 @@ ENDED = "ended"  # the note on what the source has disabled or removed
 
 @frozen
 class UsersReport:
-    """Sentences on what was done or is planned, on what dfs cannot keep, and on what the cluster refused.
-    ``conflicts`` were changed on both sides, and are told once.  ``unchanged`` counts users, groups, service
-    accounts and policies."""
+    """The outcome of an import of users, as messages: what was done or is planned, what dfs cannot keep, and what the
+    cluster refused.  ``conflicts`` were changed on both sides, and are reported once.  ``unchanged`` counts users,
+    groups, service accounts and policies.
+    """
 
     changed: tuple[str, ...] = ()
     left_out: tuple[str, ...] = ()
@@ -50,7 +51,8 @@ class UsersReport:
 async def import_users(
     fs: BaseClient, archive: bytes, *, dry_run: bool, root: str, origin: str = "minio"
 ) -> UsersReport:
-    """Raises BadRequest for a damaged archive, and DFSError if the cluster is away or the caller is no admin.
+    """Import the users, groups, keys and policies in MinIO's export.  Raises BadRequest for a damaged archive, and
+    DFSError if the cluster is away or the caller is no admin.
 
     :param root: the access key of the source's root, which the archive does not tell.  Its service accounts become keys
         of admin.  Those of other unknown parents, such as users of LDAP, are left out.
@@ -66,7 +68,7 @@ async def import_users(
 
 
 def _proxy_advice(policy: NamedPolicy | None) -> str:
-    """What follows the line that brings this policy."""
+    """The advice on --trusted-proxy for a policy that depends on the client's address, or ""."""
     return f". {NAME_THE_PROXY}" if policy is not None and asks_for_address(policy.statements) else ""
 
 
@@ -134,14 +136,17 @@ class _Run:
         )
 
     async def _note(self, what: str, state: str) -> None:
-        """Call it after the change, so that an interrupted run is not taken for a removal here."""
+        """Record in the cluster the state that the source had of a user, group or key.  Call it after the change, so
+        that an interrupted run is not taken for a removal here.
+        """
         if self._notes.get(what) != state and not self._dry_run:
             await self._users.set_import_note(f"rights {self._origin}/{what}", state)
         self._notes[what] = state
 
     async def _keep(self, what: str, state: str, disable: Callable[[], Awaitable[object]] | None) -> None:
-        """Leave what was changed or removed here, unless the source has ended it since.  ``disable`` is None if it does
-        not work anyway."""
+        """Leave alone a user, group or key that an admin has changed or removed in dfs, but disable it if the source
+        has ended it since.  ``disable`` is None if it does not work anyway.
+        """
         if state != ENDED:
             is_conflict = state != self._notes[what]
             message = f"the {what}, which was changed or removed in dfs{' and changed at the source' * is_conflict}"
@@ -161,6 +166,7 @@ class _Run:
         await self._keep(f"key {name}", state, disable)
 
     async def _do(self, message: str, change: Callable[[], Awaitable[object]], advice: str = "") -> bool:
+        """Make one change and report it.  Returns False if the cluster refuses it."""
         try:
             if not self._dry_run:
                 await change()
@@ -200,13 +206,15 @@ class _Run:
         return next(name for name in names if name not in taken and fits(name))
 
     def _as_set_here(self, name: str, present: tuple[str, ...]) -> str | None:
-        """Which of a user's policies was the source's policy ``name`` until an admin changed it."""
+        """Find the attached policy that was imported as ``name``, and that an admin has changed since."""
         own = (each for each in present if not (self._policies[each].origin or each in BUILT_IN))
         pattern = rf"{re.escape(_other_name(name))}(-\d+)?"
         return next((each for each in own if each == name or re.fullmatch(pattern, each)), None)
 
     def _attached(self, user: SourceUser | Group, present: tuple[str, ...]) -> tuple[str, ...] | None:
-        """None if a policy cannot be attached.  Nobody gets what one policy allows without what another denies."""
+        """The names of the policies that a user or group gets in dfs, or None if a needed one cannot be attached.
+        Nobody gets what one policy allows without what another denies.
+        """
         found = []
         for name in user.policies:
             if name not in self._brought:
@@ -231,7 +239,7 @@ class _Run:
         return tuple(sorted({policy.name for policy in found}))
 
     async def _group(self, group: Group) -> str | None:
-        """Bring a group without its members.  Returns its name here, or None if it is not there."""
+        """Import a group without its members.  Returns its name in dfs, or None if it could not be imported."""
         name = group.name if is_policy_name(group.name) else _other_name(group.name)
         if name in self._groups and self._groups[name].origin != self._origin and f"group {name}" not in self._notes:
             name = _other_name(name)
@@ -284,7 +292,9 @@ class _Run:
         return True
 
     async def _user(self, user: SourceUser) -> bool:
-        """Whether the user now has the rights of the source, and so may get its service accounts."""
+        """Import one user.  Returns whether the user now has the rights of the source, and so may get its service
+        accounts.
+        """
         account = self._accounts.get(user.name)
         is_ended = user.disabled or user.is_shut_out
         state = ENDED if is_ended else _digest(self._origin, user.secret, user.policies, user.groups)
@@ -305,7 +315,11 @@ class _Run:
         return is_own and await self._users.has_secret(access_key, secret)
 
     async def _follow_user(self, user: SourceUser, account: Account | None, is_changed: bool) -> bool:
-        """:param is_changed: at the source.  Otherwise the user stays in the groups that an admin has chosen here."""
+        """Create the user, or give it the source's policies, groups and secret.  Returns whether it has the source's
+        rights.
+
+        :param is_changed: at the source.  Otherwise the user stays in the groups that an admin has chosen here.
+        """
         name = user.name
         if not is_user_name(name) or (account is not None and account.terms.origin != self._origin):
             reason = "dfs has its own user of that name, or an admin changed it" if account else "dfs has no such names"
@@ -455,7 +469,7 @@ def _shown(disabled: bool, policies: tuple[str, ...]) -> str:
 
 
 def _other_name(name: str) -> str:
-    """For a policy or a group whose name is taken or not allowed here."""
+    """The name in dfs for a policy or a group whose own name is taken or not allowed."""
     return "".join(each if each.isascii() and is_policy_name(each) else "-" for each in name[:100]) + "-imported"
 
 
@@ -464,5 +478,7 @@ def _digest(*values: object) -> str:
 
 
 def _meaning(settings: KeySettings) -> KeySettings:
-    """MinIO writes the actions of a policy in another order each time."""
+    """The settings of a key without the name and text of its policy, for comparing them.  MinIO writes the actions of a
+    policy in another order each time.
+    """
     return evolve(settings, own_policy=settings.own_policy and evolve(settings.own_policy, name="", text=""))

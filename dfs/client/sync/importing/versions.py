@@ -47,7 +47,7 @@ T = TypeVar("T")
 
 MAX_DELETIONS = 1000
 MAX_DELETED_BYTES = 1 << 30
-"""More deletions in a bucket need --delete.  Its owner may be making room at the source."""
+"""More deletions in a bucket need --delete.  Its owner may be freeing space at the source."""
 
 MAX_DROPPED = 100_000
 """One move of a bucket erases about so many versions that dfs does not keep.  The rest stays for the next one."""
@@ -123,7 +123,9 @@ class Totals:
 
     @property
     def has_work(self) -> bool:
-        """Expired versions count, because the import may change the rules."""
+        """Whether a pass would have anything to copy, update or delete.  Expired versions count, because the import may
+        change the rules.
+        """
         return bool(self.differing or self.expired)
 
     @property
@@ -160,7 +162,8 @@ class Copy:
 
 
 class VersionImport:
-    """One pass over a bucket.  What fails for one name is told to the observer.
+    """One pass of an import over the names of a bucket.  A failure of one name goes to the observer, and the others go
+    on.
 
     :param has_past: the folder keeps deleted files, which show what applications have deleted.
     :param scheme: that of its new files.
@@ -188,7 +191,7 @@ class VersionImport:
         self._totals = Totals()
 
     async def survey(self) -> Totals:
-        """Tell the conflicts, and change nothing."""
+        """Plan every name, and report the conflicts.  This changes nothing."""
 
         async def report(name: Name, plan: Plan) -> None:
             self._observer.compared(self._totals.same + self._totals.missing)
@@ -198,7 +201,7 @@ class VersionImport:
         return await self._walk(report)
 
     async def compare(self) -> Totals:
-        """Tell the differences, and change nothing."""
+        """Plan every name, and report the differences.  This changes nothing."""
 
         async def report(name: Name, plan: Plan) -> None:
             self._observer.compared(self._totals.same + self._totals.missing)
@@ -265,7 +268,9 @@ class VersionImport:
     # ---- proving
 
     async def read_back(self, copies: Sequence[Copy]) -> bool:
-        """Raises ChunkUnreadable unless each has the bytes of its original.  Returns :meth:`are_whole`."""
+        """Read the copies, and compare them with the source.  Raises ChunkUnreadable if one differs.  Returns whether
+        all have their full redundancy.
+        """
         return all([await self._in_turn(each.original, partial(self._read_back, each)) for each in copies])
 
     async def stored_markers(self, key: str, versions: Sequence[SourceVersion]) -> list[SourceVersion]:
@@ -276,7 +281,7 @@ class VersionImport:
         return [each for each in markers if each.fingerprint in here]
 
     async def are_whole(self, copies: Sequence[Copy]) -> bool:
-        """Whether each chunk survives as many lost disks as the folder asks for."""
+        """Whether each chunk of these copies survives as many lost disks as the folder asks for."""
         return all([await self._is_whole(await self._open(each)) for each in copies])
 
     async def _open(self, copy: Copy) -> RemoteFile:
@@ -338,7 +343,7 @@ class VersionImport:
         return self._totals
 
     def cost(self, name: Name) -> int:
-        """About what its missing versions take on the disks."""
+        """Estimate the bytes that the missing versions of a name will take on the disks."""
         here = {self._planner.fingerprint(each) for each in name.ours}
         return sum(cost_of(each.size or 0, self._scheme) for each in name.theirs if each.fingerprint not in here)
 
@@ -354,7 +359,7 @@ class VersionImport:
         return plan
 
     async def names(self, only_theirs: bool = False) -> AsyncIterator[Name]:
-        """Merges the two listings."""
+        """Merge the source's listing with that of dfs, and yield each name with its versions on both sides."""
         stored = self._stored("")
         last = ""
         has_rights = False
@@ -382,12 +387,12 @@ class VersionImport:
             here = await anext(stored, None)
 
     async def ours(self, key: str) -> list[Version]:
-        """The versions that one name has now."""
+        """The versions that one name has in dfs now."""
         found = await anext(self._stored(key), None)
         return found.ours if found and found.key == key else []
 
     async def _stored(self, prefix: str) -> AsyncIterator[Name]:
-        """The names of the folder, without its marker."""
+        """Yield each name in the folder with its versions in dfs, except the folder's marker."""
         versions: list[Version] = []
         async for version in self._client.versions.list(self._folder + prefix):
             if versions and versions[0].name != version.name:
@@ -470,7 +475,7 @@ class VersionImport:
 
 
 def _spare_pieces(chunk: ChunkInfo) -> int:
-    """How many of its copies or shards may be lost, counting only those on servers that are in service."""
+    """How many more copies or shards a chunk can lose, counting only those on servers that are in service."""
     pieces = [shard.replicas for shard in chunk.stripe.shards] if chunk.stripe else [(each,) for each in chunk.replicas]
     alive = sum(any(each.state is NodeState.ALIVE for each in replicas) for replicas in pieces)
     return alive - (chunk.stripe.scheme.data if chunk.stripe else 1)

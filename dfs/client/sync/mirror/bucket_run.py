@@ -1,4 +1,4 @@
-"""One bucket of a whole mirror.  Its rounds are those of any mirror; the whole mirror says when they run."""
+"""Mirrors one bucket for a mirror of all buckets.  Its rounds are those of any mirror; whole.py says when they run."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ from dfs.runtime.errors import CommandFailed, UsageError
 
 
 class BucketRunner(Runner):
-    """
+    """Runs the rounds of one bucket, for a mirror of all buckets.
+
     :param setup: has the rate limit that all buckets share.
     :param number: that of the process.
     :ivar is_gone: the bucket is gone or is left out, and the target has no file of it.
@@ -44,7 +45,8 @@ class BucketRunner(Runner):
         self.is_gone = False
 
     def is_due(self, bucket: MirrorBucket) -> bool:
-        """Whether a round would get any further now."""
+        """Whether the bucket needs a round now: it has work that a round could do, and is not resting after a
+        failure."""
         mirror = bucket.mirror
         now = self._reactor.seconds()
         if now < self._rest_until:
@@ -85,7 +87,9 @@ class BucketRunner(Runner):
         return results
 
     async def _check_not_a_backup(self, source: BaseClient, location: Location) -> None:
-        """Two clusters that back each other up would copy their copies without end.  Raises CommandFailed."""
+        """Raises CommandFailed if the bucket holds the backup of another cluster.  Two clusters that back each other up
+        would copy their copies without end.
+        """
         if not self._folder:
             return
         try:
@@ -98,12 +102,16 @@ class BucketRunner(Runner):
             raise CommandFailed(f"it holds the backup of another cluster, which is not copied; run `{command}`")
 
     async def _find(self, client: BaseClient) -> tuple[Mirror, bool]:
-        """The cluster refuses each step of a process that has lost the whole mirror, so no number is compared here."""
+        """Fetch the bucket's mirror record, and whether the bucket has changed.  No process number is compared here:
+        the cluster refuses each step of a process that another has replaced.
+        """
         found = await client.mirrors.find(self._options.name)
         return found.mirror, found.lag_ms is not None
 
     async def _load(self, mirror: Mirror, location: Location) -> State | None:
-        """A state that is taken over counts as that of a mirror which was added earlier.  It keeps its settings."""
+        """Load the state of the bucket's copy from the target, or None if it has none.  A state that is taken over
+        counts as that of a mirror which was added earlier.  It keeps its settings.
+        """
         if (state := await location.load()) is None:
             return None
         is_own = (state.cluster, state.folder, state.name) == (self._cluster, mirror.folder, mirror.name)
@@ -117,7 +125,9 @@ class BucketRunner(Runner):
     async def _begin_at_target(
         self, client: BaseClient, mirror: Mirror, location: Location, state: State | None, settings: dict[str, Any]
     ) -> State:
-        """The settings are read after the snapshot, so a later change of them is work for the next round."""
+        """Save the state for the beginning of a round, with settings that are safe for both the old and the new files.
+        The settings are read after the snapshot, so a later change of them is work for the next round.
+        """
         present = await Stored.read(client, mirror.folder)
         self._settings = meanwhile = exact_settings.document_of(present, mirror.folder)
 
@@ -131,7 +141,9 @@ class BucketRunner(Runner):
         return await super()._begin_at_target(client, mirror, location, state, meanwhile)
 
     async def _ending_state(self, work: Round, mirror: Mirror, location: Location, settings: dict[str, Any]) -> State:
-        """While the copy has files that the source has lost, it keeps the settings that protected them."""
+        """The state to save at the end of a round.  While the copy has files that the source has lost, it keeps the
+        settings that protected them.
+        """
         state = work.next_state()
         if work.is_finished and mirror.round_files:
             return evolve(state, settings=self._settings)
@@ -139,7 +151,7 @@ class BucketRunner(Runner):
         return evolve(state, settings={}) if self.is_gone else state
 
     async def _keep(self, work: Round, location: Location) -> bool | None:
-        """The whole mirror does that, once for all buckets."""
+        """Do nothing: the mirror of all buckets has the target take its snapshots, once for all of them."""
         return None
 
     def _confirmation(self, mirror: Mirror) -> str:

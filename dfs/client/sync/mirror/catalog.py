@@ -1,4 +1,4 @@
-"""What the target of a whole mirror holds besides the copies of the buckets.
+"""The catalog of a mirror of all buckets: what its target holds besides the copies of the buckets.
 
 Each bucket lies in a folder of its name, which is an ordinary copy with a state of its own.  The state at the top has
 the folder ALL_BUCKETS, and keeps the Catalog in place of settings.
@@ -20,7 +20,9 @@ OUTSIDE = f"{OWN}outside/"
 
 
 def path_of(folder: str) -> str:
-    """Where a bucket's copy lies in the target.  A name that is the mirror's own, or no name of a folder, is quoted."""
+    """The path of a bucket's copy within the target.  A name that the mirror uses itself, or that no folder can have,
+    is quoted.
+    """
     if not folder:
         return OUTSIDE
     if folder.startswith(OWN) or folder in ("/", "./", "../"):
@@ -34,7 +36,8 @@ def title_of(folder: str) -> str:
 
 @frozen
 class Catalog:
-    """
+    """The list of buckets and the encrypted users that a mirror of all buckets keeps at the top of its target.
+
     :ivar buckets: all that have a copy here, or are about to get one.
     :ivar size: the bytes of all files of the source.
     :ivar users: sealed, in base64.  ``digest`` (in hexadecimal), ``has_users`` and ``has_keys`` are as in SealedUsers.

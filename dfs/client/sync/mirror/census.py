@@ -1,4 +1,4 @@
-"""What a mirror records of its folder's files, so that a short copy is noticed when the source is gone.
+"""Counts the files of a mirrored folder, so that a copy that lacks some is noticed even when the source is gone.
 
 One number would not do: the files of an unfinished round, or those that others put into the target, would make up for
 lost ones.  A list of all names would be written again in each round.  So the files are counted in SLOTS groups, by a
@@ -20,7 +20,7 @@ Census = Counter[int]
 
 
 def is_file(path: str) -> bool:
-    """Markers of folders are not counted, nor the mirror's own files."""
+    """Whether the census counts this path.  Markers of folders are not counted, nor the mirror's own files."""
     return bool(path) and not path.endswith("/") and path not in OWN_FILES
 
 

@@ -38,7 +38,7 @@ class Check:
         self.counts: Counter[str] = Counter()
 
     async def wrong(self, steps: AsyncIterator[Step]) -> AsyncIterator[Change]:
-        """Tell each difference.  Yields those that a copy would mend."""
+        """Report each difference to the observer, and yield those that a copy would mend."""
         batch: list[Change] = []
         while True:
             step = await anext(steps, None)
@@ -85,7 +85,8 @@ class Check:
 
 
 async def check(setup: Setup, name: str, target: str, repair: bool = False) -> CheckResult:
-    """Bytes are read if the transfer options ask for a ``checksum``.  Raises DFSError, CommandFailed, UsageError.
+    """Compare a mirrored folder with its copy.  Bytes are read if the transfer options ask for a ``checksum``.  Raises
+    DFSError, CommandFailed, UsageError.
 
     :param repair: copy what is missing or different.  Nothing is deleted.
     """

@@ -1,4 +1,4 @@
-"""Whether the source still has all that the target was given (S88).
+"""Checks that a mirror's source still has all the changes that its target was given (S88).
 
 A source that was put back to a snapshot does not know that it was.  Its mirror would replace newer files by old ones.
 So the state keeps a position of the source's lineage, which covers all that was written to the target.
@@ -34,7 +34,8 @@ def may_be_newer(state: State, mirror: Mirror, served: Lineage | None) -> bool:
 
 
 async def check_descent(client: BaseClient, name: str, state: State | None) -> Lineage | None:
-    """The source's lineage.  If the target may be newer, this makes the mirror wait and raises CommandFailed.
+    """Check that the target is not newer than the source, and return the source's lineage.  If it may be newer, this
+    makes the mirror wait and raises CommandFailed.
 
     :param state: it was loaded before the call, so another process cannot have taken it beyond what is read here.
     """

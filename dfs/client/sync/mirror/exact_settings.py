@@ -1,4 +1,4 @@
-"""All settings of a bucket as a whole mirror saves them, and how a restore of all buckets sets them again.
+"""Saves all settings of a bucket for a mirror of all buckets, and sets them again in a restore.
 
 The state of each bucket has the document of settings.py, with two more keys: STORED holds the bytes of Stored, and is
 missing if the bucket is gone.  NARROWED says that its public access was left out.
@@ -47,8 +47,10 @@ def stored_in(document: dict[str, Any]) -> Stored | None:
 
 
 def for_mixed_copy(former: Stored, present: Stored, folder: str) -> dict[str, Any]:
-    """The document for a copy that may hold files from the times of both settings, such as the files of a bucket that
-    was deleted and those of a new one of its name.  No file may come back less protected than it was."""
+    """The settings to save for a copy that may hold files from the times of both ``former`` and ``present``, such as
+    the files of a bucket that was deleted and those of a new one of its name.  No file may come back less protected
+    than it was.
+    """
     settings = present.settings
     if former.settings.locking is not None and settings.locking is None:
         settings = evolve(settings, locking=former.settings.locking, versioning=m.Versioning.ENABLED)
@@ -64,7 +66,7 @@ def for_mixed_copy(former: Stored, present: Stored, folder: str) -> dict[str, An
 
 
 async def set_first(client: BaseClient, folder: str, saved: Stored) -> NotApplied:
-    """Set what must hold before the first file arrives.  Raises DFSError."""
+    """Give a restored bucket the settings that must hold before its first file arrives.  Raises DFSError."""
     own = await Stored.read(client, folder)
     public = saved.settings.public
     own_public = own.settings.public
@@ -95,7 +97,9 @@ def _denials_of(policy: m.PublicPolicy) -> m.PublicPolicy:
 async def set_last(
     client: BaseClient, folder: str, saved: Stored, left_out: Sequence[BucketSetting] = ()
 ) -> NotApplied:
-    """Set what would have acted on the files as they arrived, and then the public access.  Raises DFSError."""
+    """Give a restored bucket the settings that would have acted on the files as they arrived, and then its public
+    access.  Raises DFSError.
+    """
     rows = [row for row in LAST_ROWS if row not in left_out]
     return await _set_rows(client, folder, saved, await Stored.read(client, folder), rows)
 

@@ -1,4 +1,4 @@
-"""Where a copy lies: in a bucket, or in a folder of another cluster."""
+"""The two kinds of location that hold a mirror's copy: a bucket, or a folder of another cluster."""
 
 from __future__ import annotations
 
@@ -32,9 +32,8 @@ JSON = "application/json"
 
 
 class Site(NamedTuple):
-    """
-    The location of a mirror's copy.  If it is in a dfs cluster, ``cluster`` has the first 16 digits of that cluster's
-    id.
+    """Identifies the cluster or service that holds a mirror's copy.  For a dfs cluster, ``cluster`` has the first 16
+    digits of its id.
     """
 
     cluster: str
@@ -62,7 +61,7 @@ async def stored_entry(client: BaseClient, prefix: str, path: str) -> Entry | No
 
 @frozen
 class FolderLocation:
-    """A folder of a cluster."""
+    """A folder of a dfs cluster that holds a mirror's copy."""
 
     setup: Setup
     client: BaseClient
@@ -70,7 +69,7 @@ class FolderLocation:
     title: str
 
     def below(self, path: str) -> FolderLocation:
-        """The place of a folder within this one."""
+        """The location of a folder within this one."""
         return evolve(self, prefix=self.prefix + path, title=self.title + path)
 
     def listing(self) -> Listing:
@@ -103,8 +102,9 @@ class FolderLocation:
         return evolve(state, version=str(result.file_id))
 
     async def fenced(self, state: State) -> FolderLocation:
-        """The same place, but its changes are refused once the fence is deleted.  A missing fence is made only while
-        ``state`` is the present one, so never after a promotion.  Raises Fenced."""
+        """The same location with fencing: its changes are refused once the fence file is deleted.  A missing fence is
+        made only while ``state`` is the present one, so never after a promotion.  Raises Fenced.
+        """
         with suppress(FileNotFound):
             return evolve(self, client=self.client.fenced_by((await self.client.stat(self.prefix + FENCE)).file_id))
         with suppress(FileExists):
@@ -119,7 +119,9 @@ class FolderLocation:
         return epoch_of((await self.client.status()).term)
 
     async def run_id(self) -> int:
-        """It changes whenever the cluster may have been put back.  0 if that is not known."""
+        """The id of the cluster's present run, which changes whenever the cluster may have been put back to an older
+        state. 0 if that is not known.
+        """
         lineage = await lineage_of(self.client)
         return lineage.runs[-1].id if lineage else 0
 
@@ -148,7 +150,7 @@ class FolderLocation:
 
 @frozen
 class BucketLocation:
-    """The objects of a bucket below a prefix.  It has the calls of FolderLocation."""
+    """The objects of a bucket, below a prefix, that hold a mirror's copy.  It has the calls of FolderLocation."""
 
     setup: Setup
     bucket: Bucket
@@ -195,7 +197,9 @@ class BucketLocation:
         return evolve(state, version=state.version and etag)
 
     async def fenced(self, state: State) -> BucketLocation:
-        """S3 cannot make the change of one object depend on another, so a bucket has no fence."""
+        """Return this location unchanged.  S3 cannot make the change of one object depend on another, so a bucket has
+        no fence.
+        """
         return self
 
     async def own_stamp(self) -> int:
@@ -233,7 +237,7 @@ Location = FolderLocation | BucketLocation
 
 @asynccontextmanager
 async def open_location(setup: Setup, text: str) -> AsyncIterator[Location]:
-    """The place that ``text`` names.  Raises CommandFailed, UsageError, Unavailable."""
+    """Connect to the bucket or the folder that ``text`` names.  Raises CommandFailed, UsageError, Unavailable."""
     check_location(text)
     if text.startswith(S3):
         async with open_service(setup.transfer, setup.runtime) as service:

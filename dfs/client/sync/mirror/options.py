@@ -1,4 +1,4 @@
-"""What a mirror is asked to do, and what its caller lends it."""
+"""The options of a mirror, and the runtime, clients and observer that its caller provides."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Connect = Callable[[], AbstractAsyncContextManager[BaseClient]]
 
 @frozen
 class Setup:
-    """What all parts of one call share.
+    """The runtime, the connections and the limits that all parts of one mirror command share.
 
     :ivar folder_cluster: the cluster of the mirrored folder, or of the one that is restored.
     :ivar copy_cluster: the cluster of the copy, unless that lies in a bucket.
@@ -50,7 +50,7 @@ class Setup:
 
 @frozen
 class MirrorOptions:
-    """How the mirror ``name`` is run.  Making one raises UsageError.
+    """The options for running the mirror ``name``.  The constructor raises UsageError.
 
     :ivar target: ``dfs:FOLDER`` or ``s3://BUCKET/PREFIX``.
     :ivar limit: bytes a second.
@@ -91,7 +91,9 @@ def check_location(text: str) -> None:
 
 
 def check_logins(location: str, transfer: TransferOptions, for_copy: bool, for_folder: bool, flags: str) -> None:
-    """Raises UsageError unless the logins that were given fit the place.  ``flags`` give one."""
+    """Raises UsageError unless the given logins fit the location: a bucket takes none, and a second cluster needs one.
+    ``flags`` names the flags that give a login.
+    """
     if location.startswith(S3):
         if for_copy:
             raise UsageError("a bucket takes no dfs login", "choose its service with --profile or --endpoint-url")

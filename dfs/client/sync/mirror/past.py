@@ -1,4 +1,5 @@
-"""The past of a copy.  A mirror also copies overwritten files, so only that past helps against ransomware.
+"""Keeps and finds the earlier states of a mirror's copy.  A mirror also copies overwritten files, so only that past
+helps against ransomware.
 
 The target keeps it, and thins it out, by rules that the mirror's key cannot change: a cluster by the schedules and the
 window of its top folder, a bucket by its versions.  The mirror only tells a cluster when a round is finished.
@@ -48,7 +49,8 @@ async def _history(location: FolderLocation) -> HistorySettings:
 
 
 async def begin(location: Location) -> None:
-    """Give a new copy SCHEDULES, if it is a top folder without any, and the mirror runs as an admin there."""
+    """Give a new copy the snapshot SCHEDULES, if it is a top folder without any, and the mirror runs as an admin
+    there."""
     if not isinstance(location, FolderLocation) or location.prefix != top_folder(location.prefix):
         return
     if not (await _history(location)).schedules and (await location.client.users.whoami()).user.admin:
@@ -94,8 +96,9 @@ async def as_of(location: Location, when: str) -> tuple[Location, State]:
 
 
 async def _bucket_as_of(location: BucketLocation, when: str) -> tuple[Location, State]:
-    """A round saves its state last, so the time of that version is the end of the round.  Those that were saved at
-    the beginning of one are passed over."""
+    """Find the newest copy that a bucket had by a time, from the versions of its state.  A round saves its state last,
+    so the time of that version is the end of the round.  Those that were saved at the beginning of one are passed over.
+    """
     now = datetime.fromtimestamp(location.setup.runtime.wall_time(), UTC)
     bucket = location.bucket
     if (time := parse_time(when, now)) > now:
@@ -144,7 +147,9 @@ async def _of_a_round(loading: Awaitable[State | None]) -> State | None:
 
 
 async def _end_of_round(location: FolderLocation, state: State, moment: Moment) -> Moment | None:
-    """The moment itself, or if it lies within a round, the end of the one before.  None if the history cannot tell."""
+    """The last moment up to ``moment`` at which the copy was that of a finished round.  None if the history cannot
+    tell.
+    """
     own = [location.prefix + name for name in OWN_FILES]
     ended = evolve(moment, stamp=state.own_stamp)
     if not state.own_stamp or not state.is_of(await location.epoch()):
@@ -159,7 +164,7 @@ async def _end_of_round(location: FolderLocation, state: State, moment: Moment) 
 
 
 async def count_newer(location: FolderLocation, saved_ms: int) -> int:
-    """How many files were written after the state, which the last round saved at ``saved_ms``."""
+    """Count the files of the copy that were written after ``saved_ms``, when the last round saved its state."""
     own = [location.prefix + name for name in OWN_FILES]
     newer = 0
     async for info in location.client.list(location.prefix):

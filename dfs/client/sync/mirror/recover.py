@@ -1,4 +1,6 @@
-"""When the first site is gone: a promotion puts a copy to use, and a restore fetches it."""
+"""Disaster recovery from a mirror's copy: a promotion puts the copy to use where it is (failover), and a restore
+fetches it.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +39,8 @@ Ask = Callable[[int], Awaitable[None]]
 
 @frozen
 class Recovered:
-    """The copy holds ``folder`` as of ``time_ms``, which is None if no round was finished.
+    """The outcome of a promotion or a restore.  The copy holds ``folder`` as of ``time_ms``, which is None if no round
+    was finished.
 
     :ivar missing: the copy lacks at least so many of the files that the mirror recorded, or has them outdated.
     :ivar undone: how many names of an unfinished round were put back.
@@ -55,7 +58,8 @@ class Recovered:
 
 @frozen
 class Fetched:
-    """
+    """The outcome of fetching the files of a copy into a folder.
+
     :ivar failures: how many files could not be copied.
     :ivar missing: the copy lacks at least so many files.
     :ivar others: how many files of the folder are not those of the copy.
@@ -130,9 +134,11 @@ def _last_round(location: FolderLocation, state: State) -> Moment:
 
 
 async def _torn_round(location: FolderLocation, state: State) -> list[Difference] | None:
-    """What has changed since the last finished round.  None if the history does not reach back to it.
+    """List the changes that an unfinished round has made to the copy.  None if the history does not reach back to the
+    last finished round.
 
-    A repair belongs to that round: it is kept, and where a later round has replaced it, it is what comes back."""
+    A repair belongs to that round: it is kept, and where a later round has replaced it, it is what comes back.
+    """
     if not state.is_of(await location.epoch()):
         return None
     own = [location.prefix + name for name in OWN_FILES]
@@ -263,7 +269,7 @@ async def restore(
 async def fetch(
     client: BaseClient, location: Location, prefix: str, state: State, force: bool, progress: Observer
 ) -> Fetched:
-    """Copy the files that the folder lacks.  It deletes nothing."""
+    """Copy into the folder those files of a mirror's copy that it lacks.  This deletes nothing."""
     observer = location.setup.observer
     failures = others = 0
 

@@ -1,4 +1,4 @@
-"""The restore of a whole mirror's target into a new cluster.
+"""Restores all buckets and users from the target of a mirror into a new cluster.
 
 The order keeps everybody within their former rights, wherever it is interrupted: first the cluster is closed to
 guests; each bucket gets its denials, its files, their locks, and then its public access; the keys of users come last.
@@ -54,8 +54,8 @@ UNFINISHED = "unrestored "  # and that id, and a hash of a bucket's name: of the
 async def restore_all(
     setup: Setup, copy: str, key: BackupKey | None, force: bool = False, at: str | None = None
 ) -> RestoreResult:
-    """Fetch all buckets with their settings, and with the key also the users.  It deletes nothing.  What fails for
-    one name, bucket or user is only told to the observer.  Raises DFSError, CommandFailed, UsageError.
+    """Fetch all buckets with their settings, and with the key also the users.  It deletes nothing.  A failure of one
+    name, bucket or user is reported only to the observer.  Raises DFSError, CommandFailed, UsageError.
 
     :param force: replace files that differ from the copy.
     :param at: take the copy as it was at this time, or in this snapshot.
@@ -127,7 +127,7 @@ class _Restore:
         self._observer.failed(name, error)
 
     async def _open_users(self, key: BackupKey) -> SavedUsers:
-        """The users of an earlier time get no key that has ended since."""
+        """Decrypt the saved users.  The users of an earlier time get no key that has ended since."""
         threads = self._setup.runtime.threads
         saved: SavedUsers = await threads.run(key.open, self._catalog.sealed_users)
         if self._at is None:
@@ -194,7 +194,9 @@ class _Restore:
             self._unfinished.remove(subject)
 
     async def _copy_of(self, folder: str) -> tuple[Location, State]:
-        """Raises CommandFailed if the target has no usable copy of the bucket."""
+        """The location and the state of one bucket's copy.  Raises CommandFailed if the target has no usable copy of
+        the bucket.
+        """
         location = self._top.below(path_of(folder))
         if self._at is not None:
             try:

@@ -1,4 +1,4 @@
-"""Brings the users of a backup into a cluster.
+"""Restores the users of a backup into a cluster.
 
 Nobody may do more than before at any moment, so the keys come last: after the policies, the users and their groups.
 A user gets no key while any of those is missing or differs, because that could lift a denial.  Whatever the cluster
@@ -24,7 +24,9 @@ REMOVE = "remove it, and restore again"
 
 
 def without_ended_keys(past: SavedUsers, present: SavedUsers | None) -> tuple[SavedUsers, int]:
-    """The users of an earlier time, with only the keys that work just the same today; and how many were left out."""
+    """Take out of an earlier backup of the users each key that has ended or changed since.  Returns the rest, and how
+    many keys were left out.
+    """
     working = set()
     if present is not None:
         shut_out = {name for group in present.groups if group.disabled for name in group.members}
@@ -37,7 +39,11 @@ def without_ended_keys(past: SavedUsers, present: SavedUsers | None) -> tuple[Sa
 
 
 class UserRestore:
-    """:ivar failures: how many things the observer was told of.  ``users`` came back with all their keys."""
+    """Restores the users, groups, policies, keys and providers of a backup.
+
+    :ivar failures: how many were reported to the observer.  ``users`` counts the users that came back with all their
+        keys.
+    """
 
     def __init__(self, client: BaseClient, saved: SavedUsers, observer: SyncObserver) -> None:
         self._client = client
@@ -47,7 +53,7 @@ class UserRestore:
         self.failures = self.users = 0
 
     async def bring_targets(self) -> None:
-        """The targets of notifications.  The rules of buckets name them, so they come before the buckets."""
+        """Restore the targets of notifications.  The rules of buckets name them, so they come before the buckets."""
         names = {each.target.name for each in (await self._client.notify.list()).deliveries} - {""}
         for target in (each for each in self._saved.targets if each.name not in names):
             adding = self._client.notify.add(

@@ -9,7 +9,7 @@ Each step can be repeated, so a round that was cut short simply runs again.
 - Deletes come last, and not at all while a file is missing for a reason that may pass, such as a full target.
 - A name that the target refuses or fails on is *owed*: the state remembers it, and the round goes on.  A target that is
   down as a whole does not take that state, so its round does not finish.
-- Mass deletes are held back.  A confirmation covers those up to its stamp, and later ones are judged by themselves.
+- Mass deletes are held back.  A confirmation covers those up to its stamp, and later ones are counted by themselves.
 """
 
 from __future__ import annotations
@@ -144,7 +144,7 @@ class Round:
             self.held = 0  # a count that is reported is that of a round which ran to its end
 
     def next_state(self) -> State:
-        """What the target is to say after a round without an obstacle."""
+        """The state to save at the target after a round that met no obstacle."""
         mirror = self._mirror
         found = self._census
         peak = self._peak()
@@ -177,7 +177,7 @@ class Round:
         return found
 
     async def _count(self, changes: dict[str, ChangeKind] | None) -> None:
-        """Take the census of the round's snapshot: from the last one and the changes, or else from a listing."""
+        """Count the files of the round's snapshot: from the last census and the changes, or else from a listing."""
         mirror = self._mirror
         state = self._state
         if changes is None or self.is_full or state.census_at != mirror.position:
@@ -199,7 +199,7 @@ class Round:
                     yield each.name.removeprefix(self._folder)
 
     def _compared(self, paths: Paths, delete: bool) -> AsyncIterator[Step]:
-        """How the sides differ at these paths."""
+        """Compare source and target at these paths only."""
         source = partial(self._looked_up, paths, partial(stored_entry, self._source, self._folder))
         target = partial(self._looked_up, paths, self._location.lookup)
         return comparison(self._route, source, target, delete).changes()
@@ -247,7 +247,9 @@ class Round:
             self.obstacle = DFSError(f"more than {MAX_OWED} names were refused", "see the log of `dfs mirror run`")
 
     async def _delete(self, paths: Paths) -> None:
-        """A file that is as large as an owed one may be that file under its former name, so it stays until then."""
+        """Delete these paths from the target.  A file that is as large as an owed one may be that file under its former
+        name, so it stays until then.
+        """
         owed_sizes = {size for size in self.owed.values() if size > 0}
 
         async def remove(change: Change) -> None:
@@ -268,7 +270,9 @@ class Round:
     # ---- the guard against a source that was emptied
 
     async def _guard(self, vanished: Paths) -> Paths | None:
-        """Set ``held``.  Returns the paths that may be deleted, if any."""
+        """Decide whether the deletes are a mass delete that is held back, and set ``held``.  Returns the paths that may
+        be deleted, if any.
+        """
         if self._mirror.confirmed:
             self._later = await self._changes(self._mirror.confirmed)
         if self._later is None:
@@ -309,7 +313,9 @@ class Round:
         return self._peak()[0] - left >= max(MASS_DELETE, left + 1)
 
     async def _is_emptied(self, vanished: Paths) -> bool:
-        """Whether no file of the last round is left.  That is so too if the folder was removed and made again."""
+        """Whether the folder has lost every file that it had at the last round.  That is so too if it was removed and
+        made again.
+        """
         former = self._client.at(self._moment(self._mirror.position or self._mirror.round))
         gone = vanished()
         after = ""

@@ -1,4 +1,4 @@
-"""A running mirror: round after round, through the outages of both sides."""
+"""Runs a mirror: round after round, with retries through the outages of both sides."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ MAX_REST = 3600.0
 
 MAX_BACKOFF = 60.0
 WATCH_INTERVAL = 5.0
-"""Seconds after which a long round looks whether it may still write.  In a bucket nothing else stops it."""
+"""Seconds after which a long round checks whether it may still write.  In a bucket nothing else stops it."""
 
 TAKE_OVER = "choose another target; to overwrite this one, run the command once with --once --take-over"
 
@@ -39,7 +39,9 @@ TAKE_OVER = "choose another target; to overwrite this one, run the command once 
 async def check_apart(
     client: BaseClient, mirror: Mirror, location: Location, observer: SyncObserver
 ) -> tuple[str, str]:
-    """The id of the source cluster, and the words that name the target.  Raises UsageError if the sides overlap."""
+    """Raises UsageError if the target lies within the mirrored folder.  Returns the id of the source cluster, and the
+    title of the target.
+    """
     cluster = (await client.status()).cluster_id.hex()
     site = await location.site()
     if site.cluster == cluster[:16]:
@@ -50,7 +52,9 @@ async def check_apart(
 
 
 def check_owner(state: State, cluster: str, mirror: Mirror, location: Location) -> None:
-    """Raises CommandFailed unless this mirror may write to the place.  One that was removed and added again may."""
+    """Raises CommandFailed unless this mirror may write to the location.  A mirror that was removed and added again
+    may.
+    """
     if state.is_promoted:
         raise CommandFailed(f"{location.title} was promoted and is in use, so the mirror leaves it alone", TAKE_OVER)
     if (state.cluster, state.folder, state.name) != (cluster, mirror.folder, mirror.name):
@@ -134,7 +138,9 @@ class Runner:
         return bool(is_open or is_retry_due or has_rested_long)
 
     async def _find(self, client: BaseClient) -> tuple[Mirror, bool]:
-        """The mirror, and whether the folder has changed.  Raises CommandFailed if this process may not go on."""
+        """Fetch the mirror's record, and whether its folder has changed.  Raises CommandFailed if this process may not
+        go on.
+        """
         try:
             found = await client.mirrors.find(self._options.name)
         except FileNotFound as error:
@@ -157,6 +163,7 @@ class Runner:
     async def _round(
         self, client: BaseClient, mirror: Mirror, location: Location, settings: dict[str, Any]
     ) -> tuple[Round, RoundResult]:
+        """Run one round: take a snapshot, copy it, save the state at the target, and report to the cluster."""
         run_id = await location.run_id()
         state = await self._load(mirror, location)
         began = self._reactor.seconds()
@@ -202,7 +209,7 @@ class Runner:
                 if (await client.mirrors.find(mirror.name)).mirror.runner != self._number:
                     await client.mirrors.move(mirror, self._number, MirrorStep.DOUBT)
             if isinstance(error, PreconditionFailed):
-                await self._load(mirror, location)  # it raises the better sentence if the target was promoted
+                await self._load(mirror, location)  # it raises the better message if the target was promoted
             raise
 
         self._renews = renews
@@ -238,8 +245,9 @@ class Runner:
     async def _begin_at_target(
         self, client: BaseClient, mirror: Mirror, location: Location, state: State | None, settings: dict[str, Any]
     ) -> State:
-        """Before the round writes, the target's state gets a position of the source that covers the round's snapshot.
-        Raises CommandFailed if the target may be newer than the source."""
+        """Save a state at the target before the round writes, with a position of the source that covers the round's
+        snapshot.  Raises CommandFailed if the target may be newer than the source.
+        """
         source = source_of(await check_descent(client, mirror.name, state))
         if state is None or state.added != mirror.added:
             new = State(self._cluster, mirror.folder, mirror.name, mirror.added, mirror.round, settings=settings)
@@ -253,11 +261,13 @@ class Runner:
             except (PreconditionFailed, Unavailable):
                 raise
             except DFSError:
-                pass  # the target may be full, and only the round's deletes can make room
+                pass  # the target may be full, and only the round's deletes can free space
         return state
 
     async def _keep(self, work: Round, location: Location) -> bool | None:
-        """Returns whether the target keeps a past.  A round may end just after a snapshot, so one more follows it."""
+        """Have the target take its snapshots, and return whether it keeps a past.  A round may end just after a
+        snapshot, so one more round follows it.
+        """
         found = await past.keep(location, work.is_finished)
         has_changed = work.counts["files"] or work.counts["deleted"]
         return self._note_past(found, location, bool(has_changed), work.is_full)
@@ -300,5 +310,5 @@ class Runner:
 
 
 def cut_text(text: str) -> str:
-    """As much of the text as a report holds."""
+    """Cut a text to the length that a mirror's report may have."""
     return text.encode(errors="replace")[:MAX_MIRROR_TEXT].decode(errors="ignore")

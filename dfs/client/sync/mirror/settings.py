@@ -1,4 +1,4 @@
-"""The settings of a top folder as the state of a mirror keeps them, and how another folder gets them.
+"""Saves the settings of a top folder in a mirror's state, and gives them to the folder that is restored or promoted.
 
 The table in dfs.client.sync.bucket_settings says which are carried, and which are only named.
 """
@@ -20,7 +20,9 @@ from dfs.protocol.values import Properties
 
 @define
 class NotApplied:
-    """The titles of the settings that are ``left`` to an admin, and of those for which the folder has its ``own``."""
+    """The settings that a restore did not set, by title: those ``left`` to an admin, and those for which the folder has
+    its ``own`` value.
+    """
 
     left: list[str] = Factory(list)
     own: list[str] = Factory(list)
@@ -66,7 +68,7 @@ def as_document(stored: Stored, folder: str) -> dict[str, Any]:
 
 
 def _carried(saved: dict[str, Any], folder: str) -> Stored:
-    """The values in such a document, as they are for this folder."""
+    """Read the settings in a document of :func:`as_document`, with the prefixes of their rules moved to this folder."""
     versioning = m.Versioning.OFF
     if saved.get("versioning"):
         versioning = m.Versioning.ENABLED

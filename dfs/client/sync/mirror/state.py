@@ -1,4 +1,6 @@
-"""The file in which a copy says whose it is, and how far.  It is the only state that the mirror's process keeps."""
+"""The state file in a mirror's target: which mirror owns the copy, and how far it has got.  The mirror's process keeps
+no other state.
+"""
 
 from __future__ import annotations
 
@@ -26,12 +28,12 @@ _ADDED = {"census": "", "census_at": 0, "missing": -1, "own_epoch": -1, "source"
 
 
 class StateDamaged(CommandFailed):
-    """The file holds something else, as it does after ransomware has written to the copy."""
+    """The state file cannot be parsed, as happens after ransomware has written to the copy."""
 
 
 @frozen
 class State:
-    """``cluster``, ``folder``, ``name`` and ``added`` tell the mirror from all others.
+    """The contents of a mirror's state file.  ``cluster``, ``folder``, ``name`` and ``added`` identify the mirror.
 
     :ivar first: the snapshot of the first round that wrote here.
     :ivar position: the last snapshot whose files were all copied, or 0.  ``position_ms`` is its wall time.
@@ -83,13 +85,12 @@ class State:
 
     @property
     def round_end_ms(self) -> int:
-        """When the last round saved its result, by the target's clock."""
+        """The time at which the last round saved its result, by the target's clock."""
         return self.ended_ms or self.saved_ms
 
     def is_of(self, epoch: int) -> bool:
-        """
-        Whether the state is of this epoch, which it is not if the target's cluster was recovered since.  It may have
-        lost changes, and issues stamps again.
+        """Whether the state was saved in this epoch of the target's cluster.  After a recovery it was not: the cluster
+        may then have lost changes, and issues stamps again.
         """
         return self.own_epoch in (-1, epoch)
 

@@ -1,4 +1,4 @@
-"""Clients that show one bucket as a whole mirror needs it, so that the rounds need not know of whole mirrors."""
+"""Clients that show one bucket as a mirror of all buckets needs it, so that its rounds can be those of any mirror."""
 
 from __future__ import annotations
 
@@ -41,7 +41,9 @@ def may_have_lost_lock(info: FileInfo) -> bool:
 
 
 def _with_lock_property(info: FileInfo) -> FileInfo:
-    """A property that the file has itself is dropped: it is left from a restore, or a writer has made it up."""
+    """A copy of the file's info in which the property LOCK holds its object lock.  A LOCK that the file has itself is
+    dropped: it is left from a restore, or a writer has made it up.
+    """
     lock = info.lock or Lock()
     properties = properties_of(info)
     text = "" if lock == Lock() else f"{lock.mode:d} {lock.until_ms} {lock.legal_hold:d}"
@@ -78,7 +80,9 @@ class _BucketRecords(MirrorRecords):
 
 
 class SourceView(BucketView):
-    """Besides, each file shows its lock as the property LOCK, and ``mirrors.find`` gives the record of one bucket."""
+    """A BucketView in which each file shows its lock as the property LOCK, and ``mirrors.find`` gives the record of one
+    bucket.
+    """
 
     _folder: str
 

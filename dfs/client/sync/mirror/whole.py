@@ -1,4 +1,4 @@
-"""A running mirror of all buckets.
+"""Runs a mirror of all buckets, which the code calls a *whole* mirror.
 
 The cluster notes which buckets have changed, so a round without changes asks two questions.  Any other round:
 
@@ -84,8 +84,10 @@ class MirrorRunner(Runner):
             raise
 
     async def _check_target(self, location: Location) -> None:
-        """In a dfs cluster the copy needs a bucket of its own.  Only there does that cluster's own mirror know it for
-        a copy, and two clusters that back each other up must not copy their copies without end."""
+        """Raises UsageError if the target lies within a bucket of a dfs cluster.  In a dfs cluster the copy needs a
+        bucket of its own.  Only there does that cluster's own mirror know it for a copy, and two clusters that back
+        each other up must not copy their copies without end.
+        """
         site = await location.site()
         path = under(self._options.target.removeprefix(SCHEME).removeprefix(S3))
         if re.fullmatch("[0-9a-f]{16}", site.cluster) and path != site.top_folder:
@@ -146,7 +148,9 @@ class MirrorRunner(Runner):
         return self._sums((await self._find(client))[0], whole.round_ms, not is_in_step, began, counts)
 
     def _is_reported_wrongly(self, whole: Mirror) -> bool:
-        """Whether the cluster shows another target, or may show a problem that has ended."""
+        """Whether the cluster's report on the mirror is outdated: it shows another target, or a problem that may have
+        ended.
+        """
         is_fresh = self._backoff > 0 or not self._has_begun
         return whole.report.target != cut_text(self._target) or (is_fresh and bool(whole.report.problem))
 
@@ -201,8 +205,10 @@ class MirrorRunner(Runner):
     async def _own_state(
         self, client: BaseClient, whole: Mirror, location: Location, found: State | None
     ) -> tuple[State, Catalog]:
-        """The state to go on with, which is ``found`` itself unless the mirror begins anew at this target.  A new one
-        inherits the catalog, so the buckets and the users that the source lacks can still be restored."""
+        """Choose the state and the catalog to go on with.  The state is ``found`` itself unless the mirror begins anew
+        at this target.  A new one inherits the catalog, so the buckets and the users that the source lacks can still be
+        restored.
+        """
         new = State(self._cluster, ALL_BUCKETS, whole.name, whole.added, 0, version=found.version if found else "")
         if found is None or found.folder != ALL_BUCKETS:
             return new, Catalog()
@@ -221,7 +227,9 @@ class MirrorRunner(Runner):
         return new, evolve(catalog, are_users_inherited=catalog.are_users_inherited or not descends)
 
     async def _with_users(self, client: BaseClient, catalog: Catalog) -> Catalog:
-        """Put the present users in.  A source without any replaces only those that it has removed itself."""
+        """The catalog with the source's present users in it.  A source without users replaces only those that it has
+        removed itself.
+        """
         sealed, data = await client.mirrors.sealed_users(self._options.name, bytes.fromhex(catalog.digest))
         would_lose = not sealed.has_users and (catalog.has_users or (catalog.has_keys and not sealed.has_keys))
         if catalog.are_users_inherited and would_lose:
@@ -241,7 +249,9 @@ class MirrorRunner(Runner):
         )
 
     async def _save(self, client: BaseClient, location: Location, state: State, catalog: Catalog) -> State:
-        """The position of the source is taken last, so it covers all that the catalog says."""
+        """Save the catalog at the target.  The position of the source is taken last, so it covers all that the catalog
+        says.
+        """
         catalog = evolve(catalog, size=(await client.status()).bytes)
         served = await check_descent(client, state.name, state) if state.source else await lineage_of(client)
         return await location.save(evolve(state, settings=catalog.document(), source=source_of(served)))
@@ -277,7 +287,9 @@ class MirrorRunner(Runner):
             page = await client.mirrors.buckets(state.name, page.next)
 
     async def _wait_for_fewer(self, location: Location, limit: int, timeout: float) -> bool:
-        """Wait until fewer buckets run.  Returns False after the timeout, which a run with ``once`` does not have."""
+        """Wait until fewer than ``limit`` buckets are being copied.  Returns False after the timeout, which a run with
+        ``once`` does not have.
+        """
         end = self._reactor.seconds() + timeout
         while True:
             if self._crash is not None:

@@ -2,7 +2,7 @@
 
 health         the document of the Safety page, also while the cluster is away; what a loss would cost
 growth         the graphs; the lines that add a disk or a machine
-notifications  who is told of problems
+notifications  the targets that are notified of problems
 picture        the lines and the machines, ready to be drawn; pure
 events         what happened lately; pure
 

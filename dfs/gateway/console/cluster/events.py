@@ -1,4 +1,4 @@
-"""What happened to the disks lately, in a few short sentences.  Pure."""
+"""Summarises the latest events of the disks in a few short messages.  Pure."""
 
 from __future__ import annotations
 
@@ -27,7 +27,9 @@ EVENTS = {
 
 
 def lately(events: Sequence[Event], layout: Layout) -> list[tuple[int, str]]:
-    """Wall time and sentence, the newest first.  Events of one kind that follow within a minute are one."""
+    """The wall time and the message of the latest events, the newest first.  Events of one kind that follow within a
+    minute are merged.
+    """
     runs: list[list[Event]] = []
     for event in events:
         if runs and runs[-1][-1].kind is event.kind and event.wall_ms - runs[-1][-1].wall_ms < 60_000:

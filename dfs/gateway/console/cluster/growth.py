@@ -24,7 +24,7 @@ FREE_SPACE_ADVICE = "Add a disk, or delete files and empty the trash."
 
 
 def forecast(samples: list[SpaceSample], capacity: Capacity | None, can_upload: bool | None = False) -> tuple[str, str]:
-    """A headline and its detail.
+    """Say when the disks will be full, as a headline and its detail.
 
     :param samples: oldest first; the last one is of now.
     """

@@ -1,4 +1,6 @@
-"""What the Safety page shows.  All open pages share one look at the cluster; the last picture outlasts an outage."""
+"""The data of the Safety page.  All open pages share one poll of the cluster's health, and the last picture outlasts an
+outage.
+"""
 
 from __future__ import annotations
 
@@ -33,14 +35,13 @@ from dfs.runtime.units import format_size
 
 MAX_SURVEYED = 200_000  # chunks or files, for "what if"
 SURVEY_SLICE_SECONDS = 0.004  # seconds of work between two pauses of a survey
-CACHE_SECONDS = 0.5  # seconds for which a look is used again
+CACHE_SECONDS = 0.5  # seconds for which a poll is used again
 CLUSTER_TIMEOUT = 5.0
 EVENTS_READ = 200
 
 
 def verdict_document(health: Health, is_admin: bool) -> Document:
-    """
-    The health verdict as JSON.  Only admins get advice and the words of problems, which may name folders that others
+    """The health verdict as JSON.  Only admins get advice and the texts of problems, which may name folders that others
     must not see.
     """
     verdict = health.verdict
@@ -67,7 +68,9 @@ def verdict_document(health: Health, is_admin: bool) -> Document:
 
 
 def _sign(verdict: Verdict) -> str:
-    """Which sign and colour the headline gets.  It gets none without trouble, as even then a file may be unsafe."""
+    """The sign of the headline: "problem", "warning" or "".  There is no sign for good health, as even then a file may
+    be unsafe.
+    """
     if verdict.tone is Tone.MISSING or (verdict.problem is not None and needs_owner(verdict.problem)):
         return "problem"
     return "warning" if verdict.tone is Tone.DOUBT else ""
@@ -87,7 +90,7 @@ def _space(health: Health) -> str:
 
 
 class SafetyPage:
-    """What the page shows, as of the last look."""
+    """Caches the cluster's health, and gives each user the part that they may see."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -95,7 +98,7 @@ class SafetyPage:
         self._polled_at = float("-inf")
         self._health: Health | None = None
         self._is_stale = True
-        self._picture: Document | None = None  # this and the next are of the last look that the leader answered
+        self._picture: Document | None = None  # this and the next are of the last poll that the leader answered
         self._mirrors: list[Document] = []
 
     async def document(self, signer: Signer) -> Document:
@@ -104,7 +107,7 @@ class SafetyPage:
         document = self._shown_to(signer.user, self._health)
         document["no_backup"] = await self._unprotected(signer, self._health)
         if signer.user.admin and not self._is_stale:
-            with suppress(Unavailable):  # the next look tells of it
+            with suppress(Unavailable):  # the next poll shows it
                 document["events"] = await within(self._services, CLUSTER_TIMEOUT, self._events(signer, self._health))
         return document
 
@@ -117,7 +120,9 @@ class SafetyPage:
         }
 
     async def _unprotected(self, signer: Signer, health: Health) -> Document | None:
-        """The gateway's own login has found them, so the buckets that this user may not list are removed here."""
+        """The buckets without a backup, as far as this user may list them.  The gateway's own login has found them, so
+        the others are removed here.
+        """
         if (found := health.unprotected) is None:
             return None
         if found.is_cut and not signer.user.admin:  # this user's buckets may lie behind the cut
@@ -175,7 +180,8 @@ class SafetyPage:
 
 
 async def _paced_survey(fs: Client, reactor: Any) -> AsyncIterator[Part]:
-    """The survey in parts of at most 100 chunks, with pauses that leave half of the time to S3 requests."""
+    """Yield the survey of all chunks in parts of at most 100, with pauses that leave half of the time to S3
+    requests."""
     began = reactor.seconds()
     async for part in fs.survey():
         for start in range(0, len(part.chunks) or 1, 100):

@@ -1,4 +1,5 @@
-"""Who is told of problems and of the events of buckets, as with `dfs notify`.
+"""The console's calls on the targets of notifications, for problems and for the events of buckets, as with `dfs
+notify`.
 
 The cluster refuses whoever is no admin.  The console adds no command, because that would turn a browser session into
 a shell on the gateway's machine.
@@ -25,7 +26,7 @@ def _document(found: Notifications) -> Document:
 
 
 def _is_heartbeat(call: Call) -> bool:
-    """The field may be left out."""
+    """Whether the request is about a heartbeat target.  The field may be left out."""
     is_given = isinstance(call.arguments, dict) and "is_heartbeat" in call.arguments
     return is_given and argument(call.arguments, "is_heartbeat", bool)
 

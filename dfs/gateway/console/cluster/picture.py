@@ -1,4 +1,4 @@
-"""The lines and the machines of the Safety page, ready to be drawn.  Pure.
+"""Computes the picture of the Safety page: the lines that show redundancy, and the machines with their disks.  Pure.
 
 All chunks lie side by side, in *bands* of chunks that are equally safe.  A chunk has as many solid lines as its
 *margin*: the first says that it can be read, and each further one that it survives one more lost disk.
@@ -28,7 +28,9 @@ CONDITIONS = {DiskState.FAILED: "failed", DiskState.READ_ONLY: "read-only"}
 
 
 class Group(NamedTuple):
-    """Chunks that look the same.  ``left`` of their pieces are not lost, and ``sure`` ones not in doubt either."""
+    """Chunks with the same scheme and the same losses.  ``left`` of their copies or shards are not lost, and ``sure``
+    ones not in doubt either.
+    """
 
     scheme: Scheme
     left: int
@@ -116,14 +118,14 @@ def estimated_bands(debt: Redundancy, layout: Layout, chunks: int, usual: Scheme
 
 
 def drawing(bands: Sequence[Band], layout: Layout, note: str) -> dict[str, Any]:
-    """The bands, with a caption for each line."""
+    """The JSON from which the page draws the bands, with a caption for each line."""
     rows = max((len(band.lines) for band in bands), default=0)
     captions = [f"survives {spelled(row, f'lost {layout.noun}')}" if row else "can be read" for row in range(rows)]
     return {"captions": captions, "bands": [asdict(band) for band in bands], "note": note}
 
 
 def machines(health: Health) -> list[dict[str, Any]]:
-    """A dead disk shows its share of what is left to heal."""
+    """The JSON for each machine and its disks.  A dead disk shows its share of what is left to heal."""
     layout = health.layout
     held = sum(disk.used for disk in layout.in_state(NodeState.DEAD))
     unhealed = min(1.0, health.healing.bytes / (held or 1)) if health.healing else 1.0
@@ -176,7 +178,9 @@ def _disk(disk: Disk, layout: Layout, unhealed: float, problem: ProblemKind | No
 
 
 def _tight(disk: Disk) -> dict[str, float] | None:
-    """A disk that other programs have filled would look empty if only the share of dfs were drawn."""
+    """The free and the taken space of a nearly full disk, or None.  A disk that other programs have filled would look
+    empty if only the share of dfs were drawn.
+    """
     if not (disk.is_nearly_full and disk.is_working and disk.size):
         return None
     return {"free": disk.free, "taken": 1 - disk.free / disk.size}

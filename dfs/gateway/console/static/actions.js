@@ -1,4 +1,4 @@
-// What can be done with the chosen entries of a folder: download, rename, delete and share.
+// The actions on the selected entries of a folder: download, rename, delete and share.
 
 import { get, post, url } from "./api.js";
 import { bucketOf, isFolder } from "./links.js";
@@ -11,7 +11,10 @@ const LONGEST_ADDRESS = 30000;  // characters; the gateway takes about twice as 
 /** Tell the page that is shown that files have changed. */
 export const changed = () => dispatchEvent(new Event("stored"));
 
-/** Up to LOADED entries of a folder, and `after`, where more begin. With `deep` they are all names below it. */
+/**
+ * Load up to LOADED entries of a folder. `after` in the result is where more begin. With `deep` they are all names
+ * below it.
+ */
 export async function list(folder, { after = "", deep = "", moment = "" } = {}) {
   const entries = [];
   do {
@@ -37,7 +40,7 @@ export function newFolder(parent, then) {
   ], "Create", async ({ name }) => void then((await post("folder", { parent, name })).folder));
 }
 
-/** One file comes as it is, and anything else as a ZIP. `names` are relative to the folder. */
+/** Download the selection: one file as it is, and anything else as a ZIP. `names` are relative to the folder. */
 export async function download(folder, names, moment = "") {
   const save = (href) => h("a", { href, download: true }).click();
   if (names.length === 1 && /[^/]$/.test(names[0])) return save(url("file", { name: folder + names[0], moment }));
@@ -59,7 +62,7 @@ export function rename(folder, entry) {
   });
 }
 
-/** Files go at once where that can be undone. Otherwise, and for folders, the user is asked first. */
+/** Delete the selection: files at once if that can be undone. Otherwise, and for folders, ask the user first. */
 export async function remove(folder, chosen) {
   const files = chosen.filter((entry) => !isFolder(entry));
   for (const { name } of chosen.filter(isFolder)) {

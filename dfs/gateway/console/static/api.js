@@ -1,6 +1,6 @@
-// Calls to the gateway. A failure is an Error with a sentence for people and the HTTP status.
+// Calls to the gateway. A failure is an Error with a message for people and the HTTP status.
 
-/** Who is signed in: name, admin, the token that each change carries, and the gateway's address. */
+/** The session of the signed-in user: name, admin, the token that each change carries, and the gateway's address. */
 export const session = {};
 
 export const url = (name, query = {}) => `api/${name}?${new URLSearchParams(query)}`;

@@ -56,7 +56,7 @@ class DeletedPage {
     return this.load();
   }
 
-  /** With `after`, the search goes on behind that name and adds to the rows. */
+  /** Search for deleted files. With `after`, go on behind that name and add to the rows. */
   async load(after = "") {
     const search = this.search.value;
     const [{ entries, more, stopped_at, is_cut }, rules] =
@@ -142,7 +142,10 @@ async function tryToRestore(entry) {
   }
 }
 
-/** The newest come first, so of several files with one name the last one gets it. No present file is replaced. */
+/**
+ * Restore these rows, newest first, so of several files with one name the last one gets it. No present file is
+ * replaced.
+ */
 async function restoreMany(entries) {
   const results = [];
   for (const entry of entries.toSorted((a, b) => b.at - a.at)) results.push(await tryToRestore(entry));

@@ -11,7 +11,7 @@ const PREVIEW = 16384;  // bytes of a text
 
 const problem = (error) => h("p.error", {}, error.message);
 
-/** `moment` is a token, or "" for the present. `rules` tell what is public. */
+/** Build the pane of a file. `moment` is a token, or "" for the present. `rules` say what is public. */
 export function detailsPane(file, { moment, rules, actions, close }) {
   const known = h("div", {}, basics(file, {})), shown = h("div"), versions = h("section.stack.tight");
   get("details", { name: file.name, moment }).then(async (found) => {

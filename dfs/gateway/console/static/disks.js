@@ -6,7 +6,7 @@ const CROWD = 16;  // more disks than this are drawn small
 const MAX_ARCS = 6;
 const MIN_HEIGHT = 0.3;  // of the largest disk
 
-/** `selection` says which disks are selected, and is told when one is pressed. */
+/** Draw the machines. `selection` says which disks are selected, and is called when one is pressed. */
 export function machines(all, selection) {
   const disks = all.flatMap((each) => each.disks);
   const largest = Math.max(1, ...disks.map((each) => each.total ?? each.used));
@@ -31,7 +31,7 @@ function machine({ host, name, rack, is_down, disks }, largest, selection) {
     selectable("caption", selection, { name: host, isSelected, toggle: () => selection.toggleMachine(host) }, caption));
 }
 
-/** A disk whose size is not known is drawn as large as the largest. */
+/** Draw one disk. If its size is not known, it is drawn as large as the largest. */
 function disk(facts, largest, selection) {
   const { name, title, path, hardware, state, look, trouble, has_alarm, used, total, tight } = facts;
   const stored = total === null || tight ? `${size(used)} stored` : `${size(used)} of ${size(total)}`;
@@ -58,7 +58,7 @@ function selectable(classes, selection, { name, isSelected, toggle }, content) {
   return h(`button.${classes}`, attributes, content);
 }
 
-/** A long path is cut at its beginning, because disks differ at the end. */
+/** Shorten a long path at its beginning, because disks differ at the end. */
 const tail = (path) => h("span.tail", { title: printable(path) }, h("bdi", { dir: "ltr" }, printable(path)));
 
 /** One arc for each disk that receives, as long as all disks stand in one row. */

@@ -17,7 +17,7 @@ export async function filesPage(root, signal, path, query) {
   page.attach(root, (kind, listener) => addEventListener(kind, listener, { signal }));
 }
 
-/** What both pages have: the path, the search, the table and the pane of one file. */
+/** The base of the pages of the present and the past: the path, the search, the table and the pane of one file. */
 class Folder {
   token = "";  // of the moment that is shown
   rules = [];  // what is public
@@ -106,7 +106,7 @@ class Folder {
     this.split.append(detailsPane(chosen[0], { moment: this.token, rules: this.rules, actions, close }));
   }
 
-  /** Relative to the folder. All entries together are the folder itself, "". */
+  /** The selected names, relative to the folder. All entries together are the folder itself, "". */
   namesOf(chosen) {
     return chosen.length > 1 && chosen.length === this.entries.length && !this.after ? [""] : chosen.map(this.base);
   }

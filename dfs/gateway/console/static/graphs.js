@@ -6,7 +6,7 @@ const HOUR = 3600e3;
 const MINUTES = 60;
 const WIDTH = 600, HEIGHT = 100;  // of the drawing; the browser stretches it
 
-/** `samples` have an hour and the bytes used, the oldest first. The last one is of now. */
+/** The graph of used space. `samples` have an hour and the bytes used, the oldest first. The last one is of now. */
 export function spaceGraph(samples) {
   const first = samples[0], last = samples.at(-1), summary = `${size(last.used)} now, with all copies and shards`;
   if (first === last) return figure("Used space", summary, empty("The graph gets a point every hour."));
@@ -22,7 +22,7 @@ export function spaceGraph(samples) {
   return figure("Used space", summary, plot(shapes, { description, top: size(top), since }));
 }
 
-/** `samples` have a minute and the bytes received and sent in it. `now` is the present minute. */
+/** The graph of traffic. `samples` have a minute and the bytes received and sent in it. `now` is the present minute. */
 export function trafficGraph(samples, now) {
   const title = "Traffic of S3 and the console";
   const [received, sent] = ["received", "sent"].map((way) => sum(samples.map((each) => each[way])));

@@ -27,7 +27,7 @@ export async function watchHealth() {
   listener?.();
 }
 
-/** The gateway itself does not answer. The last picture stays. */
+/** The health to show while the gateway itself does not answer. The last picture stays. */
 function unknown(error) {
   const headline = "The state of the cluster is unknown.";
   const verdict = { tone: "missing", sign: "problem", headline, detail: error.message, advice: [], problems: [] };

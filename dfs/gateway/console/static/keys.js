@@ -3,7 +3,7 @@
 import { get, post, session } from "./api.js";
 import { button, choice, copyable, date, dialog, field, fill, h } from "./ui.js";
 
-/** Only a temporary key has a token. */
+/** Show a new key as each tool takes it. Only a temporary key has a token. */
 export function keyDialog(title, note, { key, secret, login, token = "" }) {
   const { endpoint } = session;
   const tools = {

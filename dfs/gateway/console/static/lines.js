@@ -12,7 +12,7 @@ export function lines({ captions, bands, note }) {
 
 const look = (band, row) => band.lines[row] ?? "unwanted";
 
-/** Neighbours that look alike are drawn as one piece, because a seam would look like damage. */
+/** Adjacent bands that look alike are drawn as one piece, because a seam would look like damage. */
 function line(bands, row) {
   const pieces = [];
   for (const band of bands) {

@@ -6,7 +6,7 @@ export const isFolder = (entry) => entry.name.endsWith("/");
 export const bucketOf = (name) => name.slice(0, name.indexOf("/") + 1);
 export const parentOf = (name) => name.replace(/[^/]*\/?$/, "");
 
-/** A folder now, or at a time or snapshot. */
+/** The address of a folder now, or at a time or snapshot. */
 export const folderLink = (folder, when) =>
   `#/files/${encoded(folder)}${when ? `?at=${encodeURIComponent(when)}` : ""}`;
 export const timeLink = (folder, ms) => folderLink(folder, new Date(ms).toISOString());

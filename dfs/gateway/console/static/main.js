@@ -29,7 +29,10 @@ const PAGES = new Map([
 const FOR_ADMINS = ["access", "notifications"];
 let leaving = new AbortController();
 
-/** A page gets its element, a signal for when it is left, and the path and query of the address. */
+/**
+ * Show the page of the present address. It gets its element, a signal for when it is left, and the path and query of
+ * the address.
+ */
 async function route() {
   if (location.hash.startsWith("#login=")) return location.reload();
   if (!session.name) return;

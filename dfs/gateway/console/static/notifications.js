@@ -1,4 +1,4 @@
-// Who is told when a problem begins and ends, and of the events of buckets. For admins; `dfs notify` does the same.
+// The targets that are notified of problems and of the events of buckets. For admins; `dfs notify` does the same.
 
 import { get, post } from "./api.js";
 import { button, copyable, count, dialog, field, fill, form, h, named } from "./ui.js";

@@ -49,7 +49,7 @@ export function pastBar(folder, moment, since) {
     h("a.button", { href: folderLink(folder) }, "Back to now"));
 }
 
-/** What differs, as a sentence. Where files of that time are gone, a replaced file looks like an added one. */
+/** Describe what differs from now. Where files of that time are gone, a replaced file looks like an added one. */
 export function sinceThen({ files }, moment) {
   const kinds = Object.keys(SINCE).filter((kind) => files[kind]);
   if (!kinds.length) return moment.complete === false ? "What is left has not changed." : "No file has changed since.";

@@ -1,4 +1,4 @@
-// What anyone may use without a key: how it is marked, and how it is changed.
+// Public access without a key: the tags that show it, and the dialog that changes it.
 
 import { onlyHere } from "./actions.js";
 import { get, post, session } from "./api.js";
@@ -43,7 +43,7 @@ export async function postAgreed(route, body, title, verb) {
   return true;
 }
 
-/** With the `rights` of a rule that exists, it changes that rule. */
+/** The dialog that makes a prefix public. With the `rights` of a rule that exists, it changes that rule. */
 export function makePublic(prefix, then, rights) {
   const boxes = Object.entries(RIGHTS).map(([name, [label, note]]) =>
     option({ type: "checkbox", name, checked: (rights ?? ["read"]).includes(name) }, label, note));

@@ -46,7 +46,7 @@ function page({ verdict, picture, mirrors, no_backup, events = [], stale }, what
       section("Lately", events, facts(events.map((event) => [clock(event.at), event.text])))));
 }
 
-/** So that a screen reader does not speak each second while a number counts down. */
+/** A headline without its numbers, so that a screen reader does not speak each second while one counts down. */
 const withoutFigures = (headline) => headline.replace(/\d[\d,.]* /g, "");
 
 const section = (title, items, content) => h("section", { hidden: !items.length }, h("h2", {}, title), content);

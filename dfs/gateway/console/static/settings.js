@@ -88,7 +88,10 @@ function cors(bucket) {
 
 const schemeName = ({ name, coded }) => (coded ? `Erasure code ${name}` : name);
 
-/** With a code the total is a lower bound, because small files keep whole copies. */
+/**
+ * Describe the space that a scheme takes. With a code the total is a lower bound, because small files keep whole
+ * copies.
+ */
 function schemeCost({ overhead, coded, disks, machines }, bytes) {
   const total = bytes ? `, ${coded ? "at least " : ""}${size(Math.round(bytes * overhead))}` : "";
   const space = `${Number(overhead.toFixed(2))}× the space${total}`;

@@ -22,7 +22,7 @@ async function leaveFor(provider) {
   location.assign(url);
 }
 
-/** What to sign in with, if a provider has just sent the browser back. */
+/** The arguments to sign in with, if a provider has just sent the browser back. */
 export function providerAnswer() {
   const [, provider, response] = location.hash.match(/^#sso=([\w-]+)&(.*)/) ?? [];
   if (!provider) return null;

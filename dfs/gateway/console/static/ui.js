@@ -74,10 +74,10 @@ export function size(bytes) {
 export const printable = (text) =>
   text.replace(/[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu, (each) => `\\u{${each.charCodeAt(0).toString(16)}}`);
 
-/** What a user named something, within a sentence. */
+/** An element that shows a name which a user chose, within running text. */
 export const named = (text) => h("bdi", {}, printable(text));
 
-/** The same on one line; a long name is cut before its extension. */
+/** Such a name on one line; a long name is cut before its extension. */
 export function shortened(text) {
   const [, stem, extension] = printable(text).match(/^(.*?)(\.\w{1,8})?$/s);
   return h("bdi.name", { title: printable(text) }, h("span", {}, stem), h("span", {}, extension));

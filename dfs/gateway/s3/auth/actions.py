@@ -1,8 +1,8 @@
-"""The actions of policies that the cluster cannot tell apart, because they are views of one record.
+"""Checks those actions of policies that the cluster cannot tell apart, because they are views of one record.
 
 The gateway reads the record of a bucket with its own rights, and that of an object for a key without GetObject.  It
-shows only the part that the action names.  It asks the same judge as the cluster, which still checks each
-change.
+shows only the part that the action names.  It evaluates policies by the same code as the cluster, which still
+checks each change.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def tagged(info: FileInfo) -> Tagged:
 
 
 def may_see_tags(user: Principal, file: Tagged) -> bool:
-    """In a listing, a rule shows them only with the right to read."""
+    """Whether a listing may show this user the tags of a file.  A user without policies needs the right to read it."""
     return user.allows(Action.GET_TAGS.value, file) and (user.has_policies or user.allows(Action.GET.value, file))
 
 
@@ -42,7 +42,9 @@ def _may_listen(user: Principal, folder: str) -> bool:
 
 
 def may_view(user: Principal, action: int, subject: Named) -> bool:
-    """A rule in the bucket lets the user on to the cluster's own check, and so does having no policy."""
+    """Whether the gateway lets a user go on with this action.  A user with a rule in the bucket, or without any policy,
+    is left to the cluster's own check.
+    """
     folder = top_folder(name_of(subject))
     if action == Action.LISTEN and user.has_policies:
         return _may_listen(user, folder)

@@ -1,5 +1,6 @@
-"""Who sent a request or signed a form.  The gateway never has a secret: it gets the signing key of one day, and for
-Signature Version 2 the cluster compares."""
+"""Authenticates the sender of an S3 request or of a form.  The gateway never has a secret: it gets the signing key of
+one day, and for Signature Version 2 the cluster compares.
+"""
 
 from __future__ import annotations
 
@@ -34,9 +35,9 @@ V4_FIELDS = ("x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signatu
 
 @frozen
 class Sender:
-    """``access_key`` is the id by which the cluster knows the key, also where the user chose another.  For a
-    temporary key it is the session token.  ``signature`` and ``signing_key`` serve to check the chunks of a body.
-    ``written`` is the access key as the client wrote it.
+    """The authenticated sender of a request, or a guest.  ``access_key`` is the id by which the cluster knows the key,
+    also where the user chose another.  For a temporary key it is the session token.  ``signature`` and ``signing_key``
+    serve to check the chunks of a body.  ``written`` is the access key as the client wrote it.
     """
 
     access_key: str
@@ -50,7 +51,7 @@ class Sender:
 
 
 class _SignatureCheck:
-    """Around the check of a signature: a wrong one goes to the audit log, and is slowed."""
+    """A context around the check of a signature.  A wrong one goes to the audit log, and its sender is slowed."""
 
     def __init__(self, services: Services, request: Request, access_key: str) -> None:
         self._refusals = services.refusals
@@ -71,7 +72,8 @@ def _without_key(access_key: str, request: Request, written: str = "") -> Sender
 
 
 async def sender_of(services: Services, request: Request, operation: str, hosted_bucket: str) -> Sender:
-    """A guest where nothing is signed.  Raises S3Error."""
+    """Verify the signature of a request, and return its sender.  That is a guest if nothing is signed.  Raises
+    S3Error."""
     now = services.runtime.wall_time()
     external_url = "" if hosted_bucket else services.config.external_url  # a host that names the bucket is signed
 
@@ -117,7 +119,9 @@ async def sender_to_sts(services: Services, request: Request, body_digest: str) 
 
 
 async def signer_of_form(services: Services, request: Request, fields: dict[str, str]) -> Sender:
-    """A guest where the form has no field of a signature.  Raises S3Error."""
+    """Verify the signature of a browser's form, and return its signer.  That is a guest if the form has no field of a
+    signature.  Raises S3Error.
+    """
     if not any(name in fields for name in V2_FIELDS + V4_FIELDS):
         return Sender(GUEST_KEY)
     needed = V4_FIELDS if any(name in fields for name in V4_FIELDS[:-1]) else V2_FIELDS
@@ -141,7 +145,7 @@ async def signer_of_form(services: Services, request: Request, fields: dict[str,
 def _or_token(services: Services, access_key: str, *sources: Mapping[str, str]) -> str:
     """The session token of a temporary key, and otherwise the access key.
 
-    A lasting key is judged by itself, even if a token of earlier keys is still in the client's environment."""
+    A lasting key counts by itself, even if a token of earlier keys is still in the client's environment."""
     if not access_key.startswith(session_tokens.ID_PREFIX) or not session_tokens.ID.fullmatch(access_key):
         return access_key
     text = next((value for source in sources for name, value in source.items() if name.lower() == TOKEN), "")
@@ -159,7 +163,10 @@ def _or_token(services: Services, access_key: str, *sources: Mapping[str, str]) 
 
 
 async def _signer(services: Services, signature: Signature, *sources: Mapping[str, str]) -> tuple[str, bytes]:
-    """:param sources: where a session token may stand."""
+    """Ask the cluster for the id of the key that has signed, and for its signing key of that day.
+
+    :param sources: where a session token may stand.
+    """
     access_key = _or_token(services, signature.access_key, *sources)
     users = (await services.client()).users
     return await _of_known_key(users.signer(access_key, signature.day, signature.region, signature.service))

@@ -1,4 +1,4 @@
-"""The table of what a proxy may change in a request that is signed with Signature Version 4.  Pure.
+"""Undoes the changes that a proxy may make to a request that is signed with Signature Version 4.  Pure.
 
 A signature covers the request that the client meant, and the gateway has the one that arrived.  Each row undoes one
 change.  If the signature matches then, the client has the secret, and the row says whether the request still means
@@ -22,7 +22,7 @@ Fields = Mapping[str, str]
 
 @frozen
 class Change:
-    """Something that happens to a request on its way.
+    """A row of the table: one change that a proxy or a browser may make to a signed request.
 
     :ivar undo: gives the fields as the client may have signed them, or none if the request cannot have this change.
     :ivar refusal: the message if the request no longer means the same; "" if it is served.

@@ -1,4 +1,4 @@
-"""AWS Signature Version 4: in a header, in a link, in a form, and over the chunks of a body.
+"""Verifies AWS Signature Version 4: in a header, in a presigned URL, in a form, and over the chunks of a body.
 
 Everything here takes the signing key of one day and region, never a user's secret.
 """
@@ -36,7 +36,9 @@ _CREDENTIAL = re.compile(r"([!-~]{1,128})/(\d{8})/([\w.-]{0,64})/(s3|sts)/aws4_r
 
 @record
 class Signature:
-    """What a request claims.  ``moment`` is as in X-Amz-Date; ``payload`` is the body's SHA-256 or a word for it."""
+    """The Version 4 signature of a request, with the fields that it was made from.  ``moment`` is as in X-Amz-Date;
+    ``payload`` is the body's SHA-256 or a word for it.
+    """
 
     access_key: str
     region: str
@@ -92,7 +94,7 @@ def _same(ours: str, theirs: str) -> bool:
 
 
 def read_signature(request: Request, now: float, service: str = "s3") -> Signature:
-    """The request's claim, if it is well formed and in time.  Raises S3Error."""
+    """Parse the signature of a request, and check its time.  It is not verified yet.  Raises S3Error."""
     headers = request.headers
     query = request.query
     scheme, _, rest = headers.get("authorization", "").partition(" ")
@@ -127,7 +129,9 @@ def read_signature(request: Request, now: float, service: str = "s3") -> Signatu
 
 
 def read_form_signature(fields: Mapping[str, str]) -> Signature:
-    """The claim of a form that has all four fields.  Its policy says how long it is good.  Raises S3Error."""
+    """Parse the signature of a form that has all four fields of Version 4.  The form's policy says how long it is good.
+    Raises S3Error.
+    """
     if fields["x-amz-algorithm"] != ALGORITHM:
         raise S3Error("InvalidArgument", f"the field x-amz-algorithm must be {ALGORITHM}")
     moment = fields["x-amz-date"]
@@ -215,7 +219,7 @@ def _addresses(request: Request, host: str, external_url: str) -> Iterator[tuple
 
 
 class ChunkVerifier:
-    """The signatures of a body's chunks, each of which covers the one before."""
+    """Verifies the signatures of a body's chunks, each of which covers the one before."""
 
     def __init__(self, signature: Signature, key: bytes) -> None:
         self._signature = signature

@@ -1,4 +1,5 @@
-"""Signature Version 2: in links, which boto3 and aws 1 make by default, and in the header, as scripts sign by hand.
+"""Parses Signature Version 2: in presigned URLs, which boto3 and aws 1 make by default, and in the header, as scripts
+sign by hand.
 
 Version 2 signs little: the method, the path, Content-Type, Content-MD5, the x-amz- headers and a few parameters.  So a
 link is good only for OPERATIONS, and every x-amz- parameter counts as a signed header.  Otherwise whoever holds a link
@@ -33,7 +34,9 @@ _HEADER = re.compile(r"[\w!#$%&'*+.^`|~-]+:[^\x00-\x08\x0a-\x1f]*", re.ASCII)
 
 @frozen
 class Claim:
-    """What a request claims: ``signature`` is that of one of the ``texts``, which all mean the same request."""
+    """The Version 2 signature of a request, not yet verified.  It must be that of one of the ``texts``, which all mean
+    the same request.
+    """
 
     access_key: str
     signature: str
@@ -41,7 +44,7 @@ class Claim:
 
 
 def read_link(request: Request, operation: str, now: float, hosted_bucket: str = "", external_url: str = "") -> Claim:
-    """The link's claim, if it is well formed and has not expired.  Raises S3Error."""
+    """Parse the signature of a presigned URL, and check that it has not expired.  Raises S3Error."""
     query = request.query
     expires = request.query.get("Expires", "")
     if not {"AWSAccessKeyId", "Signature"} <= set(query) or not re.fullmatch("[0-9]{1,11}", expires):
@@ -62,7 +65,7 @@ def is_in_header(request: Request) -> bool:
 
 
 def read_header(request: Request, now: float, hosted_bucket: str = "", external_url: str = "") -> Claim:
-    """The claim of the Authorization header, if it is well formed and in time.  Raises S3Error."""
+    """Parse the signature in the Authorization header, and check its time.  Raises S3Error."""
     headers = request.headers
     if not (found := re.fullmatch("AWS +([!-~]{1,128}):([!-~]+)", headers["authorization"])):
         raise S3Error("InvalidArgument", "write the Authorization header as AWS ACCESS-KEY:SIGNATURE")
@@ -80,7 +83,11 @@ def _in_query(request: Request) -> dict[str, str]:
 
 
 def _texts(request: Request, content: dict[str, str], time: str, signed: str, paths: list[str]) -> tuple[bytes, ...]:
-    """:param signed: a pattern for the parameters that are signed."""
+    """The strings that the client may have signed, one for each form of the path.  Raises S3Error if they would be
+    ambiguous.
+
+    :param signed: a pattern for the parameters that are signed.
+    """
     headers = sorted(item for item in (request.headers | _in_query(request)).items() if item[0].startswith("x-amz-"))
     lines = [f"{name}:{value.strip(' ')}" for name, value in headers]
     parameters = sorted(item for item in request.query.items() if re.fullmatch(signed, item[0]))

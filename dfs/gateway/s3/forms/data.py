@@ -22,7 +22,9 @@ def _too_long() -> S3Error:
 
 
 class FormData:
-    """Read :meth:`fields` first and then :meth:`file`.  All methods raise S3Error."""
+    """Parses a multipart/form-data body as it arrives.  Read :meth:`fields` first and then :meth:`file`.  All methods
+    raise S3Error.
+    """
 
     def __init__(self, content_type: str, body: AsyncIterator[bytes]) -> None:
         kind, options = parse_options_header(content_type)

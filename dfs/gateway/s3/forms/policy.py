@@ -37,8 +37,8 @@ class Condition:
 
 @frozen
 class FormPolicy:
-    """
-    The policy of a POST upload.  ``expires`` is wall time; ``sizes`` are the least and the most bytes of the file.
+    """The policy of a POST upload.  ``expires`` is wall time; ``sizes`` are the minimum and the maximum bytes of the
+    file.
     """
 
     expires: float
@@ -46,7 +46,7 @@ class FormPolicy:
     sizes: tuple[int, int] = ANY_SIZE
 
     def check(self, fields: dict[str, str], now: float) -> None:
-        """Each condition must hold, and each field must have a condition.  Raises S3Error."""
+        """Raises S3Error if the policy has expired, a condition fails, or a field of the form has no condition."""
         if now >= self.expires:
             raise _denied("Policy expired")
         for each in self.conditions:

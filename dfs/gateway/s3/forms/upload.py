@@ -30,7 +30,7 @@ NOT_IN_FORMS = ("x-amz-copy-source", "x-amz-decoded-content-length", "x-amz-trai
 
 @frozen
 class Form:
-    """A form whose signature and policy hold.  ``request`` is the PutObject that it stands for."""
+    """A browser's form whose signature and policy are verified.  ``request`` is the PutObject that it stands for."""
 
     sender: Sender
     request: Request
@@ -65,7 +65,7 @@ class Form:
 
 
 async def read_form(services: Services, request: Request, bucket: str) -> Form:
-    """Read the body up to its file.  Raises S3Error."""
+    """Read a form's fields up to its file, and verify its signature and policy.  Raises S3Error."""
     data = FormData(request.headers.get("content-type", ""), request.body())
     fields = await data.fields()
     if not fields.get("key"):
@@ -110,7 +110,9 @@ def _too_large(max_size: int) -> S3Error:
 
 
 async def _limited(pieces: AsyncIterator[bytes], min_size: int, max_size: int) -> AsyncIterator[bytes]:
-    """A wrong size raises before the end, so the upload never commits."""
+    """Pass the pieces of a file through, and check its size.  A wrong size raises before the end, so the upload never
+    commits.
+    """
     size = 0
     async for piece in pieces:
         if (size := size + len(piece)) > max_size:
