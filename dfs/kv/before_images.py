@@ -86,4 +86,6 @@ class BeforeImages:
             block = zlib.compress(marshal.dumps(images[at : at + BLOCK_IMAGES]), 1)
             heappush(self._packed, (key, block))
             self.size += IMAGE_OVERHEAD + len(key) + len(block)
-        self._run, self._run_size, self._keys_of_run = self._run + 1, 0, set()
+        self._run += 1
+        self._run_size = 0
+        self._keys_of_run = set()

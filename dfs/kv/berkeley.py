@@ -225,8 +225,12 @@ class BerkeleyStore:
                 if pair[0] <= previous or pair[0] < first:
                     raise _broken_links(pair[0])
                 yield pair[0], unseal(*pair)
-                pair, previous = cursor.next(), pair[0]
-            if pair is None and (last := cursor.last()) is not None and last[0] > previous and last[0] >= first:
+                previous = pair[0]
+                pair = cursor.next()
+
+            # The cursor has run out of records, so it must have seen the last one.
+            last = cursor.last() if pair is None else None
+            if last is not None and last[0] > previous and last[0] >= first:
                 raise _broken_links(previous)
 
     def _walk_down(self, start: bytes, end: bytes | None) -> Generator[Pair, None, None]:
@@ -238,7 +242,8 @@ class BerkeleyStore:
                 if pair[0] >= previous:
                     raise _broken_links(pair[0])
                 yield pair[0], unseal(*pair)
-                pair, previous = cursor.prev(), pair[0]
+                previous = pair[0]
+                pair = cursor.prev()
             if pair is None and self._count:  # the record of the count comes before all others
                 raise _broken_links(previous)
 
@@ -380,7 +385,8 @@ class BerkeleyStore:
                 break
             in_log += allocated - allocated % self._log_length
         self._reserved_in = number
-        self._log_lasts, self._tables_last = offset + in_log, offset + self._tables_allocated - used
+        self._log_lasts = offset + in_log
+        self._tables_last = offset + self._tables_allocated - used
         self._count_reserve(offset)
 
     def _preallocate(self, name: str, length: int) -> int:

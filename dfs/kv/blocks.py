@@ -87,7 +87,8 @@ class Block:
         self.keys.insert(at, key)
         self.values.insert(at, value)
         self.length += _OFFSETS + len(key) + len(value)
-        self._inserted, self._is_ascending = at, at == self._inserted + 1
+        self._is_ascending = at == self._inserted + 1
+        self._inserted = at
         return True
 
     def delete(self, key: bytes) -> None:
@@ -109,7 +110,10 @@ class Block:
         bound = self.keys[at][: len(shared) + 1]
         upper = Block(row, bound, self.high, self.keys[at:], self.values[at:])
         del self.keys[at:], self.values[at:]
-        self.high, self._inserted, self._is_ascending = bound, at - 1 if self._inserted == at - 1 else -2, False
+        self.high = bound
+        if self._inserted != at - 1:
+            self._inserted = -2
+        self._is_ascending = False
         self._measure()
         return upper
 

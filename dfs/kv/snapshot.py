@@ -91,7 +91,8 @@ class StoreSnapshot:
         with closing(self._merged(self._position)) as merged:
             for key, value in merged:
                 if value is None:
-                    if (skipped := skipped + 1) > MAX_SKIPPED:
+                    skipped += 1
+                    if skipped > MAX_SKIPPED:
                         self._position = key
                         self.has_paused = True
                         return pairs

@@ -249,7 +249,10 @@ class SqliteStore:
         first.put(_META_KEY, _META.pack(self._count, self._last_row))
         blocks = sorted(self._changed, key=lambda block: block.row)
         self._file.commit(blocks, self._removed)
-        self._changed, self._removed, self._unwritten, self._last_written = set(), [], 0, self._last_row
+        self._changed = set()
+        self._removed = []
+        self._unwritten = 0
+        self._last_written = self._last_row
         for block in blocks:
             self._keep(block)
 

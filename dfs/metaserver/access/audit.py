@@ -103,6 +103,7 @@ class AuditLog:
         if key not in self._sources and len(self._sources) >= MAX_SOURCES // (2 if is_stranger else 1):
             self.leave_out(count)
             return
+
         source = self._sources.setdefault(key, _Source(line))
         kind = repr((line.get("request"), line.get("names", ())[:1], line.get("outcome")))
         is_within_limits = len(source.kinds) < MAX_KINDS and not (is_stranger and self._strangers >= MAX_STRANGERS)
@@ -111,7 +112,8 @@ class AuditLog:
             self._strangers += is_stranger
             self.note(line, is_second=is_stranger)
             count -= 1
-        source.last, source.count = line | {"names": line.get("names", ())[:1], "arguments": ()}, source.count + count
+        source.last = line | {"names": line.get("names", ())[:1], "arguments": ()}
+        source.count += count
         self._count_later()
 
     def leave_out(self, count: int) -> None:

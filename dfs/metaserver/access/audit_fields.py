@@ -35,7 +35,8 @@ class Denial(PermissionDenied):
 def describe(row: Rights, request: Any) -> Line:
     """What a request is about."""
     needs = list(row.needs(request))
-    subjects = [it.file_id if isinstance(it, Chunks) else it if isinstance(it, int) else name_of(it) for _, it in needs]
+    by_file = [it.file_id if isinstance(it, Chunks) else it for _, it in needs]
+    subjects = [it if isinstance(it, int) else name_of(it) for it in by_file]
     taken = {on_name(actions, it) if isinstance(it, str) else actions: None for actions, it in needs}
     line: Line = {
         "action": action_text(tuple(taken)),

@@ -71,12 +71,16 @@ async def decide(
     else:
         needs = [_named(actions, subject) for actions, subject in asked]
     unmet = [need for need in needs if not principal.allows(*need)]
-    if is_public and (beyond := unmet + [need for need in needs if _is_cut(principal, need)]):
+
+    # A bucket's policy may give what the user's own rights do not: a need, or more of a listing.
+    beyond = unmet + [need for need in needs if _is_cut(principal, need)] if is_public else None
+    if beyond:
         buckets = await read(public.in_force, {top_folder(name_of(subject)) for _, subject in beyond})
         principal = principal.in_buckets(buckets, facts, services.wall_ms())
         if principal.uses_tags:
             needs, unknown = await read(resolve, principal, asked, is_direct)
         unmet = [need for need in needs if not principal.allows(*need)]
+
     for actions, subject in needs:
         if isinstance(subject, Listing):
             principal = principal.in_listing(principal.listing(actions, subject))
@@ -147,21 +151,30 @@ def resolve(
     found: list[NamedNeed] = []
     unknown: set[int] = set()
     for need in asked:
-        actions, subject = _owner(store, need[1]) if isinstance(need[1], Chunks) else need
+        actions, subject = need
+        chunks = subject if isinstance(subject, Chunks) else None
+        if chunks is not None:
+            actions, subject = _owner(store, chunks)
+
         if isinstance(subject, int):
-            if (file := _by_id(store, principal, subject, actions, is_direct)) is None:
-                unknown |= {subject, need[1].file_id if isinstance(need[1], Chunks) else subject}
+            file = _by_id(store, principal, subject, actions, is_direct)
+            if file is None:
+                unknown |= {subject, subject if chunks is None else chunks.file_id}
                 continue
             subject = file
         elif principal.uses_tags and isinstance(subject, str | Former) and actions & ON_OBJECTS:
             subject = _with_tags(store, name_of(subject), subject.when if isinstance(subject, Former) else None)
+
         actions, named = _named(actions, subject)
         if actions == FEED and principal.denials & Action.LISTEN.value and _runs_mirror(store, principal, named):
             actions = LIST  # a mirror follows the feed, and is no listener
-        if not (actions in _OF_MIRRORS and _has_past(store, principal, named)):
+        is_met_already = actions in _OF_MIRRORS and _has_past(store, principal, named)
+        if not is_met_already:
             found.append((actions, named))
-        if actions == PUT and principal.denials & CREATE_BUCKET and (folder := top_folder(name_of(named))):
-            if principal.denies(CREATE_BUCKET, folder) and not folders.get_folder(store, folder).exists:
+
+        if actions == PUT and principal.denials & CREATE_BUCKET:
+            folder = top_folder(name_of(named))
+            if folder and principal.denies(CREATE_BUCKET, folder) and not folders.get_folder(store, folder).exists:
                 found.append((CREATE_BUCKET, folder))  # the first file would create the bucket
     return found, unknown
 

@@ -148,6 +148,7 @@ class Guard:
         row = table.rights_of(type(request))
         if caller.key is None and row.rank is not Rank.GUEST:
             self.guests.came(peer.address.rpartition(":")[0], type(request).__name__, self._services.seconds())
+
         asked = ClientRequest(request, row, partial(self._sender, peer, caller, request))
         if row.changes:
             self.auditor.announce(asked)
@@ -164,6 +165,7 @@ class Guard:
             if row.changes:
                 self.auditor.forget(asked)
 
+        # Write the lines of the audit log that no log entry writes.
         hands_out_users = isinstance(request, m.GetSealedUsers) and isinstance(answer, m.SealedUsers) and answer.piece
         if type(request) in BY_NAME:
             if isinstance(answer, m.UploadsGranted):
@@ -171,7 +173,7 @@ class Guard:
             for line in describe_refused_items(request, answer):
                 self._audit.note(asked.sender() | await self._with_name(line))
         elif row.changes or hands_out_users or (self._services.config.audit_reads and list(row.needs(request))):
-            if not asked.is_proposed:
+            if not asked.is_proposed:  # or its log entry has written the lines
                 self._audit.note(asked.sender() | describe_answer(row, request, answer))
         return answer
 
@@ -206,22 +208,28 @@ class Guard:
     async def _check(self, caller: Caller, row: Rights, request: object) -> tuple[Principal, object]:
         """Authorise a request.  Returns the user, and the request to pass to the handler.  Raises PermissionDenied."""
         user = self._user(caller)
-        if row.login and None in (caller.key, (caller.gateway or caller).key):
+        involves_guest = None in (caller.key, (caller.gateway or caller).key)
+        if row.login and involves_guest:
             raise PermissionDenied("permission denied: this needs a login, even in an open cluster", LOG_IN)
         if row.login and isinstance(request, m.GetTemporaryKey) and caller.key is not None:
             request = m.GetTemporaryKey(request.wish, caller.key, caller.token)
         if caller.token:
             check_reach(caller.token, request)
+
         if user.admin:
             return user, request
-        if row.for_own_keys and (own := self._about_own_keys(caller, request)) is not None:
+        own = self._about_own_keys(caller, request) if row.for_own_keys else None
+        if own is not None:
             return user, own
+
         is_public = caller.gateway is not None and public.applies(request)
         _check_rank(NOBODY if user is UNSIGNED and not is_public else user, row.rank)
         user = user.in_request(caller.facts, self._services.wall_ms())
         asked = list(row.needs(request))
-        outcome = await decide(self._services, user, asked, caller.facts, caller.gateway is None, is_public)
-        if lacking := outcome.lacking or await denied_side_effect(self._services, user, request):
+        is_direct = caller.gateway is None
+        outcome = await decide(self._services, user, asked, caller.facts, is_direct, is_public)
+        lacking = outcome.lacking or await denied_side_effect(self._services, user, request)
+        if lacking:
             named = {name_of(each) for _, each in asked if not isinstance(each, int | Chunks)}
             raise _refusal(outcome.principal, lacking, named)
         return outcome.principal, _without(request, outcome.unknown) if outcome.unknown else request
@@ -242,6 +250,7 @@ class Guard:
             user = self._keys.owner(caller.key)
         else:
             user = NOBODY if self._services.machine.accounts.protected else OPEN_GUEST
+
         if caller.gateway is not None:
             gateway = self._user(caller.gateway)
             _check_rank(gateway, table.rights_of(m.AsUser).rank)
@@ -344,11 +353,15 @@ def _refusal(user: Principal, need: NamedNeed, named: set[str]) -> DFSError:
     is_named = name in named or name in map(top_folder, named)
     if actions == STAT and is_named and _leads_to_rights(user, name.rstrip("/")):
         return FileNotFound(f"there is no file named {name!r}")  # tools ask so about each folder on their way
+
     verb = _VERBS.get(actions) or ("list" if actions & LISTINGS else f"use {action_name(actions)} on")
-    what = "this file" if not is_named else repr(name) if name else "files"
+    what = "this file"
+    if is_named:
+        what = repr(name) if name else "files"
     hint = "`dfs user why` names the statement that decides" if user.has_policies else ASK_ADMIN
     error = Denial(f"permission denied: {user.name} may not {verb} {what}", hint)
-    error.actions, error.reason = actions, user.reason(*need)
+    error.actions = actions
+    error.reason = user.reason(*need)
     error.subject = name
     return error
 

@@ -41,10 +41,12 @@ def _check_choices(accounts: Accounts, name: str, request: m.AddKey | m.ChangeKe
     if isinstance(request, m.AddKey) and request.chosen and request.chosen.access_key in accounts.by_name:
         message = f"permission denied: {request.chosen.access_key} is the name of a user"
         raise PermissionDenied(message, "choose another access key")
+
     is_further = not (isinstance(request, m.ChangeKey) and request.former.terms.policy)
     if request.settings.own_policy and is_further and len(accounts.policies) >= MAX_OWN_POLICIES:
         message = f"permission denied: the cluster has {MAX_OWN_POLICIES} policies, and only an admin may add more"
         raise PermissionDenied(message, "revoke keys that have a policy of their own, or ask an admin")
+
     known = {"", *BUILT_IN, *accounts.policies_of(name), *accounts.by_name[name].policies}
     if (policy := request.settings.terms.policy) not in known:
         message = f"permission denied: {name} does not have the policy {policy!r}"

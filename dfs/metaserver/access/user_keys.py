@@ -40,7 +40,9 @@ class UserKeys:
         if number < FIRST_USER_KEY and number in self._ring.secrets:
             return ROOT
         found = accounts.by_key.get(number)
-        if found is None or ((end_ms := found[1].info.expires_ms) and end_ms <= self._services.wall_ms()):
+        end_ms = 0 if found is None else found[1].info.expires_ms
+        has_expired = end_ms and end_ms <= self._services.wall_ms()
+        if found is None or has_expired:
             raise PermissionDenied(
                 f"permission denied: the key {access_key_id(number)} was revoked, has expired or is not known",
                 "get a new one from an admin (`dfs user key NAME`), or run `dfs login --key-file FILE`",
@@ -88,7 +90,8 @@ class UserKeys:
 
     def seal(self, info: KeyInfo, secret: bytes, chosen: bytes) -> KeyRecord:
         """The record of a key with these secrets."""
-        present, padded = self._ring.current, chosen and chosen.ljust(MAX_CHOSEN, b"\0")  # its length is secret too
+        present = self._ring.current
+        padded = chosen and chosen.ljust(MAX_CHOSEN, b"\0")  # its length is secret too
         sealed_chosen = self._xor(padded, info.number, present, is_chosen=True)
         return KeyRecord(info, present, self._xor(secret, info.number, present), sealed_chosen)
 

@@ -69,9 +69,11 @@ class Accounts:
         if self.by_name[name].terms.disabled:
             hint = f"an admin can enable it with `dfs user enable {name}`"
             raise PermissionDenied(f"permission denied: the user {name} is disabled", hint)
-        for group in (each for each in self.groups_of(name) if each.disabled):
-            hint = f"an admin can enable it with `dfs user group {group.name} --enable`"
-            raise PermissionDenied(f"permission denied: {name} is in the group {group.name}, which is disabled", hint)
+        for group in self.groups_of(name):
+            if group.disabled:
+                hint = f"an admin can enable it with `dfs user group {group.name} --enable`"
+                message = f"permission denied: {name} is in the group {group.name}, which is disabled"
+                raise PermissionDenied(message, hint)
         return self.user(name)
 
     def holder(self, number: int) -> Principal:

@@ -126,23 +126,31 @@ def describe(
     rows = schema.BACKUPS.page(store, MAX_ROWS)
     assert head is not None
     time_ms = max(time_ms, head.time_ms)
+
     files = {file_id: queries.readable_file(store, file_id) for file_id, _ in rows}
     has_files = head.chunks > sum(file.count for file in files.values())
     count = sum(row.counts for _, row in rows)
     checked = [row.checked for _, row in rows if row.checked]
     outrun, stale = reach
+
     if not checked:
         is_time = time_ms >= HOUR_MS or schema.REBUILD.get(store) is not None
-        return Backups(count, None, 0, False, stale > 0 or (is_time and (has_files or outrun > 0)), has_files)
+        is_needed = has_files or outrun > 0
+        is_due = stale > 0 or (is_time and is_needed)
+        return Backups(count, None, 0, False, is_due, has_files)
+
     newest = checked[-1]
     moment = newest.moment
     must_replace = moment.key_number != key_number or bool(lost(store))
     is_urgent = changes.urgent > moment.index or must_replace
     is_current = changes.index <= moment.index and not is_urgent
     is_urgent |= moment.index <= stale
-    interval = HOUR_MS * min(24, max(1, newest.length / HOURLY_LENGTH)) / (URGENT_SPEEDUP if is_urgent else 1)
+
+    hours = min(24, max(1, newest.length / HOURLY_LENGTH))
+    interval = HOUR_MS * hours / (URGENT_SPEEDUP if is_urgent else 1)
     if not must_replace:
         took_ms = _took_ms(newest, files[newest.file_id])
         interval = max(interval, took_ms + rest_after(took_ms))
-    is_due = (not is_current or moment.index <= max(reach)) and time_ms - moment.time_ms >= interval
+    is_outdated = not is_current or moment.index <= max(reach)
+    is_due = is_outdated and time_ms - moment.time_ms >= interval
     return Backups(count, max(0, wall_ms - moment.wall_ms), files[newest.file_id].size, is_current, is_due, has_files)

@@ -119,6 +119,7 @@ def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Failure
     known_id = -1
     file = None
     margin_of = cache(lambda scheme, holders: margin(scheme, holders, places))  # a few disks have few combinations
+
     for key, raw in pairs:
         if left <= 0:
             return page, after
@@ -126,7 +127,7 @@ def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Failure
         if file_id != known_id:
             known_id = file_id
             file = schema.FILES.get(store, file_id)
-            left = left - 1
+            left -= 1
         if file is None or is_shard(index):  # the shards of a file lie behind its chunks, and were read with them
             after = schema.place(file_id, LAST_INDEX)
             continue
@@ -134,6 +135,7 @@ def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Failure
         chunk = schema.CHUNKS.codec.decode(raw)
         if not chunk.committed:
             continue
+
         holders: list[tuple[int, ...]] = [(node,) for node in chunk.nodes]
         if chunk.scheme is not None:
             holders = [shard.nodes for shard in queries.shards(store, file_id, index, chunk.scheme)]

@@ -96,17 +96,21 @@ def stamp_at(clocks: Clocks, wall_ms: int, present: int) -> int:
     """
     spans = _spans(clocks, present)
     now = spans[-1]
-    if now.last_ms < wall_ms and (wall_ms <= now.last_ms + LAG_MS or not has_shown(clocks, wall_ms, present)):
+    is_within_lag = wall_ms <= now.last_ms + LAG_MS
+    if now.last_ms < wall_ms and (is_within_lag or not has_shown(clocks, wall_ms, present)):
         return present
     if shown := [span for span in spans if span.first_ms <= wall_ms <= span.last_ms]:
         best = max(shown, key=lambda span: (not span.is_ahead_of(now), span.length_ms))
         best = [span for span in shown if abs(span.offset_ms - best.offset_ms) <= MINUTE_MS][-1]
         return min(best.stamp(wall_ms), best.last)
+
+    # The clock never showed this time, so find the gap between two spans in which it lies.
     credible = [span for span in spans if not span.is_ahead_of(now)]
     if ended := [span for span in credible if 0 < wall_ms - span.last_ms <= LAG_MS]:  # its last seconds are in no entry
         credible = credible[credible.index(ended[0]) :]
     else:
         credible = _without_corrected(credible)
+
     after = min((span for span in credible if span.first_ms > wall_ms), key=lambda span: span.first_ms)
     earlier = [span for span in credible if span.last_ms < wall_ms and span.last < after.first]
     before = max(earlier, key=lambda span: span.last_ms).last if earlier else 0
@@ -202,8 +206,11 @@ def describe_problem(clocks: Clocks, present: int, wall_ms: int) -> str:
     if ahead := [span for span in spans if span.is_ahead_of(now)]:
         last = ahead[-1]
         was_brief = sum(span.length_ms for span in ahead) < last.offset_ms - now.offset_ms
-        if present - last.last < DAY_MS * 1000 and not (was_brief and not spans[0].is_ahead_of(now)):
+        is_correction = was_brief and not spans[0].is_ahead_of(now)
+        is_recent = present - last.last < DAY_MS * 1000
+        if is_recent and not is_correction:
             return f"went back from {_minute(last.last_ms)} to {_minute(last.last // 1000 + now.offset_ms)}"
+
     highest_ms = 0
     for earlier, later in pairwise(span for span in spans if not span.is_ahead_of(now)):
         highest_ms = max(highest_ms, earlier.offset_ms)

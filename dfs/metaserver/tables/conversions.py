@@ -186,6 +186,7 @@ def trace(store: IKeyValueStore, start: Key, is_one_file: bool, traced: dict[tup
             found.next = file_id, first
             break
         rows -= 1
+
         if file.extents and not policies.is_fleeting(file):
             shown = list(contents(state, file, first, PAGE_ROWS))
             rows -= len(shown)
@@ -220,21 +221,30 @@ def walk(store: IKeyValueStore, start: Key, is_one_file: bool, folder: str = "")
         rows -= 1
         if not file.name.startswith(folder) and not state.has(schema.FOLLOWED, file_id):
             continue
+
+        # The number of copies is a property of the file, so it is checked only at its first chunk.
         policy = policies.of_file(file_id, file)
         if not first and policy is not None and _needs_recount(store, file_id, file, policy.scheme):
             found.recounted.append((file_id, file.count, policy.scheme.written_copies))
             if policy.scheme.written_copies < file.replication:
                 found.lowered.add(file_id)
-        elif not first and is_one_file and (mark := state.get(schema.MARKS, Check.SCHEME, file_id)):
-            found.recounted += [(file_id, file.count, file.replication)] if mark.is_recounting else []
-        last = min(file.count, first + PAGE_ROWS) if min(file.size, file.chunk_size) > PIECE else 0
-        for index, chunk in queries.chunks_page(store, file_id, first, last - first) if first < last else ():
+        elif not first and is_one_file:
+            mark = state.get(schema.MARKS, Check.SCHEME, file_id)
+            if mark and mark.is_recounting:
+                found.recounted.append((file_id, file.count, file.replication))
+
+        may_be_coded = min(file.size, file.chunk_size) > PIECE
+        last = min(file.count, first + PAGE_ROWS) if may_be_coded else 0
+        chunks = queries.chunks_page(store, file_id, first, last - first) if first < last else []
+        for index, chunk in chunks:
             rows -= 1
             goal = goal_of(file, index, chunk, policy)
             scheme = chunk.scheme or Scheme.copies(file.replication)
             length = chunk.length if goal.scheme != scheme else 0
-            if (has_spare := _has_spare_pieces(store, file_id, index, chunk)) or length:
-                found.due.append(Due((file_id, index), length, goal, has_spare, scheme.parity < goal.scheme.parity))
+            has_spare = _has_spare_pieces(store, file_id, index, chunk)
+            if has_spare or length:
+                is_exposed = scheme.parity < goal.scheme.parity
+                found.due.append(Due((file_id, index), length, goal, has_spare, is_exposed))
         if 0 < last < file.count:
             found.next = file_id, last
             break

@@ -146,22 +146,30 @@ class VersionScan:
         goes at the age of files."""
         if self.index is None:
             self.index = Transaction.for_reading(store).head.index
+
         below = self.newer[1] if self.newer else NEVER
         self.old = []
         page = list(islice(history.versions_of(store, self.name, below, PAGE_ROWS), PAGE_ROWS)) if rules else []
         for version, stamp in page:
             if self.newer is not None:
                 self.rank += 1
-                own = (r for r in rules if r.older_after_ms and self.rank > r.keep_older and covers(r, version))
-                rule = min(own, key=lambda rule: rule.older_after_ms, default=None)
+                rule = self._strictest_rule(rules, version)
                 if rule and self._note_due(store, version, _came_ms(*self.newer), rule.older_after_ms) <= now_ms:
                     self.old.append((version, rule if rule.filter else None))
             self.newer = version, stamp
+
         self.is_over = len(page) < PAGE_ROWS
+        # A delete marker that is the only version of its name expires too.
         if self.is_over and not self.rank and self.newer is not None and self.newer[0].info is None:
             ages = [0 if rule.lone_markers else rule.after_ms for rule in rules if rule.lone_markers or rule.after_ms]
             if ages and self._note_due(store, self.newer[0], _came_ms(*self.newer), min(ages)) <= now_ms:
                 self.old.append((self.newer[0], None))
+
+    def _strictest_rule(self, rules: Sequence[ExpiryRule], version: Version) -> ExpiryRule | None:
+        """The rule by which a noncurrent version of the present rank expires first, if any applies."""
+        by_rank = (rule for rule in rules if rule.older_after_ms and self.rank > rule.keep_older)
+        applying = (rule for rule in by_rank if covers(rule, version))
+        return min(applying, key=lambda rule: rule.older_after_ms, default=None)
 
     def _note_due(self, store: IKeyValueStore, version: Version, since_ms: int, age_ms: int) -> int:
         """Note and return when a version expires.  One under a legal hold is checked again when its lock changes."""
@@ -191,7 +199,8 @@ def read_versions(store: IKeyValueStore, expiry: Expiry, scans: Sequence[Version
     for scan in (each for each in scans if not each.is_over):
         rank = scan.rank
         scan.read(store, rules_for(expiry, scan.name), now_ms)
-        if (left := left - 1 - (scan.rank - rank)) <= 0:
+        left -= 1 + scan.rank - rank
+        if left <= 0:
             break
 
 

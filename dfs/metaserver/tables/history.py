@@ -57,7 +57,9 @@ def present_stamp(head: Head) -> int:
 def floor_of(get: Get, folder: str, head: Head) -> int:
     """The stamp from which on every moment of the folder is exact.  The folder "" stands for all."""
     usage = get(schema.USAGE, folder)
-    return max(head.first_stamp, head.highest_floor if not folder else usage.floor if usage else head.floor)
+    if not folder:
+        return max(head.first_stamp, head.highest_floor)
+    return max(head.first_stamp, usage.floor if usage else head.floor)
 
 
 def get_moment(store: IKeyValueStore, request: m.GetMoment, latest_ms: int = NEVER, time_ms: int = 0) -> m.Moment:
@@ -75,12 +77,14 @@ def get_moment(store: IKeyValueStore, request: m.GetMoment, latest_ms: int = NEV
         raise BadRequest(f"{folder!r} is not a top folder")
     if head is None or not clocks:
         raise NotReady("the history is not ready yet; try again in a moment")
+
     floor = floor_of(getter(store), folder, head)
     if request.label:
         found = [each for each in list_snapshots(store, folder).snapshots if each.label == request.label]
         if not found:
             raise FileNotFound(f"{folder!r} has no snapshot {request.label!r}", hint="`dfs snapshot list` shows them")
         return m.Moment(folder, found[0].stamp, found[0].wall_ms, True, wall_time(clocks, floor))
+
     stamp = present_stamp(head)
     if request.wall_ms is not None:
         if request.wall_ms > latest_ms and not clock.has_shown(clocks, request.wall_ms, stamp):
@@ -195,6 +199,7 @@ def list_files(store: IKeyValueStore, request: m.ListFiles, time: TimeLimit = NO
     _check_exact(store, when)
     files: list[m.FileInfo] = []
     folders: list[str] = []
+
     names = Names(store, schema.FORMER, prefix)
     budget = PageBudget(request.limit, time)
     for looked in range(MAX_NAMES):

@@ -84,7 +84,8 @@ class Policies:
         """
         state = self._state
         folder = top_folder(file.name)
-        if (content := state.file(content_id)) is None or self.is_fleeting(file):
+        content = state.file(content_id)
+        if content is None or self.is_fleeting(file):
             return None
         record = state.get(schema.FOLLOWED, content_id)
         own = top_folder(content.name)

@@ -24,9 +24,13 @@ def with_policies(user: User, policies: Sequence[NamedPolicy], unique_name: str 
     """An admin could lift any denial, so a policy makes an admin only of a user who is denied nothing."""
     if user.admin or not policies:
         return Principal(user, (), unique_name)
-    own = [policy.for_user(unique_name or user.name) for policy in policies]
+
+    name = unique_name or user.name
+    own = [policy.for_user(name) for policy in policies]
     found = (statement for policy in policies for statement in of_policy(policy, f"the policy {policy.name}"))
-    statements = (*of_rules(user), *(statement.for_user(unique_name or user.name) for statement in found))
+    statements = (*of_rules(user), *(statement.for_user(name) for statement in found))
+
+    # The statements decide.  The rest is only what `whoami` shows.
     allowed = joined(permit for policy in own for permit in policy.allowed)
     if any(each.denies for each in statements):
         denied = joined(permit for policy in own for permit in policy.denied)
@@ -67,11 +71,16 @@ def without_managing(principal: Principal, session: NamedPolicy | None) -> Princ
     is_by_rank = principal.admin and session is None
 
     def brief(statement: Statement) -> Statement:
-        taken = 0 if statement.denies else _LASTING | Action.PUT_RETENTION.value * (statement.is_rule or is_by_rank)
+        taken = 0
+        if not statement.denies:
+            taken = _LASTING
+            if statement.is_rule or is_by_rank:
+                taken |= Action.PUT_RETENTION.value
         return evolve(statement, actions=statement.actions & ~taken)
 
     if session is not None:
         principal = narrowed(principal, session, "the session policy")
+
     user = principal.user
     rules = tuple(Rule(rule.prefix, rights) for rule in user.rules if (rights := rule.rights & Right.ALL.value))
     allowed = joined(Permit(each.prefix, each.actions & ~MANAGING) for each in user.allowed)

@@ -234,6 +234,7 @@ def list_files(
     ahead = LEVEL_SCAN if mark else SCAN_NAMES
     files: list[FileInfo] = []
     folders: list[str] = []
+
     while True:
         at = max(begin, schema.NAMES.letter + token + b"\0") if token else begin
         wanted = min(ahead, budget.left + 1)
@@ -251,7 +252,8 @@ def list_files(
                 token = folder + AFTER_ALL
                 ahead = LEVEL_SCAN
                 continue
-            token, (file_id, file) = name, file_in_row(store, name, value)
+            token = name
+            file_id, file = file_in_row(store, name, value)
             if file is not None:
                 files.append(describe(file_id, file, with_properties))
                 is_long = with_properties and len(value) == 9  # a copy is a quicker measure than the properties
@@ -278,8 +280,8 @@ def list_extents(store: IKeyValueStore, file_id: int, offset: int, limit: int) -
         length = min(row.length - skip, file.size - offset)
         found.append(Extent(offset, length, row.offset + skip, describe(row.content, content)))
         size += len(content.name.encode()) + ROW_BYTES
-        offset = offset + length
-        low = low + 1
+        offset += length
+        low += 1
     return ExtentPage(tuple(found))
 
 
@@ -478,6 +480,7 @@ def copies(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | Non
     owner: FileRecord | UploadRecord | None = schema.FILES.get(store, file_id) or upload(store, file_id)
     if owner is None or not (wanted := whole.wants(chunk_of(index), index, owner.replication)):
         return None
+
     scheme = whole.scheme
     coded = None if scheme is None else CodedChunk(scheme, whole, shards(store, file_id, chunk_of(index), scheme))
     retired = tuple(node for node in record.tried if store.get(schema.RETIRED.key(node, file_id, index)) is not None)

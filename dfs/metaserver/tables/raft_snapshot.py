@@ -145,7 +145,8 @@ class Sink:
         self._installed = installed
         self._loader = SnapshotLoader(folder.begin)
         self._beginning = bytearray() if folder.is_provisional else None  # until the stream turns out to be large
-        self._position, self._total = b"", EMPTY  # the records below this key were read back, and have this sum
+        self._position = b""  # the records below this key were read back
+        self._total = EMPTY  # the sum of their hashes
         self.is_open = True
 
     def write(self, piece: bytes) -> None:
@@ -160,7 +161,8 @@ class Sink:
                 self._total = EMPTY
         self._loader.receive(piece)
         while (store := self._loader.store) is not None and (pairs := store.scan(self._position)):
-            self._position, self._total = pairs[-1][0] + b"\0", with_records(self._total, pairs)
+            self._position = pairs[-1][0] + b"\0"
+            self._total = with_records(self._total, pairs)
 
     def commit(self) -> SnapshotMark:
         try:

@@ -73,6 +73,7 @@ class _Page:
             chunks.append(self._chunk(*schema.place_of(key), schema.CHUNKS.codec.decode(value)))
         if not pairs:
             self._left -= 1  # an empty file is a row too
+
         is_nameless = record.state in (FileState.TRASHED, FileState.HELD)
         is_past = is_nameless and schema.REFERENCES.get(self._store, file_id) is None
         is_shared = not is_past and (is_nameless or self._has_ended(record))
@@ -126,10 +127,12 @@ class _Page:
 
 def survey(store: IKeyValueStore, after: bytes, limit: int, states: queries.States, prefix: str = "") -> SurveyPage:
     """See Survey.  ``states`` is the leader's opinion by node number.  Raises BadRequest."""
-    after, within = after[:PLACE_LENGTH], after[PLACE_LENGTH:]
+    within = after[PLACE_LENGTH:]
+    after = after[:PLACE_LENGTH]
     is_token = len(within) >= _WITHIN.size if prefix else len(after) == PLACE_LENGTH and not within
     if not 1 <= limit <= queries.MAX_PAGE or (after and not is_token):
         raise BadRequest(f"a page has 1 to {queries.MAX_PAGE} rows and begins after a place that a page gave")
+
     page = _Page(store, states, limit)
     file_id, index = schema.place_of(after) if after else (0, LAST_INDEX)
     if after and index != LAST_INDEX:
@@ -191,19 +194,28 @@ def _shown(
     owner = schema.file_id_of(key) if is_upload else table.codec.decode(value).number
     if start == (0, 0):
         yield start, owner
+
     file = None if is_upload else schema.FILES.get(store, owner)
     extents = file.extents if file else 0
     if file and extents and table is schema.FORMER:  # after an append the present file shows all that this one does
         present = schema.FILES.get(store, queries.named(store, file.name) or 0)
-        extents = 0 if present and present.extents == extents and present.size >= file.size else extents
+        if present and present.extents == extents and present.size >= file.size:
+            extents = 0
+
+    may_own_parts = not file or file.extents
     sections: tuple[tuple[Table[Any], int], ...] = (
-        (schema.EXTENTS, extents), (schema.PARTS, extents), (schema.PARTS, owner if not file or file.extents else 0),
-    )  # fmt: skip
+        (schema.EXTENTS, extents),
+        (schema.PARTS, extents),
+        (schema.PARTS, owner if may_own_parts else 0),
+    )
+    first_section, first_row = start
     for section, (rows, holder) in enumerate(sections, 1):
-        if holder and section >= start[0]:
-            begin = rows.key(holder, start[1] if section == start[0] else 0)
-            for row_key, raw in _rows(store, begin, rows.prefix(holder)):
-                row = rows.codec.decode(raw)
-                if file and rows is schema.EXTENTS and row.end - row.length >= file.size:
-                    break
-                yield (section, schema.place_of(row_key)[1]), row.content
+        if not holder or section < first_section:
+            continue
+        begin = rows.key(holder, first_row if section == first_section else 0)
+        for row_key, raw in _rows(store, begin, rows.prefix(holder)):
+            row = rows.codec.decode(raw)
+            is_beyond_file = file and rows is schema.EXTENTS and row.end - row.length >= file.size
+            if is_beyond_file:
+                break
+            yield (section, schema.place_of(row_key)[1]), row.content

@@ -20,12 +20,7 @@ def page(store: IKeyValueStore, user: Principal, start: str) -> tuple[list[Usage
     copied = {mirror.folder for mirror in mirrors if mirror.position}
     wholes = [mirror for mirror in mirrors if mirror.is_whole]
 
-    # After the first round of a whole mirror, a bucket without a backup is among the few in which that has work.
-    if finished := [each.name for each in wholes if each.position]:
-        work = schema.MIRROR_WORK.page(store, PAGE_ROWS + 1, finished[0], "", start=(finished[0], start))
-        rows = [(folder, schema.USAGE.get(store, folder) or UsageRecord()) for folder, _ in work]
-    else:
-        rows = within(store, user, _usage_from, start)
+    rows = _candidates(store, user, wholes, start)
 
     found = []
     for folder, usage in rows[:PAGE_ROWS]:
@@ -33,6 +28,19 @@ def page(store: IKeyValueStore, user: Principal, start: str) -> tuple[list[Usage
         if is_shown and folder not in copied and not _is_covered(store, folder, wholes):
             found.append(Usage(folder, usage.files, usage.bytes, None))
     return found, rows[-1][0] if len(rows) > PAGE_ROWS else None
+
+
+def _candidates(
+    store: IKeyValueStore, user: Principal, wholes: list[Mirror], start: str
+) -> list[tuple[str, UsageRecord]]:
+    """A page of the buckets that may have no backup, with their usage, and one more if there are more."""
+    finished = [each.name for each in wholes if each.position]
+    if not finished:
+        return within(store, user, _usage_from, start)
+
+    # After the first round of a whole mirror, a bucket without a backup is among the few in which that has work.
+    work = schema.MIRROR_WORK.page(store, PAGE_ROWS + 1, finished[0], "", start=(finished[0], start))
+    return [(folder, schema.USAGE.get(store, folder) or UsageRecord()) for folder, _ in work]
 
 
 def _usage_from(store: IKeyValueStore, start: str) -> list[tuple[str, UsageRecord]]:

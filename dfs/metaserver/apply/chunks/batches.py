@@ -121,9 +121,7 @@ def _finish(state: Transaction, item: ChunkCommit | CodedCommit, wall_ms: int) -
     assert holder is not None  # it is whole
     operation = Operation(bytes(16), 0, 0)  # none is remembered: said again it finds the same file
     digest = file_digest(item.sha256)
-    commit_file(
-        state, commands.CommitFile(operation, item.file_id, holder.epoch, item.length, 1, digest, wall_ms)
-    )  # fmt: skip
+    commit_file(state, commands.CommitFile(operation, item.file_id, holder.epoch, item.length, 1, digest, wall_ms))
 
 
 def _alone(state: Transaction, rule: Callable[[], Done]) -> tuple[Done | None, Refusal | None]:
@@ -159,6 +157,7 @@ def create_files(state: Transaction, command: CreateFiles) -> UploadsFinished:
     nodes = {replica.node: None for item in command.commits for replica in item.replicas}
     known = {node: record for node in nodes if (record := state.node(node))}
     steady = {node for node, record in known.items() if record.standing in STEADY}
+
     added: dict[int, tuple[int, int, int]] = {}  # by node: replicas, bytes, the highest number
     outcomes = []
     for item in command.commits:
@@ -173,6 +172,7 @@ def create_files(state: Transaction, command: CreateFiles) -> UploadsFinished:
             uploads.enter(state, item.file_id, reserved, reserved.upload, command.wall_ms)
             state.put_chunk(item.file_id, 0, ChunkRecord(item.generation, 1, False, 0, NO_HASH, reserved.nodes, ()))
         outcomes.append(_finish_one(state, item, command.wall_ms))
+
     for node, counts in added.items():
         state.count_replicas(node, *counts)
     return UploadsFinished(tuple(outcomes))
@@ -215,6 +215,7 @@ def create_stored_files(state: Transaction, command: commands.CreateStoredFiles)
         outcomes = {item.file_id: outcome for item, outcome in zip(command.copies, finished.outcomes, strict=True)}
     for item in command.shards:
         outcomes[item.file_id] = _create_coded(state, commands.CodedFile(by_id.get(item.file_id), item), wall_ms)
+
     for file_id, reserved in by_id.items():
         if not reserved.upload.size and _alone(state, partial(_create_empty, state, reserved, wall_ms))[1] is None:
             outcomes[file_id] = FinishOutcome.FINISHED
@@ -224,6 +225,7 @@ def create_stored_files(state: Transaction, command: commands.CreateStoredFiles)
             abandon(state, commands.AbandonReserved(file_id, reserved.nodes))
         else:
             uploads.end_upload(state, file_id)
+
     ids = [file_id if outcomes.get(file_id) is FinishOutcome.FINISHED else 0 for file_id in command.ids]
     return FilesStored(tuple(ids), len(command.reserved[0].nodes) if command.reserved else 0)
 
@@ -270,12 +272,14 @@ def add_ordinary(
         return False
     if not quota.fits(state, upload.name, item.length):
         return False
+
     tried = tuple(filterfalse(nodes.__contains__, reserved.nodes))
     chunk = ChunkRecord(item.generation, 1, True, item.length, item.sha256, nodes, tried)
     stored = files.Stored(item.length, file_digest(item.sha256), reserved.replication, reserved.chunk_size, 1)
     state.add(schema.CHUNKS, item.file_id, 0, chunk)
     for replica in item.replicas:
         state.add(schema.REPLICAS, replica.node, item.file_id, 0, ReplicaRecord(replica.number, item.length))
+
     file = files.new_file(upload, stored, wall_ms)
     state.add(schema.FILES, item.file_id, file)
     state.next_change()

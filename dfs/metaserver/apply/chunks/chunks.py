@@ -30,7 +30,8 @@ def _commit(state: Transaction, item: ChunkCommit) -> CommitOutcome:
     upload = state.upload(item.file_id)
     chunk = state.chunk(item.file_id, item.index)
     if upload is None and state.file(item.file_id) is None:
-        chunk = chunk or (_mark_garbage_abandoned(state, item) if state.has_level(LEVEL_6) else None)
+        if chunk is None and state.has_level(LEVEL_6):
+            chunk = _mark_garbage_abandoned(state, item)
         if chunk is not None:
             _note_tried(state, item, chunk)  # they hold it now: the order to delete reaches them as well
         return CommitOutcome.GONE
@@ -41,6 +42,7 @@ def _commit(state: Transaction, item: ChunkCommit) -> CommitOutcome:
             return CommitOutcome.STALE
         _record(state, item, chunk, _known(state, item), wanted(state, item.file_id, item.index) or 0)
         return CommitOutcome.COMMITTED
+
     if upload is None or chunk.generation != item.generation or chunk.epoch != upload.epoch:
         return CommitOutcome.STALE
     replicas = _known(state, item)
@@ -102,7 +104,7 @@ def _record(
             continue
         former = state.replica(replica.node, item.file_id, item.index)
         if former is not None and former.number >= replica.number:
-            continue  # an older add's word, come late
+            continue  # a late report of an older write
         if not _may_return(state, item, replica):
             continue
         state.put_replica(replica.node, item.file_id, item.index, ReplicaRecord(replica.number, item.length))
@@ -110,6 +112,7 @@ def _record(
             nodes = (*nodes, replica.node)
         has_died |= state.is_dead(replica.node)  # since it was written: the walk over what it held may have gone by
         state.invalidate_drains((replica.node,))
+
     tried = tuple(node for node in chunk.tried if node not in nodes)
     state.put_chunk(item.file_id, item.index, evolve(chunk, nodes=nodes, tried=tried))
     state.index_replica_count(item.file_id, item.index, len(nodes), replication, has_died, had_none=not chunk.nodes)
@@ -219,7 +222,8 @@ def has_ended(state: Transaction, item: ChunkCommit) -> bool:
 def _note_tried(state: Transaction, item: ChunkCommit, chunk: ChunkRecord) -> None:
     tried = chunk.tried
     for replica in _known(state, item):
-        tried = tried_with(tried, replica.node) if replica.node not in chunk.nodes else tried
+        if replica.node not in chunk.nodes:
+            tried = tried_with(tried, replica.node)
     if tried != chunk.tried:
         state.put_chunk(item.file_id, item.index, evolve(chunk, tried=tried))
 
@@ -240,6 +244,7 @@ def remove(state: Transaction, command: RemoveReplicas) -> Changed:
             continue
         state.remove_replica(command.node, item.file_id, item.index)
         count += 1
+
         chunk = state.chunk(item.file_id, item.index)
         if chunk is not None and command.node in chunk.nodes:
             nodes = tuple(node for node in chunk.nodes if node != command.node)

@@ -55,7 +55,8 @@ def set_copies(state: Transaction, command: SetCopies) -> Changed:
         if file.replication != command.copies:
             spec = evolve(file.spec or FileSpec(), copies=CopiesChosenBy.FOLDER)
             state.put_file(place.file_id, evolve(file, replication=command.copies, spec=spec))
-            if (last := command.places[-1]).file_id == place.file_id and last.index < file.count - 1:
+            last = command.places[-1]
+            if last.file_id == place.file_id and last.index < file.count - 1:
                 walks.mark(state, Check.SCHEME, place.file_id, is_recounting=True)  # the next command may never come
                 state.notify(FileStored(place.file_id))
         if chunk is not None and chunk.committed and chunk.scheme is None:
@@ -95,10 +96,13 @@ def switch(state: Transaction, command: SwitchScheme) -> Changed:
         return Changed(0)
     if not scheme.is_coded and scheme.pieces != file.replication:
         return Changed(0)
+
     chunk = evolve(chunk, fast_hashes=command.fast_hashes or chunk.fast_hashes)
     state.put_chunk(file_id, command.index, evolve(chunk, scheme=scheme if scheme.is_coded else None))
     walks.mark(state, Check.SCHEME, file_id)  # its policy may have changed since the conversion began
     kept = scheme.indexes(command.index)
+
+    # Pieces of the new scheme are counted, and all others are retired.
     for index in (command.index, *state.shards(file_id, command.index)):
         record = state.chunk(file_id, index)
         assert record is not None
@@ -107,8 +111,9 @@ def switch(state: Transaction, command: SwitchScheme) -> Changed:
             state.index_replica_count(file_id, index, len(record.nodes), count, may_be_dead=len(record.nodes) > count)
         else:
             state.index_replica_count(file_id, index, 0, 0)
-            for node in record.nodes if record.committed else ():
-                take_off(state, node, file_id, index)
+            if record.committed:
+                for node in record.nodes:
+                    take_off(state, node, file_id, index)
     return Changed(1)
 
 
@@ -125,6 +130,7 @@ def adopt(state: Transaction, command: AdoptScheme) -> Changed:
         return Changed(0)
     if not all(_is_recorded(state, file_id, piece) for piece in command.pieces):
         return Changed(0)
+
     chunk = evolve(chunk, scheme=scheme if scheme.is_coded else None)
     state.put_chunk(file_id, command.index, chunk)
     walks.mark(state, Check.SCHEME, file_id)

@@ -73,9 +73,11 @@ def _commit(state: Transaction, command: CodedCommit) -> CommitOutcome:
         return CommitOutcome.COMMITTED if is_same else CommitOutcome.STALE
     if upload is None or chunk.epoch != upload.epoch or not _is_safe(state, upload, chunk, command):
         return CommitOutcome.STALE
+
     chunk = evolve(chunk, committed=True, length=command.length, sha256=command.sha256, nodes=())
     state.put_chunk(file_id, index, evolve(chunk, fast_hashes=command.fast_hashes))
     chunks.count_commit(state, file_id, index, command.length, upload)
+
     shards = _as_replicas(command)
     for shard in shards.replicas:
         record = ChunkRecord(chunk.generation, chunk.epoch, True, shard.length, shard.sha256, (), ())

@@ -73,9 +73,8 @@ def _recorded(state: Transaction, item: Retirement, chunk: ChunkRecord) -> dict[
     for node in (item.node, *(survivor.node for survivor in item.survivors)):
         replica = state.replica(node, item.file_id, item.index)
         if replica is not None and node in chunk.nodes:
-            recorded[node] = RecordedReplica(
-                replica.number, stays(state, node) and (node not in shared or item.node in shared)
-            )
+            keeps_spread = node not in shared or item.node in shared
+            recorded[node] = RecordedReplica(replica.number, stays(state, node) and keeps_spread)
     return recorded
 
 

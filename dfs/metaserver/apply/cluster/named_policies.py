@@ -58,6 +58,7 @@ def _remove(state: Transaction, name: str) -> None:
                 message = f"the policy {name} is in use by the provider {account.provider.name}"
                 raise BadRequest(message, hint="run `dfs sso add` again without that rule")
             raise BadRequest(f"the policy {name} is in use by {user}", hint="detach it, or revoke the key that has it")
-    for group in (each for each in state.groups() if name in each.policies):
-        raise BadRequest(f"the policy {name} is in use by the group {group.name}", hint="detach it")
+    for group in state.groups():
+        if name in group.policies:
+            raise BadRequest(f"the policy {name} is in use by the group {group.name}", hint="detach it")
     state.put(NAMED_POLICIES, name, None)

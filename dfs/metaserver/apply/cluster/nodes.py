@@ -95,6 +95,7 @@ def register(state: Transaction, command: RegisterNode) -> NodeRegistered:
             f"this folder belongs to {quoted(record.name)}, not {quoted(command.name)}",
             hint=f"start it with --node-id {record.name}, or give {quoted(command.name)} a folder of its own",
         )
+
     returned = record.standing == Standing.DEAD
     after = evolve(record, address=command.address, rack=command.rack)
     if after != record or holder != number or returned:
@@ -316,6 +317,7 @@ def forget(state: Transaction, command: ForgetNode) -> Changed:
     record = _check_removing(state, command.node)
     if record.chunks:
         raise BadRequest(f"{record.chunks} replicas are recorded at {quoted(record.name)}")
+
     for _ in range(RETIRED_PER_ENTRY):
         place = state.first(schema.RETIRED, command.node)
         if place is None:
@@ -323,6 +325,7 @@ def forget(state: Transaction, command: ForgetNode) -> Changed:
         state.put_retired(*place, None)
     else:
         return Changed(0)
+
     note(state, EventKind.REMOVED, command.node)
     state.put_node(command.node, None)  # its number never returns; its folder's incarnation stays known
     state.put(schema.NODE_ADMIN, command.node, None)

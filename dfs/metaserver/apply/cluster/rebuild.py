@@ -65,12 +65,14 @@ def begin(state: Transaction, command: BeginRebuild) -> Changed:
             "this metadata has files of its own: nothing is rebuilt into it",
             hint="a rebuild wants metadata nodes that were started with empty folders",
         )
+
     issued = (last_id(head), head.generation) if is_in_use else (0, 0)
     file_id = max(command.file_id, issued[0]) + LEAP
     generation = command.generation + LEAP
     if not command.file_id or not command.generation or max(file_id, generation) >= 1 << 64:
         raise BadRequest("a rebuild begins above a file id and a generation that a chunk server holds")
     generation = max(generation, issued[1])
+
     record = RebuildRecord(file_id, generation)
     if is_in_use:
         keeps_redundancy = former is not None and former.keeps_redundancy
@@ -123,7 +125,8 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
     """How many chunks of the part were not recorded before; the last part counts the name as well."""
     rebuild = _begun(state)
     file_id = command.file_id
-    if rebuild.file_id < file_id <= last_id(state.head) or (rebuild.knew(file_id) and not command.is_backup):
+    is_issued_since = rebuild.file_id < file_id <= last_id(state.head)
+    if is_issued_since or (rebuild.knew(file_id) and not command.is_backup):
         return Changed(0)
     if rebuild.is_merge and not command.is_backup:
         _forget_unfinished(state, file_id)
@@ -138,13 +141,15 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
         if (done.size, done.digest) != (command.size, command.digest):
             raise FileExists(f"{quoted(done.name)} was recovered from other chunks before")
         return Changed(0)
+
     if not command.is_backup:
         _check_free(state, command.name, file_id)
-    if rebuild.is_merge and ranges.unused(state, file_id) is ranges.Unused.PENDING:  # the other side has used it
+    if rebuild.is_merge and ranges.unused(state, file_id) is ranges.Unused.PENDING:  # the other branch has used it
         ranges.use(state, file_id, ranges.generation_of(state, file_id))
     upload, new = _put_chunks(state, command)
     if command.first_index + len(command.chunks) < command.count:
         return Changed(new)
+
     fields = (file_id, RECOVERED, command.size, command.count, command.digest, command.created_ms)
     upload = evolve(upload, replaces=ANYTHING, part=BACKUP_PART if command.is_backup else None)
     commit.publish(state, CommitFile(NOBODY, *fields, command.properties), upload, bool(rebuild.known_below))
@@ -187,10 +192,16 @@ def _is_ours(state: Transaction, file_id: int) -> bool:
 
 def _check_free(state: Transaction, name: str, file_id: int) -> None:
     """Raises FileExists, unless nothing has the name but an older file that had it in the backup."""
-    if (there := state.named_file(name)) is not None:
-        rebuild = _begun(state)
-        if not rebuild.known_below or rebuild.is_merge or there[0] > file_id or there[1].since > rebuild.stamp:
-            raise FileExists(f"{quoted(name)} belongs to another file")
+    there = state.named_file(name)
+    if there is None:
+        return
+
+    other_id, other = there
+    rebuild = _begun(state)
+    completes_backup = rebuild.known_below and not rebuild.is_merge
+    is_older_file_of_backup = other_id <= file_id and other.since <= rebuild.stamp
+    if not (completes_backup and is_older_file_of_backup):
+        raise FileExists(f"{quoted(name)} belongs to another file")
 
 
 def _begun(state: Transaction) -> RebuildRecord:
@@ -223,8 +234,9 @@ def _put_chunks(state: Transaction, command: RecoverFile) -> tuple[UploadRecord,
     if upload is None:
         state.head.uploads += 1
         upload = filled(UploadRecord, command, quorum=1, epoch=RECOVERED, count=0, began_ms=state.head.time_ms)
-    for chunk in command.chunks if state.has_level(ERASING_LEVEL) else ():
-        _forget_unfinished_chunk(state, command.file_id, chunk.index)
+    if state.has_level(ERASING_LEVEL):
+        for chunk in command.chunks:
+            _forget_unfinished_chunk(state, command.file_id, chunk.index)
     fresh = [chunk for chunk in command.chunks if _is_new(state, command.file_id, chunk)]
     for chunk in fresh:
         record = ChunkRecord(chunk.generation, RECOVERED, True, chunk.length, chunk.sha256, (), ())
@@ -233,6 +245,7 @@ def _put_chunks(state: Transaction, command: RecoverFile) -> tuple[UploadRecord,
     for found in command.shards:
         if any(chunk.index == found.index for chunk in fresh):
             _put_shards(state, command.file_id, found)
+
     state.head.chunks += len(fresh)
     upload = evolve(
         upload,
@@ -294,6 +307,7 @@ def recover_recipe(state: Transaction, command: RecoverRecipe) -> Changed:
             extents.hold_recipe(state, info.file_id, 0, command.content)  # the file is in the backup, and this is not
             _hide(state, command.content)
         return Changed(0)
+
     _content(state, command.content)
     added = _put_rows(state, recipe)
     if added:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from attrs import evolve
 
 from dfs.metaserver.apply import commands
@@ -25,6 +27,7 @@ from dfs.protocol.messages import (
     RequireEncryption,
     RevokeKeys,
     Right,
+    Rule,
     SetImportNote,
     SetPublic,
     User,
@@ -54,13 +57,17 @@ def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
     if command.replaces is not None:
         end_keys(state, account, [_key(account, command.replaces)])
         account = _account(state, name)
-    if len(account.keys) >= (limit := MAX_KEYS if state.has_level(LEVEL_6) else FORMER_MAX_KEYS):
+
+    limit = MAX_KEYS if state.has_level(LEVEL_6) else FORMER_MAX_KEYS
+    if len(account.keys) >= limit:
         raise BadRequest(f"{name} has {limit} keys already", hint=f"end one: `dfs user revoke {name} --key ID`")
     if chosen := command.key.info.access_key:
         for (other,) in state.keys(schema.USERS, MAX_USERS + 1):
-            if (theirs := state.account(other)) and any(key.info.access_key == chosen for key in theirs.keys):
+            theirs = state.account(other)
+            if theirs and any(key.info.access_key == chosen for key in theirs.keys):
                 hint = f"revoke it first: `dfs user revoke {other} --key {chosen}`"
                 raise FileExists(f"{other} has the access key {chosen} already", hint)
+
     info = command.key.info
     added = _with_settings(state, command.key, KeySettings(info.terms, info.expires_ms, command.own_policy))
     state.put_account(name, evolve(account, keys=(*account.keys, added)))
@@ -159,18 +166,12 @@ def set_public(state: Transaction, command: SetPublic) -> Done:
     public = Public(command.policy or present.policy, present.acl if command.acl is None else command.acl)
     rules = public.rules(folder)
     public = evolve(public, block=present.block if command.block is None else command.block)
+
     if public.block & _blocks_against(command):
         hint = "end it with `aws s3api delete-public-access-block`"
         raise Forbidden(f"{quoted(folder)} has a public access block", hint=hint)
-    if not folder or folder != top_folder(folder) or not all(rule.prefix.startswith(folder) for rule in rules):
-        raise BadRequest(f"public rules must lie within one top folder, and not all lie in {quoted(folder)}")
-    if any(rule.rights > Right.ALL for rule in rules):
-        raise BadRequest("only read, write, list and delete can be public")
-    if (
-        len(public.policy.rules) > MAX_RULES
-        or sum(len(each.prefix.encode()) for each in public.policy.rules) > MAX_RULE_BYTES
-    ):
-        raise BadRequest(f"a folder may have {MAX_RULES} public prefixes of {MAX_RULE_BYTES} bytes together")
+    _check_public_rules(folder, rules, public)
+
     if public != Public() and state.first(schema.NAMES, folder) is None:
         raise FileNotFound(f"there is no folder named {quoted(folder)}", hint="create it with `dfs mkdir`")
     if present.policy.statements and command.former is not None and public.policy.rules:
@@ -182,6 +183,19 @@ def set_public(state: Transaction, command: SetPublic) -> Done:
     return Done()
 
 
+def _check_public_rules(folder: str, rules: Sequence[Rule], public: Public) -> None:
+    """Raises BadRequest unless the public rules lie within this top folder, and keep to the limits."""
+    is_top_folder = folder and folder == top_folder(folder)
+    if not is_top_folder or not all(rule.prefix.startswith(folder) for rule in rules):
+        raise BadRequest(f"public rules must lie within one top folder, and not all lie in {quoted(folder)}")
+    if any(rule.rights > Right.ALL for rule in rules):
+        raise BadRequest("only read, write, list and delete can be public")
+
+    prefix_bytes = sum(len(each.prefix.encode()) for each in public.policy.rules)
+    if len(public.policy.rules) > MAX_RULES or prefix_bytes > MAX_RULE_BYTES:
+        raise BadRequest(f"a folder may have {MAX_RULES} public prefixes of {MAX_RULE_BYTES} bytes together")
+
+
 def _blocks_against(command: SetPublic) -> int:
     """As in S3, a policy may be stored that is not in force.  A rule of `dfs public` may not."""
     against = PublicBlock.NEW_ACLS if command.acl else 0
@@ -189,9 +203,12 @@ def _blocks_against(command: SetPublic) -> int:
         return against | PublicBlock.NEW_POLICIES
     if command.policy is None or not command.policy.rules:
         return against
+
     former = command.former
-    is_narrowed = former is not None and merged((*former, *command.policy.rules)) == former
-    return 0 if is_narrowed else against | PublicBlock.NEW_POLICIES | (0 if former is None else PublicBlock.POLICIES)
+    if former is None:  # an S3 policy
+        return against | PublicBlock.NEW_POLICIES
+    is_narrowed = merged((*former, *command.policy.rules)) == former
+    return 0 if is_narrowed else against | PublicBlock.NEW_POLICIES | PublicBlock.POLICIES
 
 
 def require_encryption(state: Transaction, command: RequireEncryption) -> Done:

@@ -42,6 +42,7 @@ def schedule_names(state: Transaction, command: ScheduleNames) -> Changed:
     record = state.get(EXPIRY, command.folder)
     if record is None or record.scheduled == ALL_COUNTED:
         return Changed(0)
+
     prefix = expiry.common_prefix(record.expiry)
     after = record.scheduled.decode()
     after = after if after.startswith(prefix or "") else ""  # some of the rules have ended meanwhile
@@ -54,6 +55,7 @@ def schedule_names(state: Transaction, command: ScheduleNames) -> Changed:
         (each[-1].encode() for each in (names, with_versions) if len(each) == NAMES_PER_ENTRY), default=ALL_COUNTED
     )
     state.put(EXPIRY, command.folder, evolve(record, scheduled=end))
+
     has_versions = dict.fromkeys(names, False) | dict.fromkeys(with_versions, True)
     for name in (each for each in has_versions if each.encode() <= end):
         rules = expiry.rules_for(record.expiry, name)
@@ -75,7 +77,9 @@ def postpone(state: Transaction, command: PostponeNames) -> Changed:
         versions_ms = NEVER if each.due_ms is None else max(each.due_ms, rested_ms)
         if former.index > each.index and quota.has_versions(state, top_folder(each.name)):
             versions_ms = rested_ms
-        _put(state, each.name, min(file_ms if file_ms > now_ms else rested_ms, versions_ms) if rules else NEVER)
+        if file_ms <= now_ms:
+            file_ms = rested_ms
+        _put(state, each.name, min(file_ms, versions_ms) if rules else NEVER)
     return Changed(len(command.names))
 
 
@@ -89,7 +93,8 @@ def _file_due_ms(state: Transaction, rules: list[ExpiryRule], file: FileRecord |
         return NEVER
     if file.aged_from:
         return max(0, file.aged_from // 1000 + after_ms - (file.past.former_age_ms or 0))
-    first = state.get(CLOCKS, *key) if (key := state.first(CLOCKS)) else None
+    key = state.first(CLOCKS)
+    first = state.get(CLOCKS, *key) if key else None
     return max(0, file.created_ms - (first.number if first else 0) + after_ms)
 
 

@@ -51,6 +51,7 @@ def expire(state: Transaction, command: ExpireFiles) -> Changed:
     record = state.get(schema.EXPIRY, command.folder)
     if record is None:
         return Changed(0)
+
     now_ms = min(command.wall_ms, record.wall_ms + CATCH_UP * max(0, state.head.time_ms - record.cluster_ms))
     due_ms = state.head.time_ms + command.rest_ms if command.rules == record.expiry else record.due_ms
     reached_ms = max(now_ms, record.wall_ms)  # a clock that is behind does not hold up later leaders
@@ -73,7 +74,8 @@ def _age_ms(state: Transaction, file: FileRecord, wall_ms: int) -> int:
         return wall_ms - file.created_ms
     if file.aged_from:
         return clock.file_age_ms(file, state.head.time_ms, 0)
-    first = state.get(schema.CLOCKS, *key) if (key := state.first(schema.CLOCKS)) else None
+    key = state.first(schema.CLOCKS)
+    first = state.get(schema.CLOCKS, *key) if key else None
     return min(wall_ms - file.created_ms, clock.file_age_ms(file, state.head.time_ms, first.number if first else 0))
 
 
@@ -83,8 +85,11 @@ def expire_versions(state: Transaction, command: ExpireVersions) -> Changed:
     latest, or has lost a tag that its rule asks for.
     """
     record = state.get(schema.EXPIRY, command.folder)
+    if record is None or record.expiry != command.rules:
+        return Changed(0)
+
     count = 0
-    for each in command.versions if record is not None and record.expiry == command.rules else ():
+    for each in command.versions:
         state.begin(state.index)
         with suppress(FileNotFound, Locked, BadRequest):
             found = versions.find(state, each.name, each.version_id)

@@ -70,8 +70,8 @@ def first_rows(state: Transaction, content: int, extents: int, offset: int, leng
         skip = offset - (record.end - record.length)
         taken = min(record.length - skip, length)
         found.append(Row(record.content, record.offset + skip, taken))
-        offset = offset + taken
-        length = length - taken
+        offset += taken
+        length -= taken
     return found
 
 

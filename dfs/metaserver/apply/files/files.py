@@ -101,13 +101,16 @@ def compose(state: Transaction, command: ComposeFile) -> FileInfo:
     locks.check_wanted(state, command.target, command.spec)
     there = state.name(command.target)
     check_target(state, command.target, command.replaces)
+
     former = state.file(there) if there is not None and command.replaces == APPEND else None
     file = extents.compose(state, command.sources, None if there is None or former is None else (there, former))
+
     source = extents.find_source(state, command.sources[0])[1]
     is_copy = former is None and len(command.sources) == 1 and source.size == file.size
     inherited = file.properties if is_copy else changed_bytes(state, file.properties, command.wall_ms * 10**6)
     properties = _with_checksums(state, command.properties or inherited, source.properties if is_copy else None)
     described = evolve(file, name=command.target, properties=properties, spec=with_copies_of(file, command.spec))
+
     shown = [extents.find_source(state, each)[0] for each in command.sources]
     is_moved = any(top_folder(each.name) != top_folder(command.target) for each in command.sources)
     cause = Cause.PLAIN if command.replaces == APPEND else Cause.COPY
@@ -138,18 +141,24 @@ def set_properties(state: Transaction, command: SetProperties) -> FileInfo:
         file_id, file = version_file(state.get, command.name, command.version_id)
     if command.former not in (None, file.properties or Properties()):
         raise PreconditionFailed(f"somebody else changed the properties of {quoted(command.name)}")
+
     new = evolve(file, properties=_with_checksums(state, command.properties, file.properties))
     if state.has_level(LEVEL_5) and without_tags(new.properties) != without_tags(file.properties):
         if command.version_id is not None:
             raise BadRequest("only the tags of a version can be changed")
         return describe(file_id, names.relink(state, file_id, file, new, False), True)
+
     cause = Cause.IMPORT if command.by_import else _cause_of_tags(file.properties, new.properties)
-    names.retag(state, file_id, new := provenance.amended(new, command.by_import), cause)
-    due.changed(state, new.name, present[1] if (present := state.named_file(new.name)) else None)
+    new = provenance.amended(new, command.by_import)
+    names.retag(state, file_id, new, cause)
+    present = state.named_file(new.name)
+    due.changed(state, new.name, present[1] if present else None)
     return describe(file_id, new, True)
 
 
 def _cause_of_tags(former: Properties | None, new: Properties | None) -> Cause:
     """Setting the same tags again is no change of them, so a receiver that tags what it is told of comes to an end."""
     before, after = ({tag for tag in each.own if tag.key.startswith(TAG)} if each else set() for each in (former, new))
-    return Cause.PROPERTIES if before == after else Cause.TAGS if after else Cause.NO_TAGS
+    if before == after:
+        return Cause.PROPERTIES
+    return Cause.TAGS if after else Cause.NO_TAGS

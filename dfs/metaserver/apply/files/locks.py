@@ -163,7 +163,8 @@ def begin(state: Transaction, file: FileRecord) -> FileRecord:
         return file
     locking = _locking(state, file.name)  # it may have ended with the folder since the upload began
     is_exact = file.spec is not None and file.spec.lock is not None and file.spec.is_imported
-    if is_default := bool(locking.mode and not lock.mode and not is_exact):
+    is_default = bool(locking.mode and not lock.mode and not is_exact)
+    if is_default:
         lock = Lock(locking.mode, min(state.wall_ms() + locking.default_ms, LAST_DATE_MS), lock.legal_hold)
     return _with_lock(file, Term(lock, _deadline(state, lock), is_default and state.has_level(LEVEL_6)))
 
@@ -172,11 +173,13 @@ def changed(state: Transaction, what: str, term: Term, command: SetLock | LockSn
     """The lock after the command.  A retention can always be extended.  Raises Locked, BadRequest."""
     lock = term.lock
     deadline_ms = term.deadline_ms
-    new = lock if (wanted := command.retention) is None else Lock(wanted.mode, wanted.until_ms, lock.legal_hold)
+    wanted = command.retention
+    new = lock if wanted is None else Lock(wanted.mode, wanted.until_ms, lock.legal_hold)
     if new != lock or (
         wanted is not None and not state.has_level(LEVEL_6)
     ):  # the same date by another clock is no change
-        if (new.mode is not lock.mode or new.until_ms < lock.until_ms) and not _is_extension(state, term, new):
+        may_weaken = new.mode is not lock.mode or new.until_ms < lock.until_ms
+        if may_weaken and not _is_extension(state, term, new):
             check_lock(state, what, evolve(term, lock=evolve(lock, legal_hold=False)), command.bypass)
             deadline_ms = 0
         if new != lock:
@@ -201,7 +204,9 @@ def set_lock(state: Transaction, command: SetLock) -> FileInfo:
     file = _with_lock(file, changed(state, what, _term(state, file), command))
     file = provenance.amended(file, command.by_import)
     state.put_file(file_id, file)
-    due.changed(state, name, present[1] if (present := state.named_file(name)) else None)
+
+    present = state.named_file(name)
+    due.changed(state, name, present[1] if present else None)
     if present is not None and present[0] == file_id and state.folder(name).mirrored:  # whole mirrors copy locks
         feed.note(state, name, ChangeKind.PUT, file.past.version_id, file, Cause.PROPERTIES)
     return describe(file_id, file)

@@ -73,7 +73,8 @@ def check_confirmation(mirror: Mirror, command: m.ConfirmDeletes) -> None:
     """Raises BadRequest or PreconditionFailed unless the admin has seen the deletes that are held."""
     if not command.always and not mirror.report.held_deletes:
         raise BadRequest(f"the mirror {mirror.name} holds no deletes back", hint="there is nothing to confirm")
-    if command.count not in (0, held := mirror.report.held_deletes):
+    held = mirror.report.held_deletes
+    if command.count not in (0, held):
         message = f"the mirror {mirror.name} now holds {held} deletes back, not {command.count}"
         raise PreconditionFailed(message, hint="nothing was confirmed; look at the folder again")
 
@@ -88,7 +89,8 @@ def _begin_anew(state: Transaction, mirror: Mirror) -> Mirror:
     """The stamps that the target has recorded are those of the lost history.  Another ``added`` makes them void."""
     release_snapshots(state, mirror)
     new = Mirror(mirror.name, mirror.folder, mirror.user, mirror.alarm_ms, state.stamp(), position_ms=state.wall_ms())
-    new = evolve(new, confirmed=NEVER if mirror.confirmed == NEVER else 0, doubted=new.added * state.has_level(LEVEL_7))
+    confirmed = NEVER if mirror.confirmed == NEVER else 0
+    new = evolve(new, confirmed=confirmed, doubted=new.added if state.has_level(LEVEL_7) else 0)
     state.put(MIRRORS, new.name, new)
     return new
 
@@ -106,8 +108,11 @@ def stepped(state: Transaction, mirror: Mirror, command: m.MoveMirror) -> Mirror
         raise PreconditionFailed(f"the mirror {mirror.name} is one of another folder now", hint="start it again")
     if mirror.doubted == RESTORED and step not in (MirrorStep.REPORT, MirrorStep.WAIT):
         raise waiting(mirror.name)
-    if step in (MirrorStep.RENEW, MirrorStep.FINISH) and (command.runner != mirror.runner or not mirror.round):
+    is_running_round = command.runner == mirror.runner and mirror.round
+    if step in (MirrorStep.RENEW, MirrorStep.FINISH) and not is_running_round:
         raise taken_over(mirror.name)
+
+    # A BEGIN goes on with the snapshot of an unfinished round, if there is one.
     if step is MirrorStep.RENEW or (step is MirrorStep.BEGIN and not mirror.round):
         _release(state, mirror, mirror.round)
         stamp = state.stamp()
@@ -116,6 +121,7 @@ def stepped(state: Transaction, mirror: Mirror, command: m.MoveMirror) -> Mirror
         snapshot = m.Snapshot(f"mirror-{mirror.name}-{stamp}", stamp, wall_ms, mirror=mirror.name)
         snapshots.add(state, mirror.folder, snapshot)
         mirror = evolve(mirror, round=stamp, round_ms=wall_ms, round_files=files)
+
     if step is MirrorStep.BEGIN:
         mirror = evolve(mirror, runner=command.runner)
     elif step is MirrorStep.FINISH:
@@ -126,8 +132,10 @@ def stepped(state: Transaction, mirror: Mirror, command: m.MoveMirror) -> Mirror
         mirror = evolve(mirror, doubted=RESTORED)
     elif step is MirrorStep.DOUBT:
         mirror = evolve(mirror, doubted=state.stamp())
-    elif step is MirrorStep.REPORT and (report := command.report) and not report.problem and state.has_level(LEVEL_6):
-        mirror = evolve(mirror, held_at=mirror.round if report.held_deletes else 0)  # a round has run to its end
+    elif step is MirrorStep.REPORT and command.report:
+        has_run_to_end = not command.report.problem
+        if has_run_to_end and state.has_level(LEVEL_6):
+            mirror = evolve(mirror, held_at=mirror.round if command.report.held_deletes else 0)
     return evolve(mirror, report=command.report or mirror.report)
 
 

@@ -65,6 +65,7 @@ def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecor
         raise BadRequest(f"a multipart upload makes a new file of 1 to {MAX_PARTS} parts")
     check_properties(command.properties)
     files.check_target(state, command.name, command.replaces)
+
     assembly = record.assembly
     if assembly is None or record.choice != command.choice:
         if not command.begins:
@@ -79,6 +80,7 @@ def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecor
     record = evolve(record, choice=command.choice, assembly=assembly)
     if assembly.place < command.count:
         return record
+
     stored = files.Stored(size, assembly.digest, record.replication, CHUNK_SIZE, extents=assembly.extents)
     if not size:
         extents.hold(state, assembly.extents, -1)
@@ -96,7 +98,8 @@ def _add_parts(state: Transaction, command: CompleteMultipart, assembly: Assembl
     place = assembly.place
     taken = assembly.taken
     rows: list[extents.Row] = []
-    while 0 <= place - command.first < len(command.parts) and (rows_left := extents.MAX_ROWS - len(rows)):
+    while 0 <= place - command.first < len(command.parts) and len(rows) < extents.MAX_ROWS:
+        rows_left = extents.MAX_ROWS - len(rows)
         chosen = command.parts[place - command.first]
         part = state.part(command.upload_id, chosen.number)
         if part is None or part.version != chosen.version or taken > part.length:
@@ -107,7 +110,7 @@ def _add_parts(state: Transaction, command: CompleteMultipart, assembly: Assembl
             rows.append(evolve(row, part=place + 1))
             taken += row.length
         if taken == part.length:
-            place = place + 1
+            place += 1
             taken = 0
     return Assembly(assembly.extents, place, taken, extents.add_rows(state, assembly.extents, rows, assembly.digest))
 

@@ -57,9 +57,11 @@ def link(
     if file.spec is not None and file.spec.fence:
         check_fence(state, file.spec.fence)
         file = evolve(file, spec=evolve(file.spec, fence=None))
-    if coming := file.spec.provenance if file.spec else None:
+    coming = file.spec.provenance if file.spec else None
+    if coming:
         locks.check_null_version(state, file.name, coming)
         file = provenance.dated(state, file, coming)
+
     if (former := state.named_file(file.name)) is not None:
         _take_name(state, former[1])
         past.keep(state, *former, versions.outlives(state, former[1], coming), is_restoring)
@@ -92,11 +94,13 @@ def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, 
         new = evolve(new, history=evolve(new.past, aged_from=file.aged_from, former_age_ms=file.past.former_age_ms))
     if not is_live:
         # The quota has counted the bytes of a version already, so it does not stand in the way of an undo.
-        new, checks_quota = (
-            _restored(state, new),
-            not (is_version and new.name == file.name and state.has_level(LEVEL_6)),
-        )
-    cause = Cause.PLAIN if not is_live else Cause.PROPERTIES if new.name == file.name else Cause.COPY
+        new = _restored(state, new)
+        is_counted = is_version and new.name == file.name and state.has_level(LEVEL_6)
+        checks_quota = not is_counted
+
+    cause = Cause.PLAIN
+    if is_live:
+        cause = Cause.PROPERTIES if new.name == file.name else Cause.COPY
     new = link(state, file_id, _changed(state, new, state.wall_ms()), checks_quota, cause=cause)
     if is_version and is_live and new.size:
         quota.check(state, new.name, 0)  # it counts twice now
@@ -124,13 +128,16 @@ def erase(state: Transaction, name: str, version_id: int, bypass: bool = False) 
     file = None if erased.info is None else state.file(erased.info.file_id)
     if file is not None:
         locks.check(state, file, bypass)
+
     if erased.info is not None and file is not None and file.state is FileState.LIVE:
         _take_name(state, file)
         past.keep(state, erased.info.file_id, file, False)
     else:
         versions.drop(state, name, version_id)
     feed.note(state, name, ChangeKind.DELETED if erased.is_latest and file else ChangeKind.ERASED, version_id)
-    due.changed(state, name, present[1] if (present := state.named_file(name)) else None)
+    present = state.named_file(name)
+    due.changed(state, name, present[1] if present else None)
+
     if state.name(name) is None:
         if (newest := versions.newest_file(state, name)) is None:
             settings.name_left(state, name)
@@ -157,7 +164,8 @@ def hide(state: Transaction, file_id: int, file: FileRecord, name: str) -> None:
     """A rebuild has found that the file is only content of another one, which was uploaded as ``name``."""
     locks.check(state, file, False)
     _take_name(state, file)
-    state.put_file(file_id, content := evolve(file, name=name, ends_ms=KEPT))
+    content = evolve(file, name=name, ends_ms=KEPT)
+    state.put_file(file_id, content)
     walks.stored(state, file_id, content, has_new_chunks=True)
     if state.has_level(LEVEL_5):
         past.note_gap(state, file.name, state.stamp())
@@ -218,7 +226,8 @@ def _restored(state: Transaction, file: FileRecord) -> FileRecord:
 def _last_change(state: Transaction, file: FileRecord) -> int:
     """The time that the next change of its name must not go back behind.  One from a clock that was far ahead would
     stay with the name for years, so it does not count."""
-    return 0 if file.last_change_ms > state.wall_ms() + DAY_MS and state.has_level(LEVEL_6) else file.last_change_ms
+    is_far_ahead = file.last_change_ms > state.wall_ms() + DAY_MS
+    return 0 if is_far_ahead and state.has_level(LEVEL_6) else file.last_change_ms
 
 
 def _changed(state: Transaction, file: FileRecord, at_ms: int) -> FileRecord:

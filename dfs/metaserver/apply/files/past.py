@@ -65,12 +65,15 @@ def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
     Release a file from its holder.  An erased version goes to the trash, where it can be seen like any deleted file.
     """
     _hold(state, file_id, file, -1)
-    if was_version := file.past.holder is Holder.VERSION:
+    was_version = file.past.holder is Holder.VERSION
+    if was_version:
         file = evolve(file, history=evolve(file.past, is_stand_in=False))
     passed_on = _with_next_holder(state, file, False, was_version)
     if passed_on.state is FileState.LIVE and file.past.holder in (Holder.WINDOW, Holder.SNAPSHOT):
         rebuild = state.get(REBUILD)
-        passed_on = _spared(file) if rebuild is not None and file.past.until <= rebuild.stamp else passed_on
+        was_nameless_in_backup = rebuild is not None and file.past.until <= rebuild.stamp
+        if was_nameless_in_backup:
+            passed_on = _spared(file)
     _store_or_end(state, file_id, passed_on)
     if passed_on.state is FileState.HELD and file.state is FileState.TRASHED and file.past.is_stand_in:
         walks.moved(state, file_id)  # in the trash it may have been too fleeting for its bytes to follow it
@@ -93,11 +96,13 @@ def purge_early(state: Transaction, file_id: int, file: FileRecord) -> None:
     """Purge a file from the trash early, along with its stand-ins there, which hold the same bytes."""
     let_go(state, file_id, file)
     for _ in range(MAX_CHAIN):
-        former = state.file(file_id := file.past.stand_in) if file.past.stand_in else None
-        if former is None or not former.past.is_stand_in:
+        stand_in_id = file.past.stand_in
+        stand_in = state.file(stand_in_id) if stand_in_id else None
+        if stand_in is None or not stand_in.past.is_stand_in:
             return
-        if (file := former).state is FileState.TRASHED:
-            let_go(state, file_id, file)
+        if stand_in.state is FileState.TRASHED:
+            let_go(state, stand_in_id, stand_in)
+        file = stand_in
 
 
 def leave_stand_in(state: Transaction, file_id: int, file: FileRecord, is_version: bool) -> int:
@@ -113,6 +118,7 @@ def leave_stand_in(state: Transaction, file_id: int, file: FileRecord, is_versio
     if file.state is FileState.LIVE:
         _forget(state, file)
         return 0
+
     check_countable(state, 2 * file.size)
     digest = file.past.origin_digest or file.digest
     if file.extents:
@@ -160,7 +166,7 @@ def _with_next_holder(state: Transaction, file: FileRecord, is_version: bool, wa
     ends_ms = HELD
     record = state.folder(file.name)
     until = file.past.until
-    later = bisect_left(record.snapshots, file.since)
+    later = bisect_left(record.snapshots, file.since)  # the first snapshot since it got its name
     if is_version:
         holder = Holder.VERSION
     elif wants_trash and state.head.keep_ms:
@@ -202,6 +208,7 @@ def _hold(state: Transaction, file_id: int, file: FileRecord, step: int) -> None
     folder = top_folder(file.name)
     mark = MARK if step > 0 else None
     size = step * file.size
+
     if history.holder is Holder.VERSION:
         row = VersionRecord(history.version_id, file_id, file.last_change_ms)
         put_version(state, file.name, file.order, row, step, file.size)
@@ -213,6 +220,7 @@ def _hold(state: Transaction, file_id: int, file: FileRecord, step: int) -> None
         table = IN_WINDOW if history.holder is Holder.WINDOW else IN_SNAPSHOT
         state.put(table, folder, history.snapshot if table is IN_SNAPSHOT else history.until, file_id, mark)
         quota.count_past(state, folder, held=step, held_bytes=size)
+
     if history.holder is Holder.TRASH and not history.is_stand_in:
         head.waiting += step
         head.waiting_bytes += size

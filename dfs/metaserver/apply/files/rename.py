@@ -59,6 +59,7 @@ def rename_folder(state: Transaction, command: RenameFolder) -> FolderRename:
         raise BadRequest(
             f"of {quoted(folder)} and {quoted(target)} one lies below the other", hint="rename by way of a third name"
         )
+
     numbers = [number for (number,) in state.keys(schema.RENAMES, MAX_RENAMES)]
     renames = {number: each for number in numbers if (each := state.get(schema.RENAMES, number))}
     running = [each for each in renames.values() if each.progress.number]
@@ -73,18 +74,24 @@ def rename_folder(state: Transaction, command: RenameFolder) -> FolderRename:
         raise Busy(f"{MAX_RENAMES} folders are being renamed", hint="try again when one is over")
     if not state.names(folder, "", 1):
         raise FileNotFound(f"there is no folder named {quoted(folder)}")
+
+    # A target that holds nothing takes over the settings of the folder.
     is_empty = not has_content(state, target)
     is_empty &= not quota.has_versions(state, target) or state.folder(target).is_removed
     has_own_quota = is_empty and not command.leaves_settings and settings.copy(state, folder, target)
+
     progress = FolderRename(state.index, 0, 0, 0)
     record = RenameRecord(folder, target, command.replace, "", progress, has_own_quota, state.audit_fields)
     record = _step(state, record)
-    if record.progress.number:
-        if len(renames) == MAX_RENAMES:
-            state.put(schema.RENAMES, min(number for number, each in renames.items() if not each.progress.number), None)
-        number = max(renames, default=0) + 1
-        record = evolve(record, progress=evolve(record.progress, number=number))
-        state.put(schema.RENAMES, number, record)
+    if not record.progress.number:  # the first step was the last
+        return record.progress
+
+    if len(renames) == MAX_RENAMES:
+        oldest_finished = min(number for number, each in renames.items() if not each.progress.number)
+        state.put(schema.RENAMES, oldest_finished, None)
+    number = max(renames, default=0) + 1
+    record = evolve(record, progress=evolve(record.progress, number=number))
+    state.put(schema.RENAMES, number, record)
     return record.progress
 
 
@@ -116,6 +123,7 @@ def _step(state: Transaction, record: RenameRecord) -> RenameRecord:
         except DFSError:
             state.roll_back()
             left += 1
+
     if len(step) <= NAMES_PER_ENTRY:
         settings.end_if_empty(state, record.folder)
         return evolve(record, after="", progress=FolderRename(0, moved, size, left))

@@ -138,11 +138,13 @@ def _give(state: Transaction, given: RemovalRecord, target: str) -> bool:
         change(state, target, versioning=Versioning.ENABLED)
     if ours.history.feed and not theirs.history.feed:
         state.put_folder(target, evolve(state.folder(target), feed_from=state.stamp()))
+
     if (record := given.expiry) is not None:
         rules = _moved(given, target)
         is_remnant = state.has_level(LEVEL_6) and _rules(state, target) == _for_versions(rules)
         if is_remnant or not state.has(EXPIRY, target):
             state.put(EXPIRY, target, evolve(record, expiry=rules, scheduled=b""))
+
     usage = quota.usage(state, target)
     if given.quota is None or usage.quota is not None:
         return False
@@ -152,7 +154,8 @@ def _give(state: Transaction, given: RemovalRecord, target: str) -> bool:
 
 def name_came(state: Transaction, name: str) -> None:
     """A file took the name.  One that only shows again, because what lay above it was erased, does not count."""
-    _make_again(state, folder := top_folder(name))
+    folder = top_folder(name)
+    _make_again(state, folder)
     if name == folder and (record := state.folder(name)).is_closing:
         state.put_folder(name, evolve(record, is_closing=False))
 
@@ -174,6 +177,7 @@ def end_if_empty(state: Transaction, folder: str) -> bool:
     had_rules = subscriptions.end(state, folder)
     if quota.has_versions(state, folder):
         return (state.has_level(LEVEL_6) and _end_beside_versions(state, folder)) or had_rules
+
     usage = quota.usage(state, folder)
     record = state.folder(folder)
     past_only = FolderSettings(history=record.settings.history)
@@ -182,6 +186,7 @@ def end_if_empty(state: Transaction, folder: str) -> bool:
     had_any = ends_quota or state.has(EXPIRY, folder) or record != left
     if had_any:
         _keep_for_undo(state, _settings_of(state, folder))
+
     state.put_folder(folder, left)
     if record.settings.policy is not None:
         walks.policy_changed(state, folder)
@@ -200,7 +205,8 @@ def _end_beside_versions(state: Transaction, folder: str) -> bool:
     if before.expiry is not None:
         rules = _for_versions(before.expiry.expiry)
         state.put(EXPIRY, folder, evolve(before.expiry, expiry=rules) if rules.rules else None)
-    if has_ended := _settings_of(state, folder) != before:
+    has_ended = _settings_of(state, folder) != before
+    if has_ended:
         _keep_for_undo(state, before)
     return has_ended or not record.is_removed
 

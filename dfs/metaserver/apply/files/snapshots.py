@@ -23,7 +23,7 @@ from dfs.metaserver.tables.records import MAX_CLOCKS, NEVER, FolderRecord, Snaps
 from dfs.metaserver.tables.schema import CLOCKS, IN_SNAPSHOT, IN_WINDOW, MIRRORS, REMOVALS, SNAPSHOTS, SUBSCRIPTIONS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, HistoryGone, Locked, PreconditionFailed
-from dfs.protocol.messages import Done
+from dfs.protocol.messages import Done, HistorySettings
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import (
     MAX_SNAPSHOTS,
@@ -43,21 +43,13 @@ def set_history(state: Transaction, command: SetHistory) -> Done:
     folder = command.folder
     history = command.history
     check_top_folder(folder)
-    periods = [schedule.every_ms for schedule in history.schedules]
-    if len(set(periods)) < len(periods) or any(period < MIN_PERIOD_MS for period in periods):
-        raise BadRequest("each schedule needs a period of its own, of at least a second")
-    counts = [schedule.count for schedule in history.schedules]
-    if 0 in counts or sum(counts) + len(counts) > MAX_SNAPSHOTS:
-        raise BadRequest(f"a schedule keeps at least one snapshot, and a folder fewer than {MAX_SNAPSHOTS} in all")
+    _check_schedules(history)
     record = state.folder(folder)
     if command.former != record.settings.history:
         raise PreconditionFailed(f"somebody else changed the history settings of {quoted(folder)}", hint="try again")
-    for (name,) in state.keys(MIRRORS, MAX_MIRRORS) if not history.feed else ():
-        if (mirror := state.get(MIRRORS, name)) and mirror.folder == folder:
-            raise BadRequest(f"the mirror {name} reads the feed of {quoted(folder)}", hint="remove the mirror first")
-    if not history.feed and state.has(SUBSCRIPTIONS, folder):
-        hint = "remove their rules first, with `dfs notify events BUCKET --off`"
-        raise BadRequest(f"bucket notifications read the feed of {quoted(folder)}", hint=hint)
+    if not history.feed:
+        _check_feed_is_unused(state, folder)
+
     if record.settings.history.window_ms and not history.window_ms:
         record = evolve(record, dropped_before=state.stamp())  # the record stays until the window is empty
     if history.feed:
@@ -65,6 +57,28 @@ def set_history(state: Transaction, command: SetHistory) -> Done:
     state.put_folder(folder, evolve(record, schedule_ms=0))
     settings.change(state, folder, history=history)
     return Done()
+
+
+def _check_schedules(history: HistorySettings) -> None:
+    periods = [schedule.every_ms for schedule in history.schedules]
+    if len(set(periods)) < len(periods) or any(period < MIN_PERIOD_MS for period in periods):
+        raise BadRequest("each schedule needs a period of its own, of at least a second")
+
+    counts = [schedule.count for schedule in history.schedules]
+    if 0 in counts or sum(counts) + len(counts) > MAX_SNAPSHOTS:
+        raise BadRequest(f"a schedule keeps at least one snapshot, and a folder fewer than {MAX_SNAPSHOTS} in all")
+
+
+def _check_feed_is_unused(state: Transaction, folder: str) -> None:
+    """Raises BadRequest if a mirror or a bucket notification reads the folder's change feed."""
+    for (name,) in state.keys(MIRRORS, MAX_MIRRORS):
+        mirror = state.get(MIRRORS, name)
+        if mirror and mirror.folder == folder:
+            raise BadRequest(f"the mirror {name} reads the feed of {quoted(folder)}", hint="remove the mirror first")
+
+    if state.has(SUBSCRIPTIONS, folder):
+        hint = "remove their rules first, with `dfs notify events BUCKET --off`"
+        raise BadRequest(f"bucket notifications read the feed of {quoted(folder)}", hint=hint)
 
 
 def drop_history(state: Transaction, command: DropHistory) -> Done:
@@ -85,11 +99,12 @@ def _all(state: Transaction, folder: str) -> list[SnapshotRecord]:
 def _labelled(state: Transaction, folder: str, label: str) -> SnapshotRecord:
     check_top_folder(folder)
     for row in _all(state, folder):
-        if row.snapshot.label == label and (name := row.snapshot.mirror):
+        if row.snapshot.label != label:
+            continue
+        if name := row.snapshot.mirror:
             hint = f"`dfs mirror remove {name}` ends it"
             raise Locked(f"the snapshot {quoted(label)} belongs to the mirror {name}", hint=hint)
-        if row.snapshot.label == label:
-            return row
+        return row
     raise FileNotFound(f"{quoted(folder)} has no snapshot {quoted(label)}", hint="`dfs snapshot list` shows them")
 
 
@@ -154,7 +169,8 @@ def lock(state: Transaction, command: LockSnapshot) -> Snapshot:
 
 
 def finish_round(state: Transaction, command: FinishRound) -> Done:
-    check_top_folder(folder := top_folder(command.prefix))
+    folder = top_folder(command.prefix)
+    check_top_folder(folder)
     _run_schedules(state, folder, after_round=True)
     return Done()
 
@@ -175,6 +191,7 @@ def _run_schedules(state: Transaction, folder: str, after_round: bool = False) -
             with suppress(FileExists, BadRequest):  # the folder has too many: the next period tries again
                 add(state, folder, Snapshot(label, state.stamp(), state.wall_ms(), schedule.every_ms))
             own = [row for row in _all(state, folder) if row.snapshot.every_ms == schedule.every_ms]
+
         for row in own[: -schedule.count]:
             with suppress(Locked):
                 _drop(state, folder, row, False)
@@ -226,15 +243,20 @@ def maintain_history(state: Transaction, command: TendHistory) -> Changed:
     subscriptions.note_missed(state, folder)
     for stamp in settings.outdated_removals(state, folder):
         state.put(REMOVALS, folder, stamp, None)
+
+    # Find the files that have left the window, and those of the first dropped snapshot.
     record = state.folder(folder)
     due = _outside_window(state, folder, NAMES_PER_ENTRY)
     if len(due) < NAMES_PER_ENTRY and not record.settings.history.window_ms:
         record = evolve(record, dropped_before=0)
-    if record.dropped and (rows_left := NAMES_PER_ENTRY - len(due)):
+    rows_left = NAMES_PER_ENTRY - len(due)
+    if record.dropped and rows_left:
         held = [file_id for _, _, file_id in state.keys(IN_SNAPSHOT, rows_left, folder, record.dropped[0])]
-        record = evolve(record, dropped=record.dropped[len(held) < rows_left :])
+        if len(held) < rows_left:  # these are its last files
+            record = evolve(record, dropped=record.dropped[1:])
         due += held
     state.put_folder(folder, record)
+
     for file_id in due:
         file = state.file(file_id)
         assert file is not None

@@ -48,14 +48,20 @@ def remove(state: Transaction, name: str | None, file_id: int | None) -> FileInf
             f"the file with id {file_id} is not in the trash: a {file.past.holder.name.lower()} keeps it",
             hint="`dfs versions` and `dfs history` show what is kept",
         )
-    (names.unlink if file.state is FileState.LIVE else past.purge_early)(state, file_id, file)
-    effect = Effect.DELETED if file.state is FileState.LIVE else Effect.ERASED
+
+    if file.state is FileState.LIVE:
+        names.unlink(state, file_id, file)
+        effect = Effect.DELETED
+    else:
+        past.purge_early(state, file_id, file)
+        effect = Effect.ERASED
     state.audited.append(AuditedName(effect, file.name, file_id))
     return describe(file_id, file)
 
 
 def purge_file(state: Transaction, command: PurgeFile) -> FileInfo:
-    if (file := state.file(command.file_id)) is None or file.state is not FileState.TRASHED:
+    file = state.file(command.file_id)
+    if file is None or file.state is not FileState.TRASHED:
         raise FileNotFound(f"no file in the trash has the id {command.file_id}")
     return remove(state, None, command.file_id)
 
@@ -102,10 +108,13 @@ def purge(state: Transaction, command: PurgeTrash) -> Changed:
         if file and file.state is FileState.TRASHED and (command.early or file.ends_ms <= now_ms):
             past.let_go(state, file_id, file)
             count += 1
-            cut_short += [file.ends_ms] * (file.ends_ms > now_ms)
+            if file.ends_ms > now_ms:
+                cut_short.append(file.ends_ms)
+
     if command.cause is not None and cut_short:
         cut = TrashCut(command.cause, len(cut_short), min(max(cut_short), now_ms + DAY_MS))
-        if (former := state.get(schema.TRASH_CUT)) and former.until_ms > now_ms:
+        former = state.get(schema.TRASH_CUT)
+        if former and former.until_ms > now_ms:
             cut = TrashCut(cut.cause, cut.files + former.files, max(cut.until_ms, former.until_ms))
         state.put(schema.TRASH_CUT, cut)
     return Changed(count)

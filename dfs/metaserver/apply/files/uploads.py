@@ -136,7 +136,10 @@ def named_file(state: Transaction, name: str, version: int = 0) -> tuple[int, Fi
 def check_version(state: Transaction, name: str, replaces: int) -> None:
     """Whether the name has the file that is to be replaced: asked when the upload begins, so that no byte is sent in
     vain, and again in the entry that gives it the name.  Raises PreconditionFailed."""
-    if replaces in (NOTHING, ANYTHING, APPEND) or replaces == (there := state.name(name)):
+    if replaces in (NOTHING, ANYTHING, APPEND):
+        return
+    there = state.name(name)
+    if replaces == there:
         return
     raise PreconditionFailed(
         f"{quoted(name)} is not version {replaces} any more" if there else f"{quoted(name)} is gone",
@@ -269,6 +272,7 @@ def _issue(
             f"{len(nodes)} chunk servers can take the chunk; the write quorum is {upload.quorum}",
             hint="start more chunk servers, or upload with a smaller --replication",
         )
+
     tried: tuple[int, ...] = ()
     if former is not None:
         tried = tuple(node for node in dict.fromkeys(former.tried + former.nodes) if scheme or node not in nodes)
@@ -276,6 +280,7 @@ def _issue(
         raise Unavailable(
             "the chunk was tried at too many chunk servers", hint="look at their health, then start again"
         )
+
     state.head.generation += 1
     chunk = ChunkRecord(state.head.generation, upload.epoch, False, 0, NO_HASH, nodes, tried, scheme)
     state.put_chunk(file_id, index, chunk)

@@ -73,16 +73,7 @@ def confirm(state: Transaction, command: m.ConfirmDeletes) -> Mirror:
             raise waiting(whole.name)
         return _begin_anew(state, whole)
 
-    if command.bucket is None:
-        troubled = [_bucket(state, whole, key[1]) for key in state.keys(MIRROR_TROUBLES, MAX_SUMMED, whole.name, "")]
-        buckets = [each for each in troubled if each.report.held_deletes]
-    else:
-        _check_bucket(command.bucket)
-        if not quota.usage(state, command.bucket).files and not state.has(MIRROR_BUCKETS, whole.name, command.bucket):
-            raise FileNotFound(
-                f"the mirror {whole.name} does not know {bucket_title(command.bucket)}", "check the name"
-            )
-        buckets = [_bucket(state, whole, command.bucket)]
+    buckets = _buckets_to_confirm(state, whole, command.bucket)
     held = min(sum(each.report.held_deletes for each in buckets), NEVER)
     shown = evolve(whole, report=evolve(whole.report, held_deletes=held))
     mirrors.check_confirmation(shown, command)
@@ -94,6 +85,18 @@ def confirm(state: Transaction, command: m.ConfirmDeletes) -> Mirror:
         confirmed = NEVER if command.always else bucket.held_at or state.stamp()
         state.put(MIRROR_BUCKETS, whole.name, bucket.folder, evolve(bucket, confirmed=confirmed))
     return shown
+
+
+def _buckets_to_confirm(state: Transaction, whole: Mirror, folder: str | None) -> list[Mirror]:
+    """The record of one bucket, or with None those of the buckets that hold deletes back."""
+    if folder is None:
+        troubled = [_bucket(state, whole, key[1]) for key in state.keys(MIRROR_TROUBLES, MAX_SUMMED, whole.name, "")]
+        return [each for each in troubled if each.report.held_deletes]
+
+    _check_bucket(folder)
+    if not quota.usage(state, folder).files and not state.has(MIRROR_BUCKETS, whole.name, folder):
+        raise FileNotFound(f"the mirror {whole.name} does not know {bucket_title(folder)}", "check the name")
+    return [_bucket(state, whole, folder)]
 
 
 def move(state: Transaction, command: m.MoveMirror) -> Mirror:
@@ -223,7 +226,9 @@ def _move_bucket(state: Transaction, whole: Mirror, command: m.MoveMirror) -> Mi
     state.put(MIRROR_BUCKETS, name, folder, bucket)
 
     report = bucket.report
-    state.put(MIRROR_TROUBLES, name, folder, MARK if report.problem or report.refused or report.held_deletes else None)
+    has_trouble = report.problem or report.refused or report.held_deletes
+    state.put(MIRROR_TROUBLES, name, folder, MARK if has_trouble else None)
+
     if command.step in (MirrorStep.REPORT, MirrorStep.FINISH) and mirror_work.is_left_out(state, folder):
         _forget(state, name, folder)
     elif command.step is MirrorStep.DOUBT:
