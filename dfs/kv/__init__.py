@@ -8,9 +8,16 @@
         |                                 |            |                    |
     convert                        sync_checker   sqlite_file             IDisk
 
-Beside them: :mod:`~dfs.kv.stream` (the bytes of a snapshot),
-:mod:`~dfs.kv.page_check` (pages that escape Berkeley DB's checksums),
-:mod:`~dfs.kv.snapshot` (a consistent view while writes go on), :mod:`~dfs.kv.sorted_keys`
-(the order of keys in RAM), :mod:`~dfs.kv.state_hash` (of all records) and
-:mod:`~dfs.kv.guard` (limits, closing, the first error is final).
+Beside them::
+
+    interfaces     the contract of a store, and its limits
+    errors         what a store raises
+    guard          the checks of all engines: limits, closing, the first error is final
+    snapshot       a consistent view while writes go on
+    before_images  the former values that such a view saves
+    stream         the bytes of a snapshot
+    state_hash     a running hash of all records
+    sorted_keys    the order of keys in RAM
+    binding        finds the Python module of Berkeley DB
+    page_check     pages that escape Berkeley DB's checksums
 """

@@ -1,4 +1,4 @@
-"""One file of checksummed batch records: what the semidbm and the memory store keep on disk.
+"""An append-only file of checksummed batches: the write-ahead log and only storage of the semidbm and memory stores.
 
 The file is one that semidbm 0.5.1 can read (its own records hold ours), because its
 loader and its checked reads are used on it.  All integers are big endian.
@@ -82,7 +82,9 @@ def change_cost(key_length: int, value_length: int) -> int:
 def encode_record(
     sequence: int, synced: int, changes: Iterable[Change], offset: int = 0
 ) -> tuple[bytes, list[ValueLocation]]:
-    """The record's bytes for a file position, and where in the file each value will lie."""
+    """Encode a batch as the record to write at ``offset``.  Returns its bytes, and where in the file each value will
+    lie.
+    """
     pieces = [b""]
     places: list[ValueLocation] = []
     position = offset + _HEAD.size
@@ -103,7 +105,7 @@ def encode_record(
 
 
 def decode_payload(payload: bytes, offset: int) -> Iterator[ValueLocation]:
-    """Where the values of a checked payload, which begins at ``offset`` of the file, lie."""
+    """Yield the location of each value in a verified payload, which begins at ``offset`` of the file."""
     position = 0
     while position < len(payload):
         key_length, length = _LENGTHS.unpack_from(payload, position)
@@ -136,7 +138,9 @@ class _Window:
 
 
 def _record_at(window: _Window, offset: int) -> tuple[int, int, bytes] | None:
-    """Sequence, synced and payload of the good record at ``offset``; None where there is none."""
+    """Read the record at ``offset``.  Returns its sequence, synced offset and payload, or None if no intact record is
+    there.
+    """
     head = window.read(offset, _HEAD.size)
     if len(head) < _HEAD.size:
         return None
@@ -151,7 +155,9 @@ def _record_at(window: _Window, offset: int) -> tuple[int, int, bytes] | None:
 
 
 def _is_damage(window: _Window, bad: int) -> bool:
-    """True if a good record after ``bad`` proves that the file was durable beyond it."""
+    """Whether the bad record at offset ``bad`` is damage and not a torn tail: a later intact record says that the file
+    was synced beyond it.
+    """
     probe = _Window(window.file, window.size)
     offset = bad + 1
     while offset < window.size:
@@ -168,10 +174,12 @@ def _is_damage(window: _Window, bad: int) -> bool:
 
 
 class BatchFile:
-    """The open file: load it once, then append, sync, rewrite.  Raises DiskError as the disk does."""
+    """An open batch file.  Call :meth:`load` once, then append, sync and rewrite.  Disk failures raise DiskError."""
 
     def __init__(self, disk: IDisk, folder: str) -> None:
-        """Open ``folder``/data, made if it is missing; its name and header are durable before it exists."""
+        """Open the file ``data`` in ``folder``.  A missing one is created, and its header is durable before it gets its
+        name.
+        """
         self._disk = disk
         self._folder = folder
         self.path = f"{folder}/{DATA}"
@@ -192,14 +200,15 @@ class BatchFile:
 
     @property
     def reserved(self) -> int:
-        """The bytes that the file holds behind its end."""
+        """The bytes that are preallocated beyond the end of the file."""
         return max(0, self._allocated - self.end)
 
     def reserve(self, length: int) -> None:
         self._allocated = preallocate(self._disk, self._file, self.end + length)
 
     def load(self) -> Iterator[ValueLocation]:
-        """The changes of all good records in order; at the end the torn tail is cut and the file is durable.
+        """Yield the changes of all intact records in order.  After the last one, cut off any torn tail and sync the
+        file.
 
         Raises StoreCorrupt for damage.
         """
@@ -226,7 +235,7 @@ class BatchFile:
         self._allocated = self._disk.stat(self.path).allocated
 
     def read(self, offset: int, length: int) -> bytes:
-        """Bytes of a value at a place that :meth:`load` gave."""
+        """Read a value at a location that :meth:`load` gave."""
         return self._file.pread(length, offset)
 
     def append(self, changes: Iterable[Change]) -> list[ValueLocation]:
@@ -244,8 +253,10 @@ class BatchFile:
             self._synced = self.end
 
     def wants_compaction(self) -> bool:
-        """True where more than half of the file, and enough to matter, is dead, and the disk has room for the rest.
-        Without room the file goes on growing, because a rewrite that fails would end the store."""
+        """Whether to compact now: more than half of the file is dead, that is enough to matter, and the disk has free
+        space for the live part.  Without free space the file goes on growing, because a rewrite that fails would end
+        the store.
+        """
         is_due = self.end > 2 * self.live + COMPACT_AT
         return is_due and self._disk.space(self._folder).writable >= self._rewritten_length()
 
@@ -253,9 +264,10 @@ class BatchFile:
         return self.live + REWRITE_PIECE + self.reserved
 
     def rewrite(self, pairs: Iterable[tuple[bytes, bytes]]) -> Iterator[ValueLocation]:
-        """Write the pairs to a new file, make it durable, put it in the place of this one.
+        """Compact the file: write the pairs to a new one, sync it, and rename it over this one.
 
-        The caller exhausts the iterator of new places; only then the old file is gone.
+        Yields the new location of each value.  The old file is replaced only when the caller has exhausted the
+        iterator.
         """
         file = self._begin()
         self._allocated = preallocate(self._disk, file, self._rewritten_length())
@@ -279,7 +291,7 @@ class BatchFile:
         self._synced = self._marked = self.end
 
     def close(self) -> None:
-        """Sync, mark the clean end, release."""
+        """Sync the file, append an empty batch that marks a clean end, and close it."""
         self.sync()
         if self._marked != self.end:
             self.append(())
@@ -303,7 +315,9 @@ class BatchFile:
         return places
 
     def _swap(self, file: IDiskFile) -> None:
-        """Write, sync, rename, sync the folder: a crash between any two leaves one whole file."""
+        """Sync the replacement file, rename it over the data file, and sync the folder.  A crash at any step leaves one
+        whole file.
+        """
         file.sync()
         file.close()
         self._disk.rename(f"{self._folder}/{REPLACEMENT}", self.path)

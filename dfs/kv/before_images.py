@@ -1,4 +1,4 @@
-"""The former values of the keys that changed ahead of a snapshot's reader, in little memory.
+"""Stores before-images compactly: the former values of keys that changed before a snapshot's reader reached them.
 
 A snapshot of large tables is read for an hour, and each upload meanwhile leaves about six images.  As Python objects
 they would take a kilobyte, although most only say that a key was absent.  So images are sorted and compressed in runs,
@@ -58,7 +58,7 @@ class BeforeImages:
             self._pack()
 
     def first(self) -> Image | None:
-        """The oldest image of the lowest key."""
+        """The oldest image of the lowest key, or None if there are no images."""
         while self._packed and (not self._loose or self._packed[0][0] <= self._loose[0][0]):
             key, block = heappop(self._packed)
             self.size -= IMAGE_OVERHEAD + len(key) + len(block)

@@ -74,7 +74,7 @@ CHECKS_PAGES = page_check.install(bdb.__name__.partition(".")[0])
 LOG_FILE = 16 << 20  # shorter on a small disk
 SPARE = "spare."
 LOG_BUFFER = 1 << 20
-CHECKPOINT_EVERY = 32 << 20  # bytes of keys and values; fewer on a small disk, which has no room for so many logs
+CHECKPOINT_EVERY = 32 << 20  # bytes of keys and values; fewer on a small disk, which has no space for so many logs
 LAYOUT = 2
 RUINED = "a page or the log fails its checks, and the engine cannot recover what it held"
 
@@ -87,7 +87,7 @@ _ENVIRONMENT = bdb.DB_CREATE | bdb.DB_INIT_MPOOL | bdb.DB_INIT_TXN | bdb.DB_INIT
 
 
 def keep(store: BerkeleyStore) -> None:
-    """Keep a store until :func:`let_go`, beyond the end of the interpreter.
+    """Hold an extra reference to a store until :func:`let_go`, so that Python never closes it, even at exit.
 
     To close the engine after a failure, or to let Python close it with its last reference, writes its pages, also those
     whose log records never reached the disk: no recovery would get over them.  So it is left as a crash leaves it.
@@ -102,12 +102,12 @@ def let_go(store: BerkeleyStore) -> None:
 
 
 def seal(key: bytes, value: bytes) -> bytes:
-    """What is stored for a value."""
+    """Prefix a value with a checksum over its key and itself.  This is the form in which it is stored."""
     return _CRC.pack(crc32c(value, crc32c(key))) + value
 
 
 def unseal(key: bytes, stored: bytes) -> bytes:
-    """The value; StoreCorrupt where the checksum differs."""
+    """Verify and strip the checksum of a stored value.  Raises StoreCorrupt if it differs."""
     value = stored[_CRC.size :]
     if len(stored) < _CRC.size or _CRC.pack(crc32c(value, crc32c(key))) != stored[: _CRC.size]:
         raise StoreCorrupt(f"{TABLES}: the record of key {key[:64].hex()} fails its check")
@@ -116,8 +116,8 @@ def unseal(key: bytes, stored: bytes) -> bytes:
 
 @implementer(IKeyValueStore)
 class BerkeleyStore:
-    """
-    A key-value store on Berkeley DB.  Nobody else has the folder: recovery under a running process would destroy it.
+    """A key-value store on Berkeley DB.  The caller must hold the folder's lock: recovery would destroy a store that
+    another process has open.
 
     :param cache: bytes of the engine's page cache.
     """
@@ -171,8 +171,9 @@ class BerkeleyStore:
             self._environment.close()
 
     def _settle(self) -> None:
-        """Make durable what a killed process left in the page cache.  Recovery takes the log that it reads for
-        durable: it writes and syncs pages that count on records which a power cut would take away."""
+        """Sync whatever a killed process left in the page cache.  Recovery assumes that the log it reads is durable,
+        and would sync pages that depend on records which a power cut could still lose.
+        """
         # recovery may remove a file and make another of its name: nothing is known of it then
         self._sync_checker.close()
         self._sync_checker.watch()
@@ -180,7 +181,7 @@ class BerkeleyStore:
 
     @contextmanager
     def _failing(self) -> Iterator[None]:
-        """Turn the first error of the engine or the disk into the store's end."""
+        """A context in which any error of the engine or the disk fails the store for good."""
         try:
             yield
         except (bdb.DBError, DiskError, StoreCorrupt) as error:
@@ -215,7 +216,9 @@ class BerkeleyStore:
             return list(islice(pairs, max(limit, 0)))
 
     def _walk(self, start: bytes, end: bytes | None = None) -> Generator[Pair, None, None]:
-        """A page that the disk never got leaves an older one with sound checksums, whose links may lead anywhere."""
+        """Yield the pairs from ``start`` to below ``end`` in key order, and verify that order.  After a lost write an
+        older page with sound checksums remains, whose links may lead anywhere.
+        """
         first = max(start, _FIRST_KEY)
         end = KEYS_END if end is None else min(end, KEYS_END)
         with self._reading() as cursor:
@@ -257,8 +260,9 @@ class BerkeleyStore:
             raise self._guard.fail(self._translate(error)) from error
 
     def _translate(self, error: Exception) -> Exception:
-        """A page that fails its checks when it is read is told as such.  The engine gives up in the same way when a
-        full disk has no room for the page that it evicts."""
+        """Turn an engine error that means a damaged page into StoreCorrupt.  The engine raises the same error when a
+        full disk has no space for an evicted page; that one is returned unchanged.
+        """
         is_damage = isinstance(error, bdb.DBRunRecoveryError | bdb.DBPageNotFoundError)
         with suppress(DiskError):
             if is_damage and self.reserved < LOG_WATERMARK:
@@ -312,12 +316,14 @@ class BerkeleyStore:
         return count
 
     def _pages(self) -> int:
-        """The length of the tables, with the pages that are only in the cache."""
+        """The number of pages in the database, including those that are only in the cache."""
         return int(self._db.stat(flags=bdb.DB_FAST_STAT)["pagecnt"])
 
     def _pin_last_page(self, transaction: Any) -> None:
-        """Add pins until one lies on a new last page, and delete all others.  Those before it only use up the pages
-        that this batch has freed: the engine makes no new page while one is free."""
+        """Put a record of ours, a pin, on the last page, so that the engine never truncates the file and its reserved
+        space.  Add pins until one lies on a new last page, and delete all others.  Those before it only use up the
+        pages that this batch has freed: the engine makes no new page while one is free.
+        """
         pages = self._pages()
         for number in count_from(pages):
             pin = KEYS_END + number.to_bytes(8)
@@ -332,9 +338,11 @@ class BerkeleyStore:
                 pair = cursor.next()
 
     def _follow_log(self) -> None:
-        """Once the engine has begun another log file: make its name durable before pages count on what is in it.
+        """Update the reserved space after a batch.  If the engine has begun another log file, first make its name
+        durable, before any page depends on its records.
 
-        The tables grow more slowly than the engine's log, so only the log counts against the reserve."""
+        The tables grow more slowly than the engine's log, so only the log counts against the reserve.
+        """
         number, offset = self._log_end()
         if number != self._log_named and _log_name(number) in self._sync_checker.confirm_names():
             self._log_named = number
@@ -362,11 +370,13 @@ class BerkeleyStore:
         return True
 
     def _count_reserve(self, offset: int) -> None:
-        """Tables without any reserve still take the few entries of an election, which change pages in place."""
+        """Recompute ``reserved`` for this offset in the engine's log.  Even a database without reserved pages takes the
+        few entries of an election, which change pages in place.
+        """
         self.reserved = max(0, min(self._log_lasts - offset, LOG_WATERMARK + max(0, self._tables_last - offset)))
 
     def _log_end(self) -> tuple[int, int]:
-        """The number of a file, and an offset in it."""
+        """Where the engine's log ends: the number of the log file, and the offset in it."""
         found = self._environment.log_stat()
         return found["cur_file"], found["cur_offset"]
 
@@ -468,7 +478,9 @@ def _log_name(number: int) -> str:
 
 @contextmanager
 def _syncing(folder: str) -> Iterator[None]:
-    """Tell a sync that failed by its own error; the engine's number for a full disk is another."""
+    """A context that turns the engine's EIO into SyncFailed.  A full disk has another error number, and passes
+    unchanged.
+    """
     try:
         yield
     except bdb.DBError as error:
@@ -496,7 +508,9 @@ def _recovering(disk: IDisk, folder: str) -> Iterator[None]:
 
 
 def _recovered(folder: str, cache: int, log_length: int) -> Any:
-    """An environment without a page in its cache that has escaped the check."""
+    """Open the engine's environment and run its recovery.  If that read an unchecked page, open it again, so that the
+    page does not stay in the cache.
+    """
     with page_check.recovery() as wrong:
         environment = _open_environment(folder, cache, log_length)
         if wrong:

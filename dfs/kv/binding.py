@@ -18,7 +18,7 @@ SYSTEM_PACKAGES = "/usr/lib/python3/dist-packages"
 
 
 def load() -> Any:
-    """The binding's ``db`` module. Raises ImportError."""
+    """Import and return the binding's ``db`` module.  Raises ImportError."""
     for name in NAMES:
         with suppress(ImportError):
             return import_module(f"{name}.db")

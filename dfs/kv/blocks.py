@@ -1,4 +1,5 @@
-"""Blocks of records, each of which proves what a range of keys holds.
+"""Checksummed blocks of records for the SQLite store.  Each block proves what a range of keys holds, so bit rot cannot
+hide a record.
 
 SQLite's pages have no checksums, and a checksum on each record cannot show that a record is missing: one flipped bit in
 a page's count of cells hides some.  So a row of the database is a *block*: all records with ``low <= key < high``, and
@@ -42,7 +43,7 @@ _OFFSETS = 4  # bytes for each record
 
 @define(eq=False)
 class Block:
-    """The records from ``low`` to below ``high``; None means no upper end.
+    """The records with keys from ``low`` to below ``high``.  A ``high`` of None means no upper end.
 
     :ivar row: its number in the database.
     :ivar length: of ``low`` and its bytes, without the padding.
@@ -68,7 +69,7 @@ class Block:
         return _START + len(self.low) + _OFFSETS * at + sum(map(len, self.keys[:at])) + sum(map(len, self.values[:at]))
 
     def reaches(self, end: bytes | None) -> bool:
-        """Whether it covers the keys just below ``end``; None is above all keys."""
+        """Whether this block covers the keys just below ``end``.  None is above all keys."""
         if end is None:
             return self.high is None
         return self.low < end and (self.high is None or end <= self.high)
@@ -92,7 +93,7 @@ class Block:
         return True
 
     def delete(self, key: bytes) -> None:
-        """The key must be there."""
+        """Remove a record.  The key must be in the block."""
         at = bisect_left(self.keys, key)
         self.length -= _OFFSETS + len(self.keys.pop(at)) + len(self.values.pop(at))
         self._is_ascending = False
@@ -102,9 +103,11 @@ class Block:
         return self.length > BLOCK_BYTES and len(self.keys) > 1
 
     def split(self, row: int) -> Block:
-        """Give the upper records to a new block.  Keys that come in ascending order leave full blocks behind."""
+        """Move the upper records to a new block with this row number, and return it.  If keys arrive in ascending
+        order, this block stays full.
+        """
         at = min(self._inserted + 1, len(self.keys) - 1) if self._is_ascending else len(self.keys) // 2
-        while at > 1 and self._length_below(at) + len(self.keys[at]) > BLOCK_BYTES:  # the new bound takes room too
+        while at > 1 and self._length_below(at) + len(self.keys[at]) > BLOCK_BYTES:  # the new bound takes space too
             at -= 1
         shared = commonprefix(self.keys[at - 1 : at + 1])  # noqa: RUF071 - keys are not paths
         bound = self.keys[at][: len(shared) + 1]

@@ -1,4 +1,4 @@
-"""Copy a store into another engine beside it, compare the copy, switch.
+"""Online conversion of a store to another engine: copy it, compare the copy, then switch to it.
 
 A conversion goes a slice at a time, and the store stays in use between the slices: each batch that it takes is applied
 to the copy too.  The first pass copies all records.  The second reads both stores and compares them.
@@ -22,8 +22,10 @@ SLICE_RECORDS = 1000  # records
 
 
 class Conversion:
-    """Everything here blocks.  Whatever goes wrong with the copy removes it and raises NotConverted, and the store goes
-    on as it was.  Any other error is the store's own.
+    """Converts a store that stays in use to another engine, a slice at a time.  All methods block.
+
+    A failure of the copy removes it and raises NotConverted, and the store goes on as it was.  Any other error is the
+    store's own.
 
     :param source: the store that ``folder`` has in use.
     """
@@ -53,7 +55,7 @@ class Conversion:
         return NotConverted(reason)
 
     def follow(self, batch: Batch) -> None:
-        """Call this with each batch that the store has taken.  A failure is raised by the next step."""
+        """Apply to the copy a batch that the store has just taken.  A failure is raised by the next :meth:`step`."""
         with suppress(NotConverted), self._on_copy():
             self._copy.apply(Batch(batch.changes))
 
@@ -77,9 +79,10 @@ class Conversion:
         return self._compared is not None
 
     def finish(self, reserve: int = 0) -> IKeyValueStore:
-        """After the last step: switch to the copy, and return it.  The former store is closed.
+        """Switch to the copy after the last step, and return it.  The former store is closed.
 
-        :param reserve: what the copy must have reserved first."""
+        :param reserve: what the copy must have reserved first.
+        """
         count = self._source.count()
         with self._on_copy():
             if self._compared is not None or self._copy.count() != count:
@@ -96,7 +99,7 @@ class Conversion:
 
 
 def convert(folder: str, engine: str, disk: IDisk | None = None, cache: int = CACHE) -> int:
-    """Make the store in ``folder`` one of ``engine`` (``dfs store convert``).  Returns how many records it has.
+    """Convert the store in ``folder`` to ``engine``, for ``dfs store convert``.  Returns how many records it has.
 
     Raises StoreError where there is nothing to convert, Locked while a node runs on the folder.
     """

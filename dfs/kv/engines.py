@@ -34,12 +34,12 @@ def is_installed(engine: str) -> bool:
 
 
 def large_engine() -> str | None:
-    """The best engine here whose memory does not grow with the store."""
+    """The best installed engine whose memory use does not grow with the store, or None."""
     return next(filter(is_installed, (BERKELEYDB, SQLITE)), None)
 
 
 def open_engine(engine: str, disk: IDisk, folder: str, cache: int = CACHE) -> IKeyValueStore:
-    """Open or make a store of that engine in its own folder, over which the caller holds a lock.
+    """Open or create a store of this engine in its own folder.  The caller holds the lock on that folder.
 
     Raises StoreFailed where a sync failed in it since the machine was started.
     """

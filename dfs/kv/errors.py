@@ -1,4 +1,4 @@
-"""What can go wrong in a key-value store.  The first StoreFailed is fatal for its node."""
+"""The errors of the key-value stores.  The first StoreFailed is fatal for its node."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ class StoreFailed(StoreError):
 
 
 class StoreCorrupt(StoreError):
-    """The folder holds something that fails its checks; the message names file and offset."""
+    """Stored data fails its checks.  The message names the file and the offset."""
 
 
 class MarkerLost(StoreCorrupt):
@@ -20,7 +20,7 @@ class MarkerLost(StoreCorrupt):
 
 
 class WrongStore(StoreError):
-    """The folder was made by another engine; the message names the command that converts it."""
+    """The folder was made by another engine, or its engine is not installed.  The message says what to do."""
 
 
 class NotConverted(StoreError):
@@ -28,7 +28,7 @@ class NotConverted(StoreError):
 
 
 class StoreClosed(StoreError):
-    """A call came after :meth:`close`: a defect of the caller."""
+    """The store was used after :meth:`close`, which is a bug of the caller."""
 
 
 class SnapshotOpen(StoreError):
@@ -36,7 +36,9 @@ class SnapshotOpen(StoreError):
 
 
 class SnapshotTooOld(StoreError):
-    """More has changed since a snapshot was opened than it can remember.  The store itself is sound."""
+    """A snapshot has given up, because the former values of the keys changed since it was opened outgrew its memory.
+    The store itself is sound.
+    """
 
 
 class LimitExceeded(StoreError):
@@ -44,4 +46,4 @@ class LimitExceeded(StoreError):
 
 
 class BadStream(StoreError, ValueError):
-    """A stream of pairs failed a check; the message says which and at what offset.  What was loaded is worthless."""
+    """A snapshot stream failed a check.  The message says which and at what offset.  Discard whatever was loaded."""

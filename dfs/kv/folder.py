@@ -1,4 +1,4 @@
-"""The folder of a node's tables: which engine made them, which generation is in use, and the switch.
+"""The folder of a node's tables: it records their engine and generation, and switches atomically to a replacement.
 
 ::
 
@@ -40,19 +40,19 @@ _LINE = re.compile(rb"(dfs-store 1 ([a-z]+) ([0-9]{1,9})) ([0-9a-f]{8})\n\Z")
 
 @frozen
 class Marker:
-    """What the marker file says."""
+    """The content of the marker file: the engine and the generation of the tables in use."""
 
     engine: str
     generation: int
 
     def encode(self) -> bytes:
-        """The file's bytes."""
+        """Encode the marker as one line with a checksum."""
         text = f"dfs-store 1 {self.engine} {self.generation}".encode()
         return text + f" {crc32c(text):08x}\n".encode()
 
     @property
     def folder_name(self) -> str:
-        """The generation's folder."""
+        """The name of the subfolder that holds this generation of the tables."""
         return f"tables-{self.generation:06d}"
 
 
@@ -87,7 +87,8 @@ def write_marker(disk: IDisk, folder: str, marker: Marker) -> None:
 
 
 def choose(engine: str, marker: Marker | None, folder: str) -> str:
-    """The engine for a folder: ``auto`` takes what the folder has, else berkeleydb where it is installed, else semidbm.
+    """Choose the engine for a folder.  ``auto`` takes the one that the folder has, else berkeleydb if it is installed,
+    else semidbm.
 
     Raises WrongStore where the folder was made by another engine than the one asked for.
     """
@@ -104,17 +105,19 @@ def choose(engine: str, marker: Marker | None, folder: str) -> str:
 
 
 class IStoreFolder(Protocol):
-    """Where the tables live: a StoreFolder, or memory in tests."""
+    """Holds the store in use, and builds its replacement beside it.  StoreFolder provides this, and tests have one in
+    memory.
+    """
 
     @property
     def is_provisional(self) -> bool:
-        """Whether nobody chose the engine in use, and it suits only small tables.  Any thread may read this."""
+        """Whether the engine in use was picked automatically and suits only small tables.  Any thread may read this."""
 
     def successor(self) -> str | None:
         """The engine that takes over from a provisional one, if any is installed."""
 
     def open(self) -> IKeyValueStore:
-        """The store in use, made where there is none."""
+        """Open the store in use, or create an empty one if there is none."""
 
     def begin(self, engine: str | None = None) -> IKeyValueStore:
         """
@@ -123,18 +126,20 @@ class IStoreFolder(Protocol):
         """
 
     def switch(self) -> IKeyValueStore:
-        """The begun store becomes the one in use, durably; the former is closed and removed after that.
-        After DiskFull the former is still in use.  After any other error only the next opening knows."""
+        """Durably make the store from :meth:`begin` the one in use, then close and remove the former.  After DiskFull
+        the former is still in use.  After any other error only the next opening shows which is.
+        """
 
     def abandon(self) -> None:
-        """Throw a begun store away; idempotent."""
+        """Discard the store from :meth:`begin`, if there is one."""
 
     def close(self) -> None:
-        """Close what is open; idempotent."""
+        """Close all open stores.  Idempotent."""
 
 
 class StoreFolder:
-    """Holds the lock of one folder from construction (raises Locked) to :meth:`close`.
+    """A folder on disk with the store in use and its replacement.  It holds the folder's lock from construction (raises
+    Locked) to :meth:`close`.
 
     :param proof_of_use: a path that exists only once the store was in use: tables without a marker are then not left
         over from a founding that was cut off, unless FIRST_MARKER says so.
@@ -173,8 +178,9 @@ class StoreFolder:
         return large_engine()
 
     def open(self) -> IKeyValueStore:
-        """The store in use; an empty one is founded where there is none.  Raises StoreCorrupt where the marker is
-        lost."""
+        """Open the store in use, or create an empty one if there is none.  Raises StoreCorrupt if the marker file is
+        lost.
+        """
         marker = self.marker or Marker(self._engine, 1)
         self._remove_others(self.marker)
         if self.marker is None and self._was_in_use():
@@ -193,7 +199,7 @@ class StoreFolder:
         return self._current
 
     def begin(self, engine: str | None = None) -> IKeyValueStore:
-        """An empty store of the next generation; a former unfinished one is thrown away."""
+        """Create an empty store of the next generation.  An earlier unfinished one is discarded."""
         self.abandon()
         if self.marker is None:
             raise StoreError(f"{self._path}: open the store before its replacement")
@@ -208,7 +214,7 @@ class StoreFolder:
         return store
 
     def switch(self) -> IKeyValueStore:
-        """Make the begun store the one in use.  The former is closed and removed after that is durable."""
+        """Durably make the store from :meth:`begin` the one in use, then close and remove the former."""
         if self._next is None:
             raise StoreError(f"{self._path}: no replacement was begun")
         marker, store = self._next
@@ -232,7 +238,7 @@ class StoreFolder:
         return store
 
     def abandon(self) -> None:
-        """Throw a begun store away; idempotent."""
+        """Discard the store from :meth:`begin`, if there is one."""
         if self._next is not None:
             marker, store = self._next
             self._next = None
@@ -241,7 +247,7 @@ class StoreFolder:
             self._disk.remove_tree(f"{self._path}/{marker.folder_name}")
 
     def close(self) -> None:
-        """Close what is open, release the lock; idempotent."""
+        """Close all open stores, and release the lock.  Idempotent."""
         try:
             self.abandon()
             if self._current is not None:

@@ -1,6 +1,7 @@
-"""What every engine checks before it works: limits, open or closed, and that nothing failed before.
+"""The checks that all engines share: a batch is within the limits, the store is open, and it has not failed
+(fail-stop).
 
-The first error of an engine is final (DESIGN of every write-ahead system after
+The first error of an engine is final (as in every write-ahead system after
 Rebello et al., ATC 2020): what is on disk is then unknown, so the store refuses
 all that follows and its node stops, recovers from the log or from its peers.
 A failed sync is remembered in the folder too, until the machine has started anew: an engine that recovered on the
@@ -20,7 +21,7 @@ from dfs.kv.interfaces import KEYS_END, MAX_BATCH, MAX_KEY, MAX_VALUE, Batch
 
 @define
 class Guard:
-    """The life of one store: open, then closed or failed.  ``name`` opens each message."""
+    """Tracks whether a store is open, closed or failed.  ``name`` begins each error message."""
 
     name: str
     disk: IDisk | None
@@ -38,7 +39,9 @@ class Guard:
             raise StoreClosed(f"{self.name}: is closed")
 
     def fail(self, error: Exception) -> StoreError:
-        """Remember the first failure; return what to raise from ``error`` (corruption keeps its own class)."""
+        """Mark the store as failed, and return the error to raise: StoreCorrupt for damage, else StoreFailed.  The
+        first failure's message is kept.
+        """
         if isinstance(error, SyncFailed) and self.disk is not None:
             failed_sync.leave_mark(self.disk, self.folder)
         if self.failure is None:
@@ -49,7 +52,7 @@ class Guard:
 
 
 def check_batch(batch: Batch) -> int:
-    """The bytes of keys and values; raise LimitExceeded before anything is changed."""
+    """Check a batch against the size limits, and return the bytes of its keys and values.  Raises LimitExceeded."""
     total = 0
     for key, value in batch.changes.items():
         if not 0 < len(key) <= MAX_KEY:

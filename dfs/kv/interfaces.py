@@ -1,4 +1,4 @@
-"""An ordered map of bytes to bytes with atomic batches.
+"""The interface of the key-value stores: an ordered map of bytes to bytes with atomic batches.
 
 All calls block and come from one thread (the store's executor).  A key is 1 to
 8,192 bytes, a value at most 1 MiB, a batch at most 128 MiB.  Order is that of unsigned bytes.
@@ -19,8 +19,9 @@ MAX_BATCH = 128 << 20  # keys and values of one batch together
 
 @define
 class Batch:
-    """Changes that take effect together.  ``changes`` maps a key to its new value, None to delete it.  ``stored``
-    spares the store a look: whether it holds a key now, for keys of which the caller has just seen it."""
+    """Changes that take effect together.  ``changes`` maps a key to its new value, or to None to delete it.  ``stored``
+    is an optional hint that saves the store a lookup: whether it holds a key now.
+    """
 
     changes: dict[bytes, bytes | None] = field(factory=dict)
     stored: Mapping[bytes, bool] = field(factory=dict)
@@ -39,11 +40,12 @@ class IStoreSnapshot(Interface):
     has_paused = Attribute("Whether the last read ended early, after many keys that are newer than the snapshot.")
 
     def read(limit: int) -> list[tuple[bytes, bytes]]:
-        """The next pairs in key order, at most ``limit`` bytes of keys and values (at least one
-        pair); [] at the end.  After a pause [] is not the end.  Raises SnapshotTooOld."""
+        """Read the next pairs in key order: at most ``limit`` bytes of keys and values, but at least one pair.  Returns
+        [] at the end, and possibly also when ``has_paused`` is set.  Raises SnapshotTooOld.
+        """
 
     def close() -> None:
-        """Stop saving before-images; idempotent."""
+        """Close the snapshot, so that the store stops saving former values for it.  Idempotent."""
 
 
 class IKeyValueStore(Interface):
@@ -53,7 +55,7 @@ class IKeyValueStore(Interface):
     reserved = Attribute("How many bytes it can still write on a disk without free space.  Any thread may read this.")
 
     def get(key: bytes) -> bytes | None:
-        """The value, or None."""
+        """The value of a key, or None if it is absent."""
 
     def scan(
         start: bytes, end: bytes | None = None, limit: int = 1000, reverse: bool = False
@@ -62,15 +64,16 @@ class IKeyValueStore(Interface):
         ``end`` None means no upper end."""
 
     def apply(batch: Batch) -> None:
-        """Make all changes or none, visible at once, surviving a crash of the *process* not at all necessarily:
-        durable only after :meth:`sync`.  After a crash the store is exactly some prefix of the applied batches
-        that contains every synced one."""
+        """Apply all changes of a batch or none.  They are visible at once, but survive a crash, even of the process,
+        only after :meth:`sync`.  After a crash the store holds a prefix of the applied batches that includes every
+        synced one.
+        """
 
     def sync() -> None:
-        """When it returns, every batch applied so far is durable."""
+        """Make every batch that was applied so far durable."""
 
     def snapshot() -> IStoreSnapshot:
-        """A consistent view of now; at most one at a time is open."""
+        """Open a consistent view of the store as it is now.  At most one may be open at a time."""
 
     def count() -> int:
         """How many keys there are, exactly or (berkeleydb) as the engine estimates it."""
@@ -79,10 +82,12 @@ class IKeyValueStore(Interface):
         """About how many bytes of the disk a second copy of the store would take."""
 
     def reserve(length: int) -> None:
-        """Raise ``reserved`` to ``length``, if the disk has room.  A DiskError from here does not end the store."""
+        """Preallocate disk space until ``reserved`` reaches ``length``, as far as free space allows.  A DiskError from
+        here does not fail the store.
+        """
 
     def close() -> None:
-        """Sync and release; idempotent."""
+        """Sync the store and close its files.  Idempotent."""
 
 
 def prefix_end(prefix: bytes) -> bytes | None:
@@ -92,7 +97,9 @@ def prefix_end(prefix: bytes) -> bytes | None:
 
 
 def scan_all(store: IKeyValueStore, prefix: bytes, page: int = 1000) -> Iterator[tuple[bytes, bytes]]:
-    """Every pair under a prefix, a page at a time (for tests, tools and start-up; never in an apply)."""
+    """Yield every pair under a prefix, reading a page at a time.  This is for tests, tools and start-up, never for
+    applying a log entry.
+    """
     start = prefix
     end = prefix_end(prefix)
     while pairs := store.scan(start, end, page):

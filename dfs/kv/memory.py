@@ -1,4 +1,4 @@
-"""The store in RAM, on its own for tests and with a file for the simulation.
+"""A key-value store in RAM: without a disk for tests, and backed by a file for the simulation.
 
 With a disk every batch is appended to a batch file (:mod:`dfs.kv.batch_file`) and the map
 is rebuilt from it on opening, so that a simulated crash of a node's metadata leaves what a

@@ -76,7 +76,9 @@ def install(package: str) -> bool:
 
 @contextmanager
 def recovery() -> Iterator[list[int]]:
-    """Let this thread read wrong pages.  If it does, the list has the last of them, and the engine's cache may too."""
+    """A context in which this thread may read pages that fail the check, as the engine's recovery must.  It gives a
+    list that then holds the number of the last such page, which may also be in the engine's cache.
+    """
     wrong = _recoveries[threading.get_ident()] = []
     try:
         yield wrong

@@ -1,4 +1,5 @@
-"""semidbm as the store that needs no compiler: its file, its index and its checked reads, our batches.
+"""The key-value store on semidbm, which needs no compiler.  It uses semidbm's file format, index and checked reads, and
+adds atomic batches.
 
 What semidbm 0.5.1 does not do, and how it is done here: no batch is atomic (each batch is one
 record of :mod:`dfs.kv.batch_file`); its loader verifies no checksum and stops silently or misreads
@@ -34,7 +35,7 @@ from dfs.kv.sorted_keys import SortedKeys
 
 
 class _BatchLoader(DBMLoader):  # type: ignore[misc]  # semidbm has no types
-    """Gives semidbm the places of the single values inside of our batch records."""
+    """A loader that gives semidbm the location of each value inside our batch records."""
 
     def __init__(self, file: BatchFile) -> None:
         self._file = file
@@ -57,7 +58,7 @@ class _BatchDBM(_SemiDBM):  # type: ignore[misc]
         super().__init__(folder, _Renamer(), _BatchLoader(file), verify_checksums=True)
 
     def length_of(self, key: bytes) -> int | None:
-        """The value's length, or None."""
+        """The length of a key's value, or None if the key is absent."""
         place = self._index.get(key)
         return None if place is None else place[1]
 
@@ -70,7 +71,7 @@ class _BatchDBM(_SemiDBM):  # type: ignore[misc]
             self._index[key] = (offset, length)
 
     def reopen(self, places: list[ValueLocation]) -> None:
-        """Follow a rewrite: another file lies under the same name now."""
+        """Reopen the data file after a compaction has replaced it, and rebuild the index from the new locations."""
         self.release()
         self._index = {key: (offset, length) for key, offset, length in places}
         self._data_fd = os.open(self._data_filename, os.O_RDONLY | os.O_CLOEXEC)
@@ -85,7 +86,7 @@ class SemidbmStore:
     """
     A key-value store on semidbm.
 
-    :param disk: a door to real files: semidbm opens the same path itself.
+    :param disk: must be a real disk, because semidbm opens the same path itself.
     """
 
     engine = "semidbm"

@@ -38,7 +38,7 @@ Former = tuple[bytes, bytes | None]
 
 
 class Walk(Protocol):
-    """Live pairs with key >= start in ascending order, read lazily."""
+    """A function that lazily yields the store's present pairs with key >= start, in ascending order."""
 
     def __call__(self, start: bytes) -> Generator[Pair, None, None]: ...
 
@@ -68,7 +68,9 @@ class StoreSnapshot:
         return self._images.count
 
     def before_change(self, keys: Iterable[bytes]) -> None:
-        """Save what the keys have now, unless it was delivered or saved already."""
+        """Save the present values of keys that are about to change, unless the reader has passed them or they are saved
+        already.
+        """
         position = self._position
         if position is None:
             return
@@ -110,7 +112,9 @@ class StoreSnapshot:
         self._walk = _closed_walk
 
     def _merged(self, position: bytes) -> Generator[Former, None, None]:
-        """An image is dropped only when the pair after it is asked for."""
+        """Yield the snapshot's pairs from ``position`` on: the live pairs, overridden by their before-images.  An image
+        is dropped only when the pair after it is asked for.
+        """
         image = self._images.first()
         with closing(self._walk(position)) as live:
             for pair in live:
@@ -140,13 +144,13 @@ def _closed_walk(start: bytes) -> Generator[Pair, None, None]:
 
 
 class SnapshotSlot:
-    """The place for the one view that a store may have open."""
+    """Holds the one snapshot that a store may have open."""
 
     def __init__(self) -> None:
         self._view: StoreSnapshot | None = None
 
     def open(self, walk: Walk, get: Callable[[bytes], bytes | None], check: Callable[[], None]) -> StoreSnapshot:
-        """A new view; SnapshotOpen where one is open."""
+        """Open a new snapshot.  Raises SnapshotOpen if one is open already."""
         if self._view is not None and self._view.is_open:
             raise SnapshotOpen("a snapshot of this store is open already; close it first")
         self._view = StoreSnapshot(walk, get, check)
@@ -158,6 +162,6 @@ class SnapshotSlot:
             self._view.before_change(keys)
 
     def close(self) -> None:
-        """End the view with its store."""
+        """Close the open snapshot, if any, because its store is closing."""
         if self._view is not None:
             self._view.close()

@@ -1,4 +1,4 @@
-"""The order of keys in RAM: a list of short sorted lists.
+"""A sorted set of keys in RAM, kept as a list of short sorted lists.
 
 A set of byte strings with insertion, removal and range walks in O(sqrt n) moves of
 pointers, which is one short memmove for a million keys (the idea of Grant Jenks'
@@ -26,7 +26,7 @@ class SortedKeys:
         return self._count
 
     def add(self, key: bytes) -> None:
-        """Insert a key that is not there."""
+        """Insert a key.  It must not be in the set yet."""
         self._count += 1
         if not self._blocks:
             self._blocks.append([key])
@@ -42,7 +42,7 @@ class SortedKeys:
             del block[BLOCK_KEYS:]
 
     def remove(self, key: bytes) -> None:
-        """Take out a key that is there; KeyError where it is not."""
+        """Remove a key.  Raises KeyError if it is not in the set."""
         index = bisect_left(self._lasts, key)
         if index == len(self._blocks):
             raise KeyError(key)

@@ -1,4 +1,4 @@
-"""SQLite, from Python's standard library, as the store of any size that needs nothing installed.
+"""The key-value store on SQLite.  It suits any size, and needs only Python's standard library.
 
 Records lie in checked blocks (:mod:`dfs.kv.blocks`), and the blocks in a database (:mod:`dfs.kv.sqlite_file`).  A batch
 changes blocks in memory.  They are committed together at a sync, or between two batches once there are enough of them,
@@ -73,7 +73,7 @@ class SqliteStore:
 
     @contextmanager
     def _failing(self) -> Iterator[None]:
-        """Turn the first error of the engine or the disk into the store's end."""
+        """A context in which any error fails the store for good."""
         try:
             yield
         except _FAILURES as error:
@@ -114,7 +114,7 @@ class SqliteStore:
         del self._lows[at], self._blocks[at]
 
     def _keep(self, block: Block) -> None:
-        """Cache a block that is as the database has it, and make room for it."""
+        """Add an unchanged block to the cache, and evict the least recently used ones if the cache is full."""
         while self._unchanged and self._cached >= self._max_cached:
             oldest, _ = self._unchanged.popitem(last=False)
             self._cached -= max(oldest.length, BLOCK_BYTES)
@@ -123,7 +123,9 @@ class SqliteStore:
         self._cached += max(block.length, BLOCK_BYTES)
 
     def _hold(self, block: Block) -> None:
-        """Keep a block until the next commit.  Call it before the block is changed."""
+        """Mark a block as dirty, so that it stays in memory until the next commit.  Call this before changing the
+        block.
+        """
         if block not in self._changed:
             if block in self._unchanged:
                 del self._unchanged[block]
@@ -219,7 +221,7 @@ class SqliteStore:
 
     def _join_adjacent(self, block: Block) -> None:
         """
-        Merge a block with a neighbour, if both fit into one or the block is empty.  The first block is never empty.
+        Merge a block with an adjacent one, if both fit into one or the block is empty.  The first block is never empty.
         """
         if block.low:
             lower = self._block_below(block.low)
@@ -263,8 +265,10 @@ class SqliteStore:
 
     @property
     def reserved(self) -> int:
-        """A commit usually takes less than was set aside for it.  The rest stays aside, or a member that has just
-        become read-only would take a few more changes after each idle sync."""
+        """How many bytes the store can still write on a full disk, less the size of its largest commit so far.  That
+        stays set aside even if commits take less, or a member that has just become read-only would accept a few more
+        changes after each idle sync.
+        """
         return max(0, self._file.reserved - self._for_commit)
 
     def reserve(self, length: int) -> None:
@@ -290,5 +294,5 @@ class SqliteStore:
 
 
 def _between(block: Block, start: bytes, end: bytes | None) -> range:
-    """The places of the block's records with start <= key < end."""
+    """The indexes of the block's records with start <= key < end."""
     return range(bisect_left(block.keys, start), len(block.keys) if end is None else bisect_left(block.keys, end))

@@ -18,12 +18,14 @@ EMPTY = bytes(32)
 
 
 def record_hash(key: bytes, value: bytes) -> int:
-    """One record's summand; the key's length keeps (key, value) pairs apart."""
+    """The hash of one record, as a number to add to the sum.  The key's length is hashed too, so that key and value
+    cannot be confused.
+    """
     return int.from_bytes(sha256(len(key).to_bytes(2, "big") + key + value).digest(), "big")
 
 
 def updated(total: bytes, originals: Mapping[bytes, bytes | None], changes: Mapping[bytes, bytes | None]) -> bytes:
-    """The hash after ``changes``; ``originals`` has what each changed key held before."""
+    """The running hash ``total`` after ``changes``.  ``originals`` has the former value of each changed key."""
     number = int.from_bytes(total, "big")
     for key, value in changes.items():
         before = originals[key]

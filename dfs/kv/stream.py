@@ -1,4 +1,4 @@
-"""The engine-neutral stream of pairs: how a state travels as a Raft snapshot, and into a backup.
+"""A stream of key-value pairs that is the same for all engines: the format of Raft snapshots and of metadata backups.
 
 All integers are big endian.
 
@@ -60,7 +60,7 @@ _PAIR = PlainStruct("!II")  # once a pair: construct would dominate the cost
 
 @frozen
 class StreamSummary:
-    """What the end of a stream says of it."""
+    """The trailer of a stream: its number of pairs, and the SHA-256 of all bytes before it."""
 
     count: int
     digest: bytes
@@ -73,7 +73,7 @@ def _encode_block(kind: int, payload: bytes) -> bytes:
 
 
 class SnapshotWriter:
-    """Gives a snapshot's stream in pieces of the size asked for.  The caller closes the snapshot."""
+    """Encodes a store's snapshot as a stream, to be read in pieces of any size.  The caller closes the snapshot."""
 
     def __init__(self, snapshot: IStoreSnapshot, header: bytes) -> None:
         if len(header) > MAX_HEADER:
@@ -89,7 +89,8 @@ class SnapshotWriter:
         self._put(HEAD.build(fields) + header)
 
     def read(self, limit: int) -> bytes:
-        """The next at most ``limit`` bytes (fewer at the end, and if the snapshot pauses); b"" at the end."""
+        """Read up to ``limit`` bytes of the stream: fewer at its end or if the snapshot pauses, and b"" after its
+        end."""
         while len(self._buffer) < limit and self.summary is None:
             self._put(self._next_block())
             if self._snapshot.has_paused:
@@ -154,7 +155,9 @@ class SnapshotLoader:
             raise
 
     def finish(self) -> tuple[bytes, IKeyValueStore]:
-        """The header and the filled store, durable.  Raises BadStream if the stream is cut."""
+        """Sync the filled store, and return the stream's header and the store.  Raises BadStream if the stream is
+        truncated.
+        """
         if self._failure:
             raise BadStream(self._failure)
         if self.summary is None or self.header is None or self._store is None:
@@ -178,7 +181,7 @@ class SnapshotLoader:
         return BadStream(self._failure)
 
     def _step(self) -> bool:
-        """Consume one head or block; False where it is not yet complete."""
+        """Consume the stream's head or one block from the buffer.  Returns False if it has not fully arrived."""
         if self.summary is not None and self._buffer:
             raise self._bad("there are bytes after the end of the stream")
         return self._take_head() if self.header is None else self._take_block()

@@ -1,4 +1,4 @@
-"""A second look at syncs that an engine retries, and the syncs of names that it leaves out.
+"""Detects failed fsyncs that Berkeley DB hides by retrying them, and syncs its folder, which it never does.
 
 libdb 5.3 retries a failed fsync; Linux reports a failed write-back once to each open
 descriptor, drops the pages, and the retry succeeds on nothing (Rebello et al., ATC 2020).
@@ -18,7 +18,7 @@ from dfs.disk.interfaces import IDisk, IDiskFile
 
 
 class SyncChecker:
-    """Descriptors on the files of one folder."""
+    """Holds descriptors of our own on the engine's files, through which a failed write-back is reported to us too."""
 
     def __init__(self, disk: IDisk, folder: str) -> None:
         self._disk = disk
@@ -27,7 +27,7 @@ class SyncChecker:
         self._named: set[str] = set()
 
     def watch(self) -> None:
-        """Before the engine syncs: open what is new, let go of what is gone."""
+        """Open the engine's new files, and close those that it has removed.  Call this before the engine syncs."""
         names = self._names()
         for name in set(self._files) - names:
             self._files.pop(name).close()
@@ -38,14 +38,17 @@ class SyncChecker:
                 continue
 
     def confirm(self) -> None:
-        """After the engine synced: raise SyncFailed if any write-back failed since :meth:`watch`.  The names of the
-        engine's files are durable as well when it returns."""
+        """Sync the watched files and their folder, after the engine has synced.  Raises SyncFailed if any write-back
+        has failed since :meth:`watch`.
+        """
         for file in self._files.values():
             file.sync()
         self.confirm_names()
 
     def confirm_names(self) -> set[str]:
-        """Make the names of the engine's files durable; raises SyncFailed.  Which there are."""
+        """Sync the folder if the engine has created files in it.  Returns the names of the engine's files.  Raises
+        SyncFailed.
+        """
         names = self._names()
         if not names <= self._named:
             self._disk.sync_folder(self._folder)
@@ -56,7 +59,7 @@ class SyncChecker:
         return {name for name in self._disk.list_folder(self._folder) if is_engine_file(name)}
 
     def close(self) -> None:
-        """Let go of all, and count nothing as durable any more; idempotent."""
+        """Close all descriptors, and forget which names were synced.  Idempotent."""
         for file in self._files.values():
             file.close()
         self._files.clear()
@@ -64,5 +67,5 @@ class SyncChecker:
 
 
 def is_engine_file(name: str) -> bool:
-    """The files whose durability the engine promises: its logs and tables."""
+    """Whether the name is that of one of the engine's logs or databases, which must be durable."""
     return name.startswith("log.") or name.endswith(".db")

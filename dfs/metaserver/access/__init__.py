@@ -1,9 +1,9 @@
-"""Who asks, and whether they may (doc/security.md).
+"""Authentication, authorization and the audit log of a metadata server (doc/security.md).
 
 ::
 
     guard           the one place where rights are checked, by the table in dfs.protocol.messages.table
-    decisions       the judge, with the names behind file ids, the tags of files, and public buckets
+    decisions       policy evaluation, with the names behind file ids, the tags of files, and bucket policies
     public          the statements of buckets, for those who come through a gateway
     own_keys        what users may do with their own keys
     session_grants  what an answer allows at chunk servers

@@ -51,7 +51,8 @@ Waiting = list[tuple[float, Line]]
 
 @define
 class _Source:
-    """The refusals of one key and address.  ``last`` stands for the ``count`` that have no line yet."""
+    """The recent refusals of one key from one address.  ``count`` of them have no line yet, and ``last`` is the
+    latest."""
 
     last: Line
     kinds: set[str] = Factory(set)
@@ -83,7 +84,9 @@ class AuditLog:
         self._stopped = not size
 
     def note(self, line: Line, can_wait: bool = False, is_second: bool = False) -> None:
-        """Fields that are empty are not written."""
+        """Queue a line for the audit log, or with ``is_second`` for the file of refusals.  Empty fields are not
+        written.  With ``can_wait`` the line does not wake a resting disk.
+        """
         if self._stopped:
             return
         if self._length >= MAX_WAITING:
@@ -95,7 +98,9 @@ class AuditLog:
             self.flush()
 
     def note_refusal(self, line: Line, is_stranger: bool, count: int = 1) -> None:
-        """Write the first of its kind, and count the others."""
+        """Log a refused request, with a rate limit: the first refusal of its kind from a key and address gets a line,
+        and repeats are only counted.
+        """
         if self._stopped:
             return
         host = str(line.get("address", "")) if line.get("gateway") else str(line.get("address", "")).rpartition(":")[0]
@@ -126,7 +131,9 @@ class AuditLog:
             self._counting = self._runtime.reactor.callLater(COUNTING_INTERVAL, self._write_counts)
 
     def _write_counts(self) -> None:
-        """A source is forgotten after a minute without a repeated refusal."""
+        """Write the counts of repeated refusals, and of those that were left out.  A source is forgotten after a minute
+        without a repeated refusal.
+        """
         self._sources = {key: source for key, source in self._sources.items() if source.count}
         for source in self._sources.values():
             self.note(source.last | {"count": source.count}, is_second=True)
@@ -138,12 +145,12 @@ class AuditLog:
         self._count_later()
 
     def flush(self) -> None:
-        """Write what waits, after FLUSH_DELAY."""
+        """Schedule the queued lines to be written after FLUSH_DELAY."""
         if self._timer is None and not self._stopped and self._length:
             self._timer = self._runtime.reactor.callLater(FLUSH_DELAY, self._writing.run, self._flush)
 
     def stop(self) -> Deferred[None]:
-        """Write what waits."""
+        """Write the queued lines and counts, and accept no more."""
         counting = self._counting
         self._write_counts()
         self._stopped = True
@@ -153,7 +160,7 @@ class AuditLog:
         return self._writing.run(self._flush)
 
     async def read(self, request: ReadAudit) -> AuditPage:
-        """The lines that wait are written first.  Raises Unavailable."""
+        """Read a page of the audit files.  Queued lines are written before the first page.  Raises Unavailable."""
         if not request.head:
             await self._writing.run(self._flush)
         try:
@@ -232,5 +239,7 @@ def _encode(time: float, line: Line) -> str:
 
 
 def _is_original(line: Line) -> bool:
-    """Whether only the file has the line.  A copy that is left out is no gap."""
+    """Whether a line exists only in the audit file.  The others are copies of rows in the tables, so dropping one
+    leaves no gap.
+    """
     return "position" not in line

@@ -1,4 +1,4 @@
-"""The leader's part in the audit log of changes: it tells the log entry who asked (doc/adr/audit.md).
+"""The leader's part in the audit log of changes: it adds to each log entry who asked for it (doc/adr/audit.md).
 
 The guard announces each request that may change something.  A command belongs to the request whose Operation object it
 carries, so handlers pass nothing on, and the other commands that they propose on the way belong to nobody.
@@ -54,7 +54,7 @@ _OF_THE_CLUSTER = frozenset((
 
 @define(eq=False)
 class ClientRequest:
-    """A request that may change something, while it is served.
+    """A client's request that may change something, for as long as it is being served.
 
     :ivar sender: gives the fields that say who has sent it.
     :ivar is_proposed: a log entry carries it.  If it takes effect, that entry writes its lines.
@@ -95,7 +95,7 @@ class ChangeAuditor:
         self._serving.pop(id(getattr(asked.request, "operation", asked.request)), None)
 
     def note_grants(self, asked: ClientRequest, answer: m.UploadsGranted) -> None:
-        """Remember who writes these uploads."""
+        """Remember who was granted these uploads, so that a commit by a chunk server is attributed to that user."""
         fields = self._encode(asked.sender())
         for outcome in answer.outcomes:
             if outcome.granted is not None:
@@ -106,7 +106,8 @@ class ChangeAuditor:
     # ---- for the database
 
     def begin(self, command: Command, request: object, payload: bytes) -> Proposal | None:
-        """What to propose in place of the payload, or None for a command that gets no lines.  Raises Malformed.
+        """Attribute a command to its sender.  Returns the Proposal whose payload is to be proposed instead, or None if
+        the command is not audited.  Raises Malformed.
 
         :param request: see Database.propose.
         """
@@ -129,7 +130,9 @@ class ChangeAuditor:
         return proposal
 
     def end(self, proposal: Proposal) -> None:
-        """The command was applied, or this member will not hear of it."""
+        """Forget a proposal that was applied or whose outcome this member will not learn, and copy its lines to the
+        audit file.
+        """
         self._late.pop(proposal, None)
         self._services.machine.proposals.pop(proposal.payload, None)
         is_full = self._services.disk_space.is_short
@@ -141,7 +144,9 @@ class ChangeAuditor:
                 self._granted.pop(name.file_id, None)
 
     def end_later(self, proposal: Proposal) -> None:
-        """The command may still be applied, though its client has gone or the leader has changed."""
+        """Call :meth:`end` after LATE_TIMEOUT.  The command may still be applied, though its client has gone or the
+        leader has changed.
+        """
         if len(self._late) < MAX_LATE:
             self._late[proposal] = self._services.runtime.reactor.callLater(LATE_TIMEOUT, self.end, proposal)
         else:
@@ -168,7 +173,9 @@ class ChangeAuditor:
         return Attribution(self._services.wall_ms(), self._length_limit(), is_by_name, self._encode(line))
 
     def _of_cluster(self, command: Command) -> Attribution:
-        """For a command of the leader or of another server.  Its lines have no user, but for those of the writers."""
+        """The attribution of a command from the leader or another server.  Its lines name no user, except the writers
+        of the uploads that it finishes.
+        """
         by_writer: dict[bytes, list[int]] = {}
         for commit in command.commits if isinstance(command, commands.FinishUploads) else ():
             if commit.file_id in self._granted:
@@ -180,7 +187,9 @@ class ChangeAuditor:
         return Attribution(self._services.wall_ms(), self._length_limit(), is_by_name, fields, writers)
 
     def _encode(self, line: Line) -> bytes:
-        """Fields that are empty are left out.  A line that is too long keeps its last two names, and no arguments."""
+        """Encode an audit line as JSON, without its empty fields.  A line that is too long keeps its last two names,
+        and no arguments.
+        """
         fields = {key: value for key, value in line.items() if value}
         fields["member"] = self._services.config.node
         encoded = _JSON.encode(fields).encode()

@@ -1,4 +1,6 @@
-"""The fields of the audit log that say what a request was about, and why it was refused.  Never a secret."""
+"""Builds the fields of an audit line that say what a request was about, and why it was refused.  They never hold a
+secret.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,8 @@ BATCHES = (m.CreateUploads, m.ReserveUploads, m.StoreFiles, m.FinishCodedUploads
 
 
 class Denial(PermissionDenied):
-    """A refusal by the judge.  Only the log gets the ``reason``, since it may quote another's policy.
+    """A request was refused by the user's rights or policies.  Only the audit log gets the ``reason``, since it may
+    quote another user's policy.
 
     :ivar subject: the name that was refused.
     """
@@ -33,7 +36,9 @@ class Denial(PermissionDenied):
 
 
 def describe(row: Rights, request: Any) -> Line:
-    """What a request is about."""
+    """The audit fields that say what a request is about: its action, names and file ids, and the arguments of an
+    admin's request.
+    """
     needs = list(row.needs(request))
     by_file = [it.file_id if isinstance(it, Chunks) else it for _, it in needs]
     subjects = [it if isinstance(it, int) else name_of(it) for it in by_file]
@@ -55,7 +60,7 @@ def describe(row: Rights, request: Any) -> Line:
 
 
 def describe_answer(row: Rights, request: object, answer: object) -> Line:
-    """A request that has succeeded without a change to the metadata, such as a read or a sign-in."""
+    """The audit line of a request that has succeeded without changing the metadata, such as a read or a sign-in."""
     line = describe(row, request) | {"outcome": "ok"}
     if isinstance(answer, m.FileInfo) and answer.name not in line["names"]:
         line["names"].append(answer.name)
@@ -66,7 +71,9 @@ def describe_answer(row: Rights, request: object, answer: object) -> Line:
 
 
 def describe_error(row: Rights, request: object, error: Exception) -> list[Line]:
-    """A request that has failed as a whole.  A batch gets a line for each name, unless one name was the reason."""
+    """The audit lines of a request that has failed as a whole.  A batch gets a line for each name, unless one name was
+    the reason.
+    """
     line = describe(row, request) | {"outcome": type(error).__name__}
     if isinstance(error, Denial):
         line |= {"outcome": "PermissionDenied", "action": action_text((error.actions,)), "reason": error.reason}
@@ -80,7 +87,7 @@ def describe_error(row: Rights, request: object, error: Exception) -> list[Line]
 
 
 def describe_refused_items(request: object, answer: object) -> Iterator[Line]:
-    """A line for each item of a batch that the answer refuses."""
+    """Yield an audit line for each item of a batch that the answer refuses."""
     if isinstance(request, m.DeleteFiles) and isinstance(answer, m.FilesDeleted):
         for file, deleted in zip(request.files, answer.outcomes, strict=False):
             if deleted.refusal is not None:
@@ -128,7 +135,9 @@ def _shown(record: object, field: Any, value: object) -> object:
 
 
 def _without_secret(target: NotifyTarget) -> str:
-    """The host of a webhook, or the program of a command.  The rest often holds a password or a token."""
+    """Shorten a notification target to the host of its webhook or the program of its command.  The rest often holds a
+    password or a token.
+    """
     pattern = r"\s*([\w./-]+)(?:\s|$)" if target.is_command else r"\w+://(?:[^/?#]*@)?([^/?#@]*)[^@]*$"
     found = re.match(pattern, target.text)
     return f"{found[1]} ..." if found else "..."

@@ -1,4 +1,6 @@
-"""The keys with which `mc` encrypts the bodies of admin calls.  They follow from a secret, which no gateway has."""
+"""Derives the keys with which `mc` encrypts the bodies of admin calls.  This needs the user's secret, which no gateway
+has.
+"""
 
 from __future__ import annotations
 

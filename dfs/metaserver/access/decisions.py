@@ -1,4 +1,8 @@
-"""Whether a principal has what a request needs.  This adds to the judge what only the tables know."""
+"""Authorization: decides whether a principal has the rights that a request needs.
+
+The policy evaluation of dfs.protocol.rights works on names.  This adds what only the tables know: the names behind file
+ids, the tags of files, and the policies of buckets.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +46,8 @@ NamedNeed = tuple[int, Named]
 
 @frozen
 class Outcome:
-    """
+    """The result of checking a request's needs against a principal's rights.
+
     :ivar principal: with what the public buckets give, and with what a listing shows.
     :ivar unknown: the ids that have no name which could be checked.
     :ivar lacking: the first need that is not met.
@@ -57,7 +62,8 @@ class Outcome:
 async def decide(
     services: Services, principal: Principal, asked: list[Need], facts: Facts | None, is_direct: bool, is_public: bool
 ) -> Outcome:
-    """
+    """Check what a request needs against the principal's rights, reading the tables only if that is necessary.
+
     :param is_direct: the client talks to the cluster itself, and so can name any file id.
     :param is_public: the statements of buckets count.
     """
@@ -88,7 +94,9 @@ async def decide(
 
 
 async def denied_side_effect(services: Services, principal: Principal, request: object) -> NamedNeed | None:
-    """The first side effect of a request that a statement denies."""
+    """The first side effect of a request that a policy explicitly denies, or None.  An example is new properties that
+    delete a file's tags.
+    """
     if not principal.denials & SIDE_ACTIONS:
         return None
     effects = [(actions & principal.denials, subject) for actions, subject in side_effects(request)]
@@ -113,7 +121,9 @@ def _first_denied(
 
 
 def _deletes_nothing(store: IKeyValueStore, effect: Need) -> bool:
-    """Whether it deletes the tags of a file that has none, or the policy of a bucket that has none."""
+    """Whether a side effect is void: it deletes the tags of a file that has none, or the policy of a bucket that has
+    none.
+    """
     actions, subject = effect
     if actions == Action.DELETE_TAGS and isinstance(subject, str | Former):
         return not _tagged("", _properties(store, subject)).tags
@@ -123,11 +133,13 @@ def _deletes_nothing(store: IKeyValueStore, effect: Need) -> bool:
 
 
 def _is_cut(principal: Principal, need: NamedNeed) -> bool:
+    """Whether the need is a listing of which the principal may see only a part."""
     actions, subject = need
     return isinstance(subject, Listing) and not principal.listing(actions & LISTINGS, subject).has(subject.prefix)
 
 
 def _needs_tables(principal: Principal, asked: list[Need]) -> bool:
+    """Whether these needs cannot be decided from their names alone, so that the tables must be read."""
     if principal.uses_tags or (principal.denials & CREATE_BUCKET and any(actions == PUT for actions, _ in asked)):
         return True
     if principal.denials & Action.LISTEN.value and any(actions == FEED for actions, _ in asked):
@@ -147,7 +159,9 @@ def _named(actions: int, subject: Subject) -> NamedNeed:
 def resolve(
     store: IKeyValueStore, principal: Principal, asked: list[Need], is_direct: bool
 ) -> tuple[list[NamedNeed], set[int]]:
-    """The needs by names, with the tags that conditions ask for; and the ids that have no name."""
+    """Translate a request's needs from file ids to names, and add the tags that policy conditions ask for.  Returns
+    those needs, and the ids that have no name.
+    """
     found: list[NamedNeed] = []
     unknown: set[int] = set()
     for need in asked:
@@ -180,9 +194,10 @@ def resolve(
 
 
 def _by_id(store: IKeyValueStore, principal: Principal, file_id: int, actions: int, is_direct: bool) -> Named | None:
-    """The name and the tags by which an id is judged, or None if it has none for this principal.
+    """The name and tags by which access to a file id is decided, or None if it has none for this principal.
 
-    A file of the past is unknown to whoever may not read the past, unless a gateway goes on with a download."""
+    A file of the past is unknown to whoever may not read the past, unless a gateway goes on with a download.
+    """
     if (record := schema.FILES.get(store, file_id) or queries.upload(store, file_id)) is None:
         return None
     if isinstance(record, FileRecord) and record.state is FileState.CONTENT and actions & GET:
@@ -198,11 +213,13 @@ def _by_id(store: IKeyValueStore, principal: Principal, file_id: int, actions: i
 
 
 def _by_content(store: IKeyValueStore, name: str, content: int, actions: int) -> Named | None:
-    """Judge content, such as a part of an object, by the file that shows it.  Its own tags mean nothing.
+    """The name and tags by which access to content, such as a part of an object, is decided: those of the file that
+    shows it.  Its own tags mean nothing.
 
     Content keeps the name under which it was stored, wherever the files that show it have moved.  So that name gives no
     right to read it, except to the version that a reader opened before an append.  Other content can only be looked
-    up, with tags that are not known."""
+    up, with tags that are not known.
+    """
     file = schema.FILES.get(store, queries.named(store, name) or 0)
     if file is not None and file.extents and file.size and queries.extent(store, file.extents, 0).content == content:
         return _tagged(name, file.properties)
@@ -210,7 +227,9 @@ def _by_content(store: IKeyValueStore, name: str, content: int, actions: int) ->
 
 
 def _has_past(store: IKeyValueStore, principal: Principal, subject: Named) -> bool:
-    """The rounds of a mirror read past moments, so its user may read the past of its folder."""
+    """Whether the principal may read the history of a name.  The user who runs a mirror of its folder may, because the
+    rounds read past moments.
+    """
     return principal.allows(HISTORY, subject) or _runs_mirror(store, principal, subject)
 
 
@@ -231,7 +250,7 @@ def _with_tags(store: IKeyValueStore, name: str, when: When | None) -> Tagged:
 
 
 def _properties(store: IKeyValueStore, file: str | Former | int) -> Properties | None:
-    """Those of a file, or None if there is no such file."""
+    """The properties of a file given by name, past moment or id.  None if there is no such file."""
     if isinstance(file, int):
         record = schema.FILES.get(store, file)
         return record.properties if record else None
@@ -243,7 +262,7 @@ def _properties(store: IKeyValueStore, file: str | Former | int) -> Properties |
 
 
 def _owner(store: IKeyValueStore, chunks: Chunks) -> Need:
-    """The file whose name decides about these chunks.  Raises FileNotFound, BadRequest."""
+    """The action and the file id by which access to these chunks is decided.  Raises FileNotFound, BadRequest."""
     if chunks.shown_by is None:
         return GET if queries.upload(store, chunks.file_id) is None else PUT, chunks.file_id
     page = queries.list_extents(store, FileId(chunks.shown_by.file_id), chunks.shown_by.offset, 1)

@@ -1,4 +1,4 @@
-"""The one place where a metadata server checks rights: each request of a client passes :meth:`Guard.serve`.
+"""Authentication and authorization at a metadata server: each request of a client passes :meth:`Guard.serve`.
 
 Users and policies are in memory, so a request by name costs no read; one by file id costs one, unless an admin asks.
 A batch is refused whole.  A member's memory may lag behind the log, so:
@@ -77,9 +77,9 @@ Handler = Callable[[Any, Principal], Awaitable[object]]
 
 @record
 class Caller:
-    """
-    The sender of a request.  ``key`` is None for a guest; ``gateway`` is who asks in this caller's name.  A temporary
-    key has a ``token``.  ``facts`` is None if an older gateway asks.
+    """The sender of a request.  ``key`` is None for a guest.  ``gateway`` is the gateway that asks on this caller's
+    behalf, if any.  A temporary key has a ``token``.  ``facts``, for policy conditions, is None if an older gateway
+    asks.
     """
 
     key: int | None
@@ -90,7 +90,9 @@ class Caller:
 
 @lru_cache(1024)
 def _facts_of(address: str, is_sealed: bool) -> m.Facts:
-    """What goes over loopback is as safe as what is encrypted."""
+    """The facts about a connection that policy conditions test: its host, and whether it is secure.  Loopback counts as
+    encrypted.
+    """
     host = address.rpartition(":")[0].removeprefix("::ffff:")
     return m.Facts(host, is_sealed or host.startswith("127.") or host == "::1")
 
@@ -112,9 +114,8 @@ class Guard:
         self.auditor = ChangeAuditor(services, audit)
 
     def secret(self, claim: Claim, token: bytes = b"") -> bytes:
-        """
-        The secret that a client must prove in Hello.  Raises PermissionDenied; NotLeader or Unavailable where the key
-        may be newer than this member's memory.
+        """The secret that a client must prove to know in its Hello.  Raises PermissionDenied, or NotLeader or
+        Unavailable if the key may be newer than this member's state.
         """
         accounts = self._services.machine.accounts
         try:
@@ -140,7 +141,9 @@ class Guard:
             self._audit.note(line | {"outcome": "ok"}, can_wait=True)
 
     async def serve(self, peer: PeerInfo, request: object, handler: Handler) -> object:
-        """The handler's answer, as far as the peer may see it.  Raises PermissionDenied."""
+        """Authorise a request, run its handler, and write the audit log.  Returns the answer without what the peer may
+        not see.  Raises PermissionDenied.
+        """
         caller = Caller(peer.key if peer.user else None, _facts_of(peer.address, peer.sealed), None, peer.token)
         if isinstance(request, m.AsUser):
             caller = Caller(request.key, request.facts, caller, request.token)
@@ -194,7 +197,7 @@ class Guard:
             if user.uses_tags:  # the name may have got another file since the check
                 await self._check(caller, row, request)
             return answer if user.admin else _visible(answer, user)
-        finally:  # an error tells something too
+        finally:  # an error reveals something too
             if machine.accounts is not accounts and not self._user(caller).has_rights_of(user):
                 raise NotReady("the user's rights changed during the request")
 
@@ -235,7 +238,9 @@ class Guard:
         return outcome.principal, _without(request, outcome.unknown) if outcome.unknown else request
 
     def _about_own_keys(self, caller: Caller, request: object) -> object | None:
-        """A gateway that is no admin must never get a lasting secret."""
+        """The request to pass on if it only manages the caller's own keys, else None.  That is never allowed through a
+        gateway that is no admin, because it must not get a lasting secret.
+        """
         if caller.key is None or caller.token or (caller.gateway and not self._user(caller.gateway).admin):
             return None
         return own_keys.admitted(self._services.machine.accounts, caller.key, request)
@@ -329,7 +334,9 @@ def _is_failure(asked: ClientRequest, error: Exception) -> bool:
 
 
 def _check_level(peer: PeerInfo, request: object) -> None:
-    """An older client takes a mirror of all buckets for that of an empty folder, and would replace its catalog."""
+    """Refuse a request that the peer is too old to make safely.  An older client takes a mirror of all buckets for that
+    of an empty folder, and would replace its catalog.
+    """
     if isinstance(request, m.MoveMirror) and request.folder == m.ALL_BUCKETS and peer.level < WHOLE_MIRROR_LEVEL:
         message = f"the mirror {request.name} covers all buckets, which this version of dfs cannot copy"
         raise BadRequest(message, "upgrade dfs on the machine that runs the mirror")
@@ -345,7 +352,10 @@ def _check_rank(user: Principal, rank: Rank) -> None:
 
 
 def _refusal(user: Principal, need: NamedNeed, named: set[str]) -> DFSError:
-    """:param named: the request has these names, so the message may tell them."""
+    """The error for a need that the user's rights do not meet.
+
+    :param named: the names in the request.  The message reveals no other name.
+    """
     actions = need[0]
     name = name_of(need[1])
     if not actions:
@@ -367,7 +377,9 @@ def _refusal(user: Principal, need: NamedNeed, named: set[str]) -> DFSError:
 
 
 def _leads_to_rights(user: Principal, name: str) -> bool:
-    """Whether the user has rights in the folder of this name, and not beside it."""
+    """Whether the name is only a parent folder on the way to the user's rights: the user has some below it, but none on
+    it or beside it.
+    """
     has_some = user.allows(ANY, Below(f"{name}/")) and not user.allows(ANY, Below(f"{name}\0"))
     return has_some and not (user.allows(ANY, name) or user.denies(ANY, name))
 
@@ -400,10 +412,9 @@ def _unnamed(extent: m.Extent) -> m.Extent:
 
 
 def _without(request: Any, unknown: set[int]) -> Any:
-    """
-    A copy of the request in which the ids that had no name to check are 0, which no file has.  A file may get such an
-    id before the handler runs; this way the handler says that there is none, or repeats the answer that it gave to the
-    operation before.
+    """A copy of the request with 0, which no file has, for each ``unknown`` file id.  Such an id had no name to check
+    rights by, but a file may get it before the handler runs.  With 0 the handler says that there is no such file, or
+    repeats its earlier answer to the operation.
     """
     if hasattr(request, "request"):
         return evolve(request, request=_without(request.request, unknown))

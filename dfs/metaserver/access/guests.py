@@ -1,4 +1,5 @@
-"""Who came to this member without a login, for `dfs protect --dry-run`.  In memory, the latest MAX_GUESTS machines."""
+"""Remembers the last MAX_GUESTS machines that used this member without a login, in memory, for `dfs protect
+--dry-run`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What users who are no admins may do with their own keys.
+"""Decides what users who are not admins may do with their own access keys.
 
 Only a user's main key may ask, and only while it has neither a policy nor an end.  So no key makes a wider one.  The
 main key is the one whose access key is the user's name, as at MinIO, or else the oldest.
@@ -17,7 +17,9 @@ MAX_OWN_POLICIES = MAX_NAMED_POLICIES * 3 // 4  # users leave the rest to admins
 
 
 def admitted(accounts: Accounts, number: int, request: object) -> object | None:
-    """The request for the handler, or None if it is not about the user's further keys.  Raises PermissionDenied."""
+    """Authorise a request in which the owner of key ``number`` manages the user's other keys.  Returns the request for
+    the handler, or None if it is about something else.  Raises PermissionDenied.
+    """
     if number not in accounts.by_key:
         return None
     name = accounts.by_key[number][0].name
@@ -36,8 +38,10 @@ def admitted(accounts: Accounts, number: int, request: object) -> object | None:
 
 
 def _check_choices(accounts: Accounts, name: str, request: m.AddKey | m.ChangeKey) -> None:
-    """A user's name as an access key would pose as that user, or become the main key.  Naming a policy lets the user
-    read it, and keeps an admin from removing it."""
+    """Raises PermissionDenied unless the user may choose this access key and policy for a key.  A user's name as an
+    access key would pose as that user, or become the main key.  Naming a policy lets the user read it, and keeps an
+    admin from removing it.
+    """
     if isinstance(request, m.AddKey) and request.chosen and request.chosen.access_key in accounts.by_name:
         message = f"permission denied: {request.chosen.access_key} is the name of a user"
         raise PermissionDenied(message, "choose another access key")

@@ -1,4 +1,4 @@
-"""The statements of buckets.  The guard adds them for everyone who comes through a gateway.
+"""Bucket policies and public access.  The guard adds a bucket's statements for everyone who comes through a gateway.
 
 They give no more than the same policy does in S3: they count only for REQUESTS, which get, list, put and delete
 objects, and a listing must lie wholly within what is public.
@@ -36,7 +36,7 @@ def applies(request: object) -> bool:
 
 
 def in_force(store: IKeyValueStore, folders: Iterable[str]) -> dict[str, Rules]:
-    """The statements of these top folders."""
+    """The public rules of these top folders, by folder."""
     records = {folder: FOLDERS.get(store, folder) for folder in folders if folder}
     return {folder: _rules(record.settings.public, folder) for folder, record in records.items() if record}
 
@@ -47,7 +47,7 @@ def _rules(public: m.Public, folder: str) -> Rules:
 
 
 def page(store: IKeyValueStore, start: str) -> m.PublicPage:
-    """See ListPublic."""
+    """A page of the public rules of all buckets, from the folder ``start`` on; see ListPublic."""
     records = FOLDERS.page(store, PUBLIC_PAGE + 1, start=(start,))
     rules = [rule for folder, record in records[:PUBLIC_PAGE] for rule in record.settings.public.rules(folder)]
     return m.PublicPage(tuple(rules), records[PUBLIC_PAGE][0] if len(records) > PUBLIC_PAGE else "")

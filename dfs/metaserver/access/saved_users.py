@@ -1,4 +1,6 @@
-"""The users and their secrets, sealed for the target of a whole mirror.  They never leave the leader in the clear."""
+"""Encrypts the users and their secrets for the target of a mirror of all buckets.  They never leave the leader in the
+clear.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,9 @@ class _Sealed:
 
 
 class UserSealer:
-    """Keeps the last result for each key, because a mirror fetches it in pieces and asks in each round."""
+    """Encrypts the users and their secrets to a mirror's public key.  It caches the last result for each key, because a
+    mirror fetches it in pieces and asks in each round.
+    """
 
     def __init__(self, services: Services) -> None:
         self._runtime = services.runtime

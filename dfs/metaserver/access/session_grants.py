@@ -1,4 +1,5 @@
-"""What an answer allows at chunk servers, for the session that asked and no other.
+"""Adds grants to answers: signed capabilities with which the session that asked, and no other, may read or write at
+chunk servers.
 
 The guard has let the request pass.  Each chunk that the answer locates gets a grant to read, and each grant to write is
 bound to the session.  In an open cluster the latter stay as they are, because its chunk servers ask for no login.
@@ -36,7 +37,10 @@ class SessionGrants:
         self._now_ms = now_ms
 
     async def add(self, peer: PeerInfo, user: Principal, request: Any, answer: object) -> Any:
-        """:param user: whose rights count; the peer may be a gateway."""
+        """The answer with read grants added, and its write grants bound to the peer's session.
+
+        :param user: whose rights count; the peer may be a gateway.
+        """
         if not peer.user or isinstance(answer, m.FileInfo):  # the commonest answer has no chunks
             return answer
         session = session_of(peer.user, peer.incarnation)
@@ -48,7 +52,9 @@ class SessionGrants:
         return _bind_writes(session, answer) if self._services.machine.accounts.protected else answer
 
     async def _may_read(self, user: Principal, request: m.ListChunks) -> bool:
-        """The right to write suffices to list the chunks of an upload, but not to read them."""
+        """Whether the user may read the chunks that the request lists.  The right to write suffices to list the chunks
+        of an upload, but not to read them.
+        """
         if user.admin:
             return True
         need = GET, Chunks(request.file_id, request.shown_by)

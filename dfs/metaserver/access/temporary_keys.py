@@ -1,4 +1,6 @@
-"""What a temporary key may do now.  Its token says whose it is, and the present accounts say what rights that gives."""
+"""The rights of temporary keys (STS session tokens).  The token says whose key it is, and the present accounts say what
+that user may do.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +37,9 @@ MAX_REMEMBERED = 1024  # keys whose rights were worked out
 
 
 class TemporaryKeys:
-    """The methods raise PermissionDenied."""
+    """Validates session tokens, and works out their rights.  All methods raise PermissionDenied for a key that is not
+    valid now.
+    """
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -83,8 +87,11 @@ class TemporaryKeys:
 
 
 def check_reach(token: bytes, request: object) -> None:
-    """Rules of expiry and mirrors need no right ``manage``, but would act long after the key's end.  Such rules
-    are among the settings that an undo or a rename brings to a top folder."""
+    """Raises PermissionDenied if a temporary key for files asks for something that would outlast the key.
+
+    Lifecycle rules and mirrors need no right ``manage``, but would act long after the key's end.  An undo or a rename
+    brings such rules to a top folder too.
+    """
     match request:
         case SetExpiry() | MoveMirror():
             what = "change lifecycle rules or mirrors"
@@ -113,7 +120,9 @@ def rights_of_person(accounts: Accounts, provider: Provider, person: Person) -> 
 
 
 def _check_policy(policy: NamedPolicy) -> None:
-    """Whoever has a user's secret can sign a token with any statements."""
+    """Raises PermissionDenied if a token's session policy exceeds the limits.  Whoever has a user's secret can sign a
+    token with any statements.
+    """
     try:
         check_limits(policy.statements)
     except BadRequest as error:

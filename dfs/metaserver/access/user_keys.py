@@ -1,4 +1,4 @@
-"""Whose key a number is, and its secret.
+"""Access keys: finds the owner of a key, and encrypts and decrypts its secret.
 
 A hash of a secret would not do, since Hello and S3's signatures need the secret itself.  So the tables and the log hold
 it sealed: XOR an HMAC of the key's number under a key derived from the cluster's.  Numbers are random and 64 bits long,
@@ -21,14 +21,14 @@ ROOT = Principal(ADMIN)
 
 
 class UserKeys:
-    """Answers from this member's memory, which may lag behind the log."""
+    """Looks up access keys and their secrets.  It answers from this member's memory, which may lag behind the log."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
         self._ring = services.keys
 
     def find(self, number: int | None) -> User | None:
-        """The key's owner, if it has one."""
+        """The user who owns the key of this number, or None."""
         if number is None or number < FIRST_USER_KEY:
             return ADMIN if number in self._ring.secrets else None
         found = self._services.machine.accounts.by_key.get(number)
@@ -59,7 +59,7 @@ class UserKeys:
         return Login(cluster, user.name, number, self.unseal(found[1]))
 
     def s3_secret(self, access_key: str, even_disabled: bool = False) -> tuple[int, str]:
-        """The key's number, and the secret that goes with this id.  Raises PermissionDenied."""
+        """The key number and the S3 secret for an access key id.  Raises PermissionDenied."""
         if not is_chosen(access_key):
             return key_number(access_key), self.login(key_number(access_key)).secret_access_key
         if (key := self._services.machine.accounts.by_chosen.get(access_key)) is None:
@@ -89,7 +89,7 @@ class UserKeys:
         return self._xor(key.sealed_chosen, key.info.number, key.sealed_by, is_chosen=True).rstrip(b"\0")
 
     def seal(self, info: KeyInfo, secret: bytes, chosen: bytes) -> KeyRecord:
-        """The record of a key with these secrets."""
+        """Build the record of a key, with its secrets encrypted under the current cluster key."""
         present = self._ring.current
         padded = chosen and chosen.ljust(MAX_CHOSEN, b"\0")  # its length is secret too
         sealed_chosen = self._xor(padded, info.number, present, is_chosen=True)

@@ -1,4 +1,4 @@
-"""What ``apply`` answers: bytes that are remembered and replayed, and that the proposer turns back into values.
+"""Encodes the answers of the state machine.  They are stored as bytes for retries, and the proposer decodes them.
 
 An answer is one byte, then: 0 a DFSError (code, message, hint), else a codec's bytes.  Placements travel without
 grants: the leader's shell signs those when it answers.
@@ -50,21 +50,25 @@ class NodeRegistered:
 
 @frozen
 class MemberPinned:
-    """The incarnation that is pinned now (the command's own, or the former one: then the member is refused)."""
+    """The incarnation that is recorded for a metadata member.  If it is not the one in the command, the member is
+    refused.
+    """
 
     incarnation: Bytes16
 
 
 @frozen
 class Changed:
-    """Whether anything changed, and how many items did."""
+    """The answer that says how many items a command has changed; 0 if nothing changed."""
 
     count: U16
 
 
 @frozen
 class Retired:
-    """The positions of the accepted retirements, and the index of the log entry that applied them."""
+    """The answer to RetireReplicas: which of its retirements were accepted, by position, and the index of the log
+    entry.
+    """
 
     index: U64
     taken: Annotated[tuple[U16, ...], AtMost(256)]
@@ -87,7 +91,7 @@ class RangeReserved:
 
 @frozen
 class Failure:
-    """A DFSError as bytes."""
+    """The stored form of a DFSError with which a command was refused."""
 
     code: U8
     message: Annotated[str, Text(4096)]
@@ -137,7 +141,7 @@ FAILURE = Codec(Failure, 1)
 
 
 def encode_answer(answer: object) -> bytes:
-    """A value of the table, or a DFSError."""
+    """Encode the answer to a command: an instance of a class in BY_CODE, or a DFSError."""
     if isinstance(answer, DFSError):
         return b"\x00" + FAILURE.encode(Failure(answer.code, _cut(answer.message), _cut(answer.hint)))
     code = _CODE_OF[type(answer)]
@@ -150,7 +154,7 @@ def _cut(message: str) -> str:
 
 
 def decode_answer(data: bytes) -> object:
-    """The answer, an attrs value; raises the DFSError that it stands for.  Raises Malformed."""
+    """Decode the answer to a command.  A stored refusal is raised as its DFSError.  Raises Malformed."""
     if not data:
         raise Malformed("an empty answer")
     if data[0] == 0:

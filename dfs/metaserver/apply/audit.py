@@ -22,7 +22,8 @@ TRIM_STEP = 4096
 
 @define(eq=False)
 class Proposal:
-    """A command that this member has proposed.  Applying it fills ``changes``.  No part of the replicated state.
+    """A command that this member has proposed.  Applying it fills ``changes`` with its audit records.  This is not part
+    of the replicated state.
 
     :ivar attribution: below AUDIT_LEVEL it is only here, and not in the entry.
     :ivar changes: each with its position, or with None if the tables do not have it.
@@ -48,7 +49,9 @@ def record(
 
 
 def pass_over(state: Transaction, command: Command, answer: object, proposal: Proposal | None) -> None:
-    """For a command that has succeeded, and whose entry does not say who asked.  Only its proposer gets its lines."""
+    """Handle a successful command whose log entry does not say who asked: note a gap in the stored audit log.  Only its
+    proposer gets its lines.
+    """
     if proposal is not None:
         proposal.changes += [(None, each) for each in _changes_of(state, proposal.attribution, answer)]
 
@@ -62,7 +65,7 @@ def pass_over(state: Transaction, command: Command, answer: object, proposal: Pr
 
 
 def _changes_of(state: Transaction, attribution: Attribution, answer: object) -> list[AuditedChange]:
-    """What the command that was just applied has done, and for whom."""
+    """The audit records of the command that was just applied: the names that it changed, grouped by user."""
     names = state.audited
     if not names and not attribution.is_by_name:
         names = [AuditedName(Effect.AS_REQUESTED, answer.name if isinstance(answer, FileInfo) else "")]

@@ -1,4 +1,4 @@
-"""The hashes of the state at the same entries on every member, kept and compared.
+"""Detects divergence between members by comparing the hashes of their states at checkpoints: agreed indexes of the log.
 
 Every member notes the hash of its tables whenever it has applied an entry whose index is a multiple of the same
 number, and keeps the latest of these.  The leader asks the others for theirs and compares: two members that applied
@@ -25,14 +25,16 @@ MAX_CHECKPOINTS = 512
 
 
 class Checkpoints:
-    """The latest of one member, in memory: a member that starts, or installs a snapshot, begins anew."""
+    """One member's state hashes at the latest checkpoints.  They are only in memory, so a start or an installed
+    snapshot clears them.
+    """
 
     def __init__(self, every: int = CHECKPOINT_INTERVAL) -> None:
         self.every = every
         self._hashes: dict[int, bytes] = {}
 
     def runs(self, entries: Sequence[Command]) -> Iterator[Sequence[Command]]:
-        """The entries in order, cut after each whose index is a checkpoint."""
+        """Split log entries into consecutive runs, so that each checkpoint is the last entry of a run."""
         start = 0
         for place, entry in enumerate(entries, 1):
             if self.is_due(entry.index):
@@ -42,21 +44,21 @@ class Checkpoints:
             yield entries[start:]
 
     def is_due(self, index: int) -> bool:
-        """Whether the state at this index is to be noted."""
+        """Whether this log index is a checkpoint."""
         return index % self.every == 0
 
     def note(self, index: int, state_hash: bytes) -> None:
-        """The state after this entry."""
+        """Remember the state hash after the entry at ``index``.  Beyond MAX_CHECKPOINTS the oldest is dropped."""
         self._hashes[index] = state_hash
         if len(self._hashes) > MAX_CHECKPOINTS:
             del self._hashes[min(self._hashes)]
 
     def forget(self) -> None:
-        """Another state was put in place."""
+        """Drop all hashes, because a snapshot has replaced the state."""
         self._hashes.clear()
 
     def latest(self, limit: int) -> dict[int, bytes]:
-        """The newest ones by index, ascending."""
+        """The state hashes of the last ``limit`` checkpoints, by ascending log index."""
         return dict(list(self._hashes.items())[-limit:])
 
 
@@ -88,8 +90,10 @@ class Difference:
 
 
 def compare(seen: Mapping[str, Mapping[int, bytes]]) -> tuple[Difference | None, tuple[str, ...]]:
-    """Where members differ, or None, and the members that could be compared with another one; ``seen`` has the
-    checkpoints of each member by index.  Of several such entries the first one that most members noted is told."""
+    """Compare the members' state hashes, which ``seen`` has by member and log index.  Returns a difference or None, and
+    the members that shared a checkpoint with another.  Of several differences it is the first among those that most
+    members have a hash for.
+    """
     by_index: dict[int, dict[str, bytes]] = {}
     for member in sorted(seen):
         for index, state_hash in seen[member].items():

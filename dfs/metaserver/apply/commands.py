@@ -42,7 +42,9 @@ ProposedNodes = Annotated[tuple[Nodes, ...], AtMost(MAX_PLACEMENTS)]  # for so m
 
 
 def filled(cls: type[Made], *sources: object, **given: object) -> Made:
-    """A command or record whose other fields are those of the same name in the first source that has them."""
+    """Build an instance of ``cls`` from the ``given`` fields.  Each other field is copied from the first source with an
+    attribute of its name.
+    """
     for source in sources:
         given = {name: getattr(source, name) for name in fields_dict(cast(Any, cls)) if hasattr(source, name)} | given
     return cls(**given)
@@ -50,7 +52,9 @@ def filled(cls: type[Made], *sources: object, **given: object) -> Made:
 
 @record
 class Writer:
-    """The user who began some of the uploads that a chunk server finishes.  ``fields`` as in Attribution."""
+    """The user who began some of the uploads that a chunk server finishes, for the audit log.  ``fields`` is as in
+    Attribution.
+    """
 
     fields: Annotated[bytes, Blob(MAX_AUDIT_FIELDS)]
     file_ids: Annotated[tuple[U64, ...], AtMost(MAX_TOGETHER)]
@@ -58,7 +62,8 @@ class Writer:
 
 @record
 class Attribution:
-    """Who asked for a command.  It precedes the command in its entry, and has its outcome recorded in the audit log.
+    """Says who asked for a command.  It precedes the command in its log entry, and has the outcome recorded in the
+    audit log.
 
     :ivar fields: see AuditedChange.  The members do not look into it.
     :ivar is_by_name: the command gets only the lines that its rule adds.  Any other gets one if its rule adds none.
@@ -74,7 +79,9 @@ class Attribution:
 
 @frozen
 class Striped:
-    """The first ``count`` placements of a command are for the shards of this scheme, and the others for copies."""
+    """Says that the first ``count`` placements of a command are for the shards of this scheme, and the others for
+    copies.
+    """
 
     scheme: Scheme
     count: U8
@@ -113,7 +120,9 @@ class ResumeUpload:
 
 @frozen
 class AllocateChunks:
-    """Placements proposed for the indexes from ``first_index``."""
+    """Allocate further chunks of an upload.  ``placements`` are the nodes proposed for the indexes from ``first_index``
+    on.
+    """
 
     file_id: U64
     epoch: U32
@@ -124,7 +133,7 @@ class AllocateChunks:
 
 @frozen
 class ReplaceChunk:
-    """The write of ``generation`` failed; ``nodes`` are proposed for the next."""
+    """Give a chunk a new generation at ``nodes``, because the write of ``generation`` has failed."""
 
     file_id: U64
     epoch: U32
@@ -135,7 +144,9 @@ class ReplaceChunk:
 
 @frozen
 class CommitFile(messages.CommitFile):
-    """The CommitFile request, with the wall time of its arrival.  That of a backup of the metadata is no change."""
+    """The CommitFile request, with the wall time of its arrival.  With ``is_backup`` it commits a metadata backup,
+    which does not count as a client's change.
+    """
 
     wall_ms: U64
     properties: Annotated[Properties | None, Since(LEVEL_4)] = None  # declared again, so that it follows wall_ms
@@ -144,7 +155,7 @@ class CommitFile(messages.CommitFile):
 
 @frozen
 class ExpireUpload:
-    """The lease lapsed long ago; nothing happens if the upload was resumed meanwhile (another epoch)."""
+    """End an upload whose lease lapsed long ago.  Nothing happens if it was resumed meanwhile, under another epoch."""
 
     file_id: U64
     epoch: U32
@@ -193,7 +204,9 @@ class FinishUploads:
 
 @frozen
 class ReserveRange:
-    """Ids that the leader gives to small files without further entries; they can be committed for ``life`` seconds."""
+    """Reserve file ids that the leader can grant to small files without further log entries.  They can be committed for
+    ``life`` seconds.
+    """
 
     life: U32
 
@@ -239,7 +252,7 @@ class CodedFile:
 
 @frozen
 class CreateCodedFiles:
-    """As CreateFiles, for files that their writer has coded."""
+    """Like CreateFiles, for files that their writer has erasure-coded."""
 
     operation: Operation
     wall_ms: U64
@@ -248,7 +261,7 @@ class CreateCodedFiles:
 
 @frozen
 class CreateStoredFiles:
-    """The files of a StoreFiles: each gets its name, or nothing of it is left.
+    """Create the files of a StoreFiles request.  Each gets its name, or is discarded entirely.
 
     :ivar ids: in the order of the request; 0 for a file that got none.
     :ivar copies, shards: what is durable.  An empty file needs neither.
@@ -264,7 +277,9 @@ class CreateStoredFiles:
 
 @frozen
 class AbandonReserved:
-    """As AbortReserved, from a leader that knows where the bytes were to go.  They become garbage at once."""
+    """Abort a reserved id like AbortReserved, when the leader knows the ``nodes`` that its bytes were to go to.  They
+    become garbage at once.
+    """
 
     file_id: U64
     nodes: Nodes
@@ -281,7 +296,9 @@ class Lost:
 
 @frozen
 class RemoveReplicas:
-    """Strike off what is still recorded under that very number, which is at most ``as_of``."""
+    """Remove the records of replicas that a node has lost.  Each goes only if it still has the given number, and that
+    is at most ``as_of``.
+    """
 
     node: U32
     as_of: U64
@@ -298,7 +315,9 @@ class Freed:
 
 @frozen
 class CollectGarbage:
-    """Takes nodes off the chunks of a garbage file; a chunk without nodes goes, and with the last chunk the file."""
+    """Record that nodes have deleted chunks of an ended file.  A chunk's record goes with its last node, and the file's
+    with its last chunk.
+    """
 
     file_id: U64
     freed: Annotated[tuple[Freed, ...], AtMost(MAX_COMMITS)]
@@ -329,7 +348,7 @@ class NodeReturned:
 
 @frozen
 class PinMember:
-    """A metadata member's first contact: its incarnation is pinned, another one is refused from then on."""
+    """Record a metadata member's incarnation at its first contact.  Any other incarnation is refused from then on."""
 
     name: Short
     incarnation: Bytes16
@@ -337,26 +356,26 @@ class PinMember:
 
 @frozen
 class AdvanceTime:
-    """Carries nothing but the envelope's cluster time."""
+    """An empty command that only advances cluster time to that of its log entry."""
 
 
 @frozen
 class SetClock:
-    """The leader's wall time at this entry."""
+    """Record the leader's wall time as of this log entry."""
 
     wall_ms: U64
 
 
 @frozen
 class RaiseIncarnation:
-    """After a restore or rebuild: ids issued from now on were never issued before."""
+    """Raise the upper bits of new file ids after a restore or rebuild, so that none was ever issued before."""
 
     incarnation: U16
 
 
 @frozen
 class SkipIds:
-    """Entries may have been lost: skip the file ids and generations that they could have issued.
+    """Skip the file ids and generations that lost log entries could have issued.
 
     :ivar further: so many more file ids are skipped.  Chance decides it, so that two survivors issue different ones.
     :ivar seconds: of the wall clock, since 2020.  Unless it is 0, readers of feeds and mirrors learn that changes may
@@ -369,7 +388,9 @@ class SkipIds:
 
 @frozen
 class BeginRun:
-    """See dfs.protocol.lineage.Run.  Chance decides its ``id``, and how many file ids are ``skipped``."""
+    """Begin a new run in the lineage (dfs.protocol.lineage.Run).  Its ``id``, and how many file ids are ``skipped``,
+    are random.
+    """
 
     id: U64
     time_ms: U64
@@ -380,8 +401,9 @@ class BeginRun:
 
 @frozen
 class BeginHistory:
-    """A cluster's first command: chance decides what its file ids and generations begin with, so that they are not
-    those of an older history of the same key whose metadata was lost."""
+    """A cluster's first command.  It sets the random numbers that file ids and generations begin with, so that they
+    differ from those of any earlier, lost metadata under the same key.
+    """
 
     incarnation: U16
     history: U32
@@ -431,20 +453,22 @@ class EndMaintenance:
 
 @frozen
 class RemoveNode:
-    """A drained or dead node is to be forgotten, once nothing that is needed is recorded at it."""
+    """Mark a drained or dead node for removal.  It is forgotten once no needed replica is recorded at it."""
 
     node: U32
 
 
 @frozen
 class ChunkKey:
+    """Identifies a chunk or a shard by its file and index."""
+
     file_id: U64
     index: U32
 
 
 @frozen
 class SetCopies:
-    """The files of these chunks get this number of copies.  A file without chunks is named with index 0."""
+    """Give the files of these chunks this number of copies.  A file without chunks is named with index 0."""
 
     copies: U8
     places: Annotated[tuple[ChunkKey, ...], AtMost(MAX_MOVES)]
@@ -464,7 +488,8 @@ PlacedPieces = Annotated[tuple[PlacedPiece, ...], AtMost(MAX_REPLICATION)]
 
 @frozen
 class BeginPieces:
-    """These pieces of a chunk are about to be written."""
+    """Record where new copies or shards of a chunk are about to be written, so that garbage collection can reach
+    them."""
 
     file_id: U64
     index: U32
@@ -473,7 +498,9 @@ class BeginPieces:
 
 @frozen
 class SwitchScheme:
-    """These pieces, by position, were read and give the committed bytes.  The chunk is to have them and no others."""
+    """Switch a chunk to a new scheme, and retire its other pieces.  ``pieces``, by position, were read and give the
+    committed bytes.
+    """
 
     file_id: U64
     index: U32
@@ -485,7 +512,9 @@ class SwitchScheme:
 
 @frozen
 class FollowFolder:
-    """The content that this file shows from a row on is to follow the policy of the file's folder too."""
+    """Make the content that a file shows, from ``first_row`` on, follow the redundancy policy of that file's folder
+    too.
+    """
 
     file_id: U64
     first_row: U32
@@ -493,7 +522,7 @@ class FollowFolder:
 
 @frozen
 class KeepPlace:
-    """Record how far a walk has come."""
+    """Save the position of one of the leader's long scans, so that any leader can go on from there."""
 
     walker: Walker
     walk: WalkRecord
@@ -501,14 +530,14 @@ class KeepPlace:
 
 @frozen
 class MarkFiles:
-    """A walk has found that these files differ from their policy."""
+    """Mark files that a scan has found to differ from their redundancy policy, so that they get converted."""
 
     files: Annotated[tuple[U64, ...], AtMost(MAX_MOVES)]
 
 
 @frozen
 class Mark:
-    """The mark that the log entry ``index`` made."""
+    """Identifies a file's mark by what is to be checked, and by the log entry ``index`` that made it."""
 
     check: Check
     file_id: U64
@@ -517,14 +546,16 @@ class Mark:
 
 @frozen
 class UnmarkFiles:
-    """The leader has found nothing left to do for these marks."""
+    """Remove the marks of files for which the leader has found nothing left to do."""
 
     marks: Annotated[tuple[Mark, ...], AtMost(MAX_MOVES)]
 
 
 @frozen
 class AdoptScheme:
-    """The scheme in force cannot be read.  These pieces of another one were read and give the committed bytes."""
+    """Switch a chunk that is unreadable in its present scheme to another one, whose ``pieces`` were read and give the
+    committed bytes.
+    """
 
     file_id: U64
     index: U32
@@ -534,7 +565,9 @@ class AdoptScheme:
 
 @frozen
 class ForgetReplicas:
-    """Strike off, of a node that is to be forgotten, what is whole without it."""
+    """Remove the records of these replicas from a node that is being removed, each only if its chunk has enough
+    replicas elsewhere.
+    """
 
     node: U32
     places: Annotated[tuple[ChunkKey, ...], AtMost(MAX_MOVES)]
@@ -549,7 +582,9 @@ class ForgetNode:
 
 @frozen
 class Retirement:
-    """The replica of ``number`` at ``node`` is surplus; ``survivors`` were read whole and are the committed bytes."""
+    """One surplus replica to retire: that of ``number`` at ``node``.  The ``survivors`` were read whole, and hold the
+    committed bytes.
+    """
 
     file_id: U64
     index: U32
@@ -575,14 +610,16 @@ class CopyTarget:
 
 @frozen
 class BeginCopies:
-    """These replicas are about to be written by repair, a drain or rebalancing."""
+    """Record where repair, a drain or rebalancing is about to write replicas, so that garbage collection can reach
+    them.
+    """
 
     targets: Annotated[tuple[CopyTarget, ...], AtMost(MAX_MOVES)]
 
 
 @frozen
 class Trimmed:
-    """The node does not serve its retired replica of ``number`` any more."""
+    """Says that a node no longer serves its retired replica of ``number``."""
 
     node: U32
     file_id: U64
@@ -608,7 +645,9 @@ class NoteEvent:
 
 @frozen
 class SetBalancing:
-    """Whether replicas are moved to even out the nodes' filling, and above which difference in per mille."""
+    """Turn rebalancing on or off, or pause it.  ``threshold`` is the difference in the nodes' filling, in per mille,
+    above which replicas move.
+    """
 
     balancing: U8
     threshold: U16
@@ -616,14 +655,14 @@ class SetBalancing:
 
 @frozen
 class SetTrashTime:
-    """Deleted and replaced files wait for so long, from now on."""
+    """Set how long files that are deleted or replaced from now on stay in the trash."""
 
     keep_ms: U64
 
 
 @frozen
 class PurgeTrash:
-    """Purge files from the trash.  ``early``: those whose time is not over end too.
+    """Purge files from the trash.  With ``early``, also those whose trash time is not over.
 
     :ivar cause: why they do, if no person has asked for it.  It is recorded for the owner.
     """
@@ -643,26 +682,26 @@ class ComposeFile(messages.ComposeFile):
 
 @frozen
 class EndExtents:
-    """Take a part of a list away that no file shows any more."""
+    """Remove the next rows of an extent list that no file uses any more."""
 
     extents: U64
 
 
 @frozen
 class ContinueRename:
-    """The next step of a folder's rename."""
+    """Run the next step of a folder's rename."""
 
     number: U64
 
 
 @frozen
 class CountNames:
-    """The next step of counting the usage."""
+    """Run the next step of the migration that counts existing files in their folders' usage."""
 
 
 @frozen
 class CopyFiles:
-    """The next step of copying the records of files into the rows of their names."""
+    """Run the next step of the migration that copies the records of files into the rows of their names."""
 
 
 @frozen
@@ -674,8 +713,9 @@ class SetExpiry(messages.SetExpiry):
 
 @frozen
 class ExpireFiles:
-    """Delete those of the files that are too old.  With ``rules`` it ends a look at the folder: unless it has other
-    rules by now, the next look is due in ``rest_ms``."""
+    """Delete those of the files that are too old by the folder's lifecycle rules.  With ``rules`` it also ends a check
+    of the folder: unless it has other rules by now, the next check is due in ``rest_ms``.
+    """
 
     folder: Name
     wall_ms: U64
@@ -708,15 +748,16 @@ class ExpireVersions:
 
 @frozen
 class ScheduleNames:
-    """The next step of giving the names of a top folder their due times, after its rules of expiry have changed."""
+    """Run the next step of giving the names of a top folder their due times, after its lifecycle rules have changed."""
 
     folder: Name
 
 
 @frozen
 class DueName:
-    """The leader has looked at the versions of a name as of the log entry ``index``.  The next of them expires at
-    ``due_ms``, or with None never."""
+    """When the next version of a name expires: at ``due_ms``, or with None never.  The leader has read the versions as
+    of the log entry ``index``.
+    """
 
     name: Name
     index: U64
@@ -725,14 +766,16 @@ class DueName:
 
 @frozen
 class PostponeNames:
-    """Give these names their next due times."""
+    """Set when the leader must next check these names for expiry."""
 
     names: Annotated[tuple[DueName, ...], AtMost(MAX_TOGETHER)]
 
 
 @frozen
 class TendHistory:
-    """The next step of what time asks of a folder's window, snapshots and feed."""
+    """Run one step of the upkeep of a folder's history: scheduled snapshots, trimming its change feed, releasing old
+    files.
+    """
 
     folder: Name
 
@@ -761,7 +804,7 @@ class CompleteMultipart(messages.CompleteMultipart):
 
 @frozen
 class EndMultipart:
-    """Take parts of a multipart upload away, unless it is open and was used after ``idle_since_ms``."""
+    """Remove some parts of a multipart upload, unless it is open and was used after ``idle_since_ms``."""
 
     upload_id: U64
     idle_since_ms: U64
@@ -769,7 +812,7 @@ class EndMultipart:
 
 @frozen
 class AddKey:
-    """The request, with the key that the leader drew."""
+    """The AddKey request, with the random key that the leader has generated."""
 
     operation: Operation
     user: User
@@ -782,7 +825,7 @@ class AddKey:
 
 @frozen
 class RestoreAccount:
-    """The request, with its key sealed by the leader."""
+    """The RestoreAccount request, with its key sealed by the leader."""
 
     operation: Operation
     user: User
@@ -793,7 +836,9 @@ class RestoreAccount:
 
 @frozen
 class SetProvider:
-    """The provider gets the new ``key``, unless its present one has the number ``kept``."""
+    """Add or change an OpenID Connect provider.  It gets the new ``key``, unless its present one has the number
+    ``kept``.
+    """
 
     operation: Operation
     provider: Provider
@@ -803,7 +848,9 @@ class SetProvider:
 
 @frozen
 class ReplaceKey:
-    """A user's key is sealed again, or with None has expired."""
+    """Replace a user's key by the same one sealed under a newer cluster key, or with ``key`` None end it because it has
+    expired.
+    """
 
     name: UserName
     former: KeyRecord

@@ -1,4 +1,6 @@
-"""What a change has done, for the tallies of dfs.protocol.tally.  None of this is part of the replicated state."""
+"""Counts what each change has done, such as files stored or deleted, so that a fork can be described
+(dfs.protocol.tally).  None of this is part of the replicated state.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Which commands go on while a fork is open.  Database.propose refuses all others, whoever proposes them.
+"""Lists the commands that are allowed while a fork (split brain) is unresolved.  Database.propose refuses all others,
+whoever proposes them.
 
 The other branch may need what this one would end, forget or convert away.  A client's changes go on, because they only
 alter records: no order to delete leaves the leader meanwhile.  Of the rest, only what is named here goes on, so a new

@@ -1,8 +1,9 @@
-"""Exactly once: each client's operations and their answers, within a bound (Raft thesis 6.3).
+"""Idempotency of client requests: sessions remember the answers to recent operations, so that a retry takes effect
+exactly once (Raft thesis 6.3).
 
 A session is 16 bytes: cluster time in ms at its birth (8) and chance (8).  Its operations carry a sequence number and
 a *floor* below which the client has all its answers.  Answers above the floor are remembered, at most MAX_ANSWERS a
-session: a client with more outstanding is told Busy.  At most MAX_SESSIONS are remembered: the one that was active
+session: a client with more outstanding gets Busy.  At most MAX_SESSIONS are remembered: the one that was active
 longest ago is forgotten first, and then the *session floor* rises to its birth.  An unknown session born at or below
 the session floor may be a forgotten one: it is refused, never executed again.  So that the limit is not the rule, each
 new session also lets go up to AGED_AT_ONCE that were silent for AGE_MS.
@@ -13,7 +14,7 @@ sequence number is executed anew when it is tried again.
 A session's record is decoded and encoded once for all its operations of one apply: with many at once it names many
 answers, and to rewrite it for each of them would cost more than what most of them do.
 
-All of it is in the tables, in the same transaction as what the operation did, and judged by cluster time
+All of it is in the tables, in the same transaction as what the operation did, and timed by cluster time
 carried in the log, never by a local clock.
 """
 
@@ -38,13 +39,13 @@ ACTIVITY_STEP_MS = 10_000  # an activity is noted when it is that much newer: no
 
 
 def born(session: bytes) -> int:
-    """Cluster time in ms at the session's birth."""
+    """The cluster time in ms at which a session was created, from its id."""
     return int.from_bytes(session[:8], "big")
 
 
 @define(eq=False)
 class _Session:
-    """A SessionRecord while an apply changes it; ``sequences`` ascend."""
+    """The mutable form of a SessionRecord during one apply.  ``sequences`` ascend."""
 
     floor: int
     active_ms: int
@@ -52,8 +53,9 @@ class _Session:
 
 
 class Sessions:
-    """The rules, over the transaction's tables; :meth:`write` ends the apply.  They are outside of what the transaction
-    undoes, for an answer is remembered only once nothing is undone any more."""
+    """Looks up and remembers the answers of clients' operations during one apply, which :meth:`write` ends.  Its
+    changes are never rolled back, because an answer is remembered only after any rollback.
+    """
 
     def __init__(self, state: Transaction, limit: int = MAX_SESSIONS) -> None:
         self._state = state
@@ -62,13 +64,15 @@ class Sessions:
         self._changed: dict[bytes, _Session] = {}
 
     def write(self) -> None:
-        """Put what changed into the tables."""
+        """Store the session records that have changed."""
         for session, record in self._changed.items():
             self._state.put(SESSIONS, session, SessionRecord(record.floor, record.active_ms, tuple(record.sequences)))
         self._changed.clear()
 
     def answered(self, operation: Operation) -> bytes | None:
-        """The answer given before, or None: then execute it.  Raises SessionExpired, Busy, BadRequest."""
+        """The remembered answer to an operation, or None if it is new and must be executed.  Raises SessionExpired,
+        Busy, BadRequest.
+        """
         if len(operation.session) != 16:
             raise BadRequest("a session has 16 bytes")
         if operation.sequence < operation.floor:
@@ -88,7 +92,9 @@ class Sessions:
         return None
 
     def remember(self, operation: Operation, answer: bytes) -> None:
-        """Called after the operation was executed (or finally refused)."""
+        """Remember the answer to an operation that was executed or finally refused, and forget those below the client's
+        floor.
+        """
         state = self._state
         session = self._session(operation.session) or self._begin(operation.session)
         session.floor = max(session.floor, operation.floor)

@@ -1,8 +1,9 @@
-"""The rules that spare the leader a walk over all files (doc/adr/walks.md).
+"""The rules that mark files for a redundancy check, so that the leader rarely needs a walk (a full scan) over all files
+(doc/adr/walks.md).
 
 A command that may leave a file different from its folder's policy *marks* the file.  The mark stays until a leader has
 found nothing left to do, so the next leader reads only the marks.  A change of a policy asks for a walk, which marks
-the files that differ and keeps its place in the tables.
+the files that differ and keeps its position in the tables.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ def mark_files(state: Transaction, command: MarkFiles) -> Changed:
 
 
 def unmark_files(state: Transaction, command: UnmarkFiles) -> Changed:
-    """A file that was marked again after the leader had looked at it keeps its mark."""
+    """Remove the marks that the leader has dealt with.  A file that was marked again since keeps its mark."""
     count = 0
     for each in command.marks:
         record = state.get(MARKS, each.check, each.file_id)
@@ -52,7 +53,9 @@ def unmark_files(state: Transaction, command: UnmarkFiles) -> Changed:
 
 
 def stored(state: Transaction, file_id: int, file: FileRecord, has_new_chunks: bool = False) -> None:
-    """The file has got a name, or was uploaded.  Its writer may have followed a former policy, or none."""
+    """Mark a file that was just uploaded or named, if it may differ from its folder's redundancy policy.  Its writer
+    may have followed a former policy, or none.
+    """
     policy = state.folder(file.name).settings.policy or state.default_policy()
     if policy is None or not follows_policy(file.replication, file.spec):
         return
@@ -66,7 +69,7 @@ def stored(state: Transaction, file_id: int, file: FileRecord, has_new_chunks: b
 
 
 def moved(state: Transaction, file_id: int) -> None:
-    """The bytes that the file shows may have to follow other folders than before."""
+    """Mark a file whose bytes may have to follow the redundancy policies of other folders than before."""
     mark(state, Check.SHARING, file_id)
     if (file := state.file(file_id)) is not None and not file.extents:
         mark(state, Check.SCHEME, file_id)
@@ -74,7 +77,9 @@ def moved(state: Transaction, file_id: int) -> None:
 
 
 def is_moving(state: Transaction, file_id: int | None) -> bool:
-    """Whether the bytes of this file may not follow its folder yet.  Then a file that is made of it is marked too."""
+    """Whether a file is marked because its bytes may not follow its folder's policy yet.  A file that is composed from
+    it is then marked too.
+    """
     return file_id is not None and state.has(MARKS, Check.SHARING, file_id)
 
 
@@ -82,7 +87,9 @@ def is_moving(state: Transaction, file_id: int | None) -> bool:
 
 
 def policy_changed(state: Transaction, folder: str) -> None:
-    """The walk begins anew.  Nobody has to wait for it if the folder is empty: only shared bytes can be affected."""
+    """Restart the scan for files to convert, because a folder's redundancy policy has changed.  If the folder is empty
+    nobody has to wait for the scan: only shared bytes can be affected.
+    """
     if (former := conversions_walk(state)) is None:
         return
     is_routine = bool(folder) and not state.has(USAGE, folder)
@@ -94,8 +101,9 @@ def policy_changed(state: Transaction, folder: str) -> None:
 
 
 def sharing_changed(state: Transaction, content: int) -> None:
-    """Content that follows several folders is shown by fewer files now, and may be safer than needed.  No table
-    tells which files still show it, so the next walk comes within a day."""
+    """Bring the next scan forward to within a day, because content that follows several folders has lost a file and may
+    be safer than needed.  No table says which files still show it.
+    """
     if (followed := state.get(FOLLOWED, content)) is None or len(followed.folders) < 2:
         return
     walk = conversions_walk(state)
@@ -105,7 +113,9 @@ def sharing_changed(state: Transaction, content: int) -> None:
 
 
 def save_position(state: Transaction, command: KeepPlace) -> Changed:
-    """Changed(0) if the walk was asked to begin anew meanwhile.  A due time that was brought forward stays."""
+    """Save how far one of the leader's scans has come.  Returns Changed(0) if it was restarted meanwhile.  A due time
+    that was brought forward stays.
+    """
     former = state.get(WALKS, command.walker) or WalkRecord()
     walk = command.walk
     if former.asked != walk.asked:

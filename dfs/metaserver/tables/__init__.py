@@ -1,4 +1,4 @@
-"""What a metadata server stores, and how it is read.
+"""The metadata tables: their schema and records, and the queries that read them.
 
 ::
 
@@ -11,6 +11,7 @@
     folders       reading settings, usage and renames
     expiry        reading rules of expiry; which files are too old
     multipart     reading multipart uploads, parts and recipes
+    audit         reading the audit log of changes
     accounts      users and their keys in memory
     principals    what named policies give a user, and leave to a key
     visible       reading for the check of rights: names of file ids, listings within prefixes

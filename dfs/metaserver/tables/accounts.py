@@ -1,4 +1,4 @@
-"""All users and their keys in memory: each Hello and each request looks there."""
+"""An in-memory copy of all users, keys, groups and policies, which each login and each request consults."""
 
 from __future__ import annotations
 
@@ -53,19 +53,21 @@ class Accounts:
         return [group for group in self.groups.values() if name in group.members]
 
     def policies_of(self, name: str) -> list[str]:
-        """Those that a user has, with those of the groups."""
+        """The sorted names of a user's policies, including those of the user's groups."""
         of_groups = (each for group in self.groups_of(name) for each in group.policies)
         return sorted({*self.by_name[name].terms.policies, *of_groups})
 
     def user(self, name: str) -> Principal:
-        """A user, with the rights of all policies."""
+        """The principal of a user, with the rights of all the user's policies."""
         if name not in self._users:
             policies = [self.policies[each] for each in self.policies_of(name)]
             self._users[name] = with_policies(self.by_name[name].user, policies)
         return self._users[name]
 
     def enabled_user(self, name: str) -> Principal:
-        """Raises PermissionDenied.  A disabled group shuts its members out, so that disabling lifts no denial."""
+        """Like :meth:`user`, but raises PermissionDenied if the user or one of the user's groups is disabled.  A
+        disabled group shuts its members out, so that disabling it lifts no denial.
+        """
         if self.by_name[name].terms.disabled:
             hint = f"an admin can enable it with `dfs user enable {name}`"
             raise PermissionDenied(f"permission denied: the user {name} is disabled", hint)

@@ -1,4 +1,4 @@
-"""The changes of the audit log, as the tables hold them: a queue whose keys count its bytes (doc/adr/audit.md)."""
+"""Reads the audit log of changes from the tables.  It is a queue whose keys are byte positions (doc/adr/audit.md)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,9 @@ PAGE_LENGTH = 256 << 10
 
 
 def open_gap(state: Transaction) -> GapCause:
-    """Whether lines may be missing since the last row.  Before the first row they are, unless the cluster is unused."""
+    """Why audit lines may be missing after the last stored one, or GapCause.NONE.  Before the first line some are,
+    unless the cluster is unused.
+    """
     head = state.head
     if head.audit_end:
         return head.audit_gap
@@ -35,7 +37,7 @@ def open_gap(state: Transaction) -> GapCause:
 
 
 def list_changes(store: IKeyValueStore, position: int) -> AuditedChangePage:
-    """A page of the changes from a position on, or from the oldest one that is left."""
+    """A page of audited changes from a position on, or from the oldest one that is left."""
     head = schema.HEAD.get(store)
     if head is None:
         return AuditedChangePage((), 0, 0, 0, GapCause.NONE)
@@ -50,7 +52,9 @@ def list_changes(store: IKeyValueStore, position: int) -> AuditedChangePage:
 
 
 def _all_members(store: IKeyValueStore) -> tuple[str, ...]:
-    """The present and the former members.  The other pins begin with a slash."""
+    """The names of the present and former metadata members.  The other rows of MEMBERS have names that begin with a
+    slash.
+    """
     return tuple(name for name, _ in schema.MEMBERS.page(store, MAX_AUDITED_MEMBERS) if not name.startswith("/"))
 
 

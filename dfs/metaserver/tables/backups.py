@@ -1,4 +1,4 @@
-"""Which backups of the metadata there are, and when the next one is due."""
+"""Reads which backups of the metadata exist, and decides when the next one is due."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ _SEEN_BY_USERS = frozenset(
 
 @define
 class Changes:
-    """The last log index that changed something which a recovery would miss.  It is no part of the replicated state, so
-    a member that starts assumes a change.
+    """Tracks the last log index that changed something which a restore from a backup would miss.  It is not part of the
+    replicated state, so a member that starts assumes a change.
 
     :ivar urgent: the same for users, and for the redundancy of folders.  Restored tables would let a revoked key in,
         and take copies away that were added since.
@@ -45,7 +45,7 @@ class Changes:
     policies: int = 0
 
     def note(self, index: int, overlay: Overlay, keys: dict[bytes, bytes | None]) -> None:
-        """A batch that ends at ``index`` has changed these keys."""
+        """Update the indexes for a batch that ends at ``index`` and has changed these keys."""
         for key in keys:
             letter = key[:1]
             if letter == schema.FOLDERS.letter and _has_new_policy(overlay, key):
@@ -63,7 +63,9 @@ def _has_new_policy(overlay: Overlay, key: bytes) -> bool:
 
 
 def _is_change(overlay: Overlay, key: bytes) -> bool:
-    """A lock or a tag changes only the file's record.  That of an expiry rule also changes with each look."""
+    """Whether a changed file or expiry record is something that a backup would miss.  A lock or a tag changes only the
+    file's record.  An expiry record counts only if its rules differ, because each check rewrites it.
+    """
     record = overlay.changes.get(key)
     if key[:1] == schema.EXPIRY.letter:
         raw = overlay.originals[key]
@@ -73,8 +75,9 @@ def _is_change(overlay: Overlay, key: bytes) -> bool:
 
 
 def lost(store: IKeyValueStore) -> tuple[FileId, ...]:
-    """The backups that cannot be read without dead disks.  One that a rebuild has found is left out, because it is at
-    no node until the inventories have come."""
+    """The ids of the backups that cannot be read without dead disks.  One that a rebuild has found is left out, because
+    it is recorded at no node until the inventories have come.
+    """
 
     def is_there(nodes: tuple[int, ...]) -> bool:
         return any((node := queries.node(store, each)) and node.standing != Standing.DEAD for each in nodes)
@@ -113,10 +116,11 @@ def describe(
     time_ms: int = 0,
     reach: tuple[int, int] = (0, 0),
 ) -> Backups:
-    """The first backup is due once the cluster holds a chunk, and has run for an hour or was rebuilt.  One is
-    also due within a minute if another was lost, since that ends the lost one, or if the log has grown long.  A log
-    that does not reach back to the newest backup counts as a change.  Only the replacement of a backup that is lost,
-    or whose key is, does not wait for the rest that a routine job owes.
+    """Describe the metadata backups, and say whether a new one is due.  The first backup is due once the cluster holds
+    a chunk, and has run for an hour or was rebuilt.  One is also due within a minute if another was lost, since that
+    ends the lost one, or if the log has grown long.  A log that does not reach back to the newest backup counts as a
+    change.  Only the replacement of a backup that is lost, or whose key is, does not wait for the rest that a routine
+    job owes.
 
     :param key_number: of the cluster's present key.  A backup is of no use once its key is retired.
     :param time_ms: cluster time, if it is later than that of the tables.

@@ -26,7 +26,9 @@ Loss = Literal["present", "past", "shared"]
 
 @frozen
 class FailureDomains:
-    """A chunk server that is not lost.  Servers with one ``drive`` fail together.  ``is_sure``: it answers now."""
+    """The drive and the machine of a chunk server that is not lost.  Servers with the same ``drive`` fail together.
+    ``is_sure`` says that it answers now.
+    """
 
     drive: Hashable
     machine: str
@@ -34,7 +36,9 @@ class FailureDomains:
 
 
 class Margin(NamedTuple):
-    """How safe a chunk is, in the terms of dfs.protocol.messages.ChunkGroup."""
+    """How safe a chunk is: how many of its pieces are left and surely readable, and how many lost disks and machines it
+    survives.  See dfs.protocol.messages.ChunkGroup.
+    """
 
     scheme: Scheme
     left: int
@@ -58,7 +62,7 @@ class Page:
 
 @define
 class Tally:
-    """The sum of the pages so far."""
+    """The running totals of a census, over the pages counted so far."""
 
     chunks: Counter[Margin] = field(factory=Counter)
     bytes: Counter[Margin] = field(factory=Counter)
@@ -109,7 +113,8 @@ def margin(scheme: Scheme, holders: Iterable[Sequence[int]], places: Mapping[int
 
 
 def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, FailureDomains]) -> tuple[Page, bytes | None]:
-    """The chunks behind a place, and where the next page begins; None after the last one.
+    """Count the next page of chunks after the cursor ``after``.  Returns the counts, and the next cursor or None after
+    the last page.
 
     Chunks of uploads in progress and of files that have ended are left out.
     """
@@ -160,7 +165,7 @@ def digest(value: object) -> bytes:
 
 
 def changes(store: IKeyValueStore) -> bytes:
-    """A value that differs once a file or a replica was added or removed."""
+    """A fingerprint of the tables that differs once a file or a replica was added or removed."""
     head = queries.head(store)
     nodes = queries.nodes_page(store, 0, MAX_CHUNK_SERVERS)
     files = head and (head.stamp, head.files, head.uploads, head.garbage, head.chunks)

@@ -1,4 +1,5 @@
-"""How far the wall clock is believed, decided in one place (doc/adr/history.md).
+"""Maps between stamps (logical timestamps) and the wall clock, and decides how far that clock is trusted
+(doc/adr/history.md).
 
 Cluster time never runs fast, but it stands still in an outage.  The wall clock knows of outages, but it can be wrong in
 either direction.  So whatever ends with age counts in cluster time, and the wall clock only gives moments their names.
@@ -53,11 +54,11 @@ class Span:
         return self.last_ms - self.first_ms
 
     def stamp(self, wall_ms: int) -> int:
-        """The last stamp of that millisecond, had the span reached so far."""
+        """The last stamp of the millisecond ``wall_ms`` by this span's offset, even if it lies outside the span."""
         return (wall_ms - self.offset_ms) * 1000 + 999
 
     def is_ahead_of(self, later: Span) -> bool:
-        """Whether the clock went back between the two by more than a routine correction."""
+        """Whether the wall clock went back between this span and a later one, by more than a routine correction."""
         return self.offset_ms > later.offset_ms + MINUTE_MS
 
 
@@ -79,7 +80,7 @@ def date_of(wall_ms: int) -> datetime:
 
 
 def wall_time(clocks: Clocks, stamp: int) -> int:
-    """What the wall clock showed at a stamp."""
+    """The time in ms that the leader's wall clock showed at a stamp."""
     at = max(0, bisect_right(clocks, stamp, key=lambda row: row[0]) - 1)
     return stamp // 1000 + (clocks[at][1].number if clocks else 0)
 
@@ -89,7 +90,7 @@ def has_shown(clocks: Clocks, wall_ms: int, present: int) -> bool:
 
 
 def stamp_at(clocks: Clocks, wall_ms: int, present: int) -> int:
-    """The moment at which the wall clock showed this time.
+    """The stamp at which the leader's wall clock showed this time.
 
     If it did so twice, a span that the present clock contradicts loses, and otherwise the shorter one.  If it never
     did, the cluster was down or its clock was wrong, and the spans that showed the nearest times tell the moment.
@@ -166,8 +167,8 @@ def age_ms(stamp: int, time_ms: int) -> int:
 
 
 def file_age_ms(file: FileRecord, time_ms: int, first_offset_ms: int) -> int:
-    """A file from before there were stamps has only a wall time.  Its age is reckoned by the first clock that was
-    recorded, so no later clock makes it older.
+    """The age of a file at the cluster time ``time_ms``.  A file from before there were stamps has only a wall time.
+    Its age is reckoned by the first clock that was recorded, so no later clock makes it older.
 
     :param first_offset_ms: of the first row of CLOCKS, or 0 without one.
     """
@@ -192,10 +193,10 @@ def is_date_void(until_ms: int, deadline_ms: int, offset_ms: int, allowed_ms: in
 
 
 def describe_problem(clocks: Clocks, present: int, wall_ms: int) -> str:
-    """What is plainly wrong with the leader's clock, which shows ``wall_ms``, or "".
+    """Describe what is plainly wrong with the leader's clock, which shows ``wall_ms``.  Returns "" if nothing is.
 
-    Only the owner knows which side of a jump is right, so a jump is reported for a day.  No jump is reported that
-    looks like the correction of a wrong clock.
+    Only the owner knows whether the time before or after a jump is right, so a jump is reported for a day.  No jump is
+    reported that looks like the correction of a wrong clock.
     """
     if wall_ms < EARLIEST_MS:
         return f"shows the year {date_of(max(0, wall_ms)).year}"

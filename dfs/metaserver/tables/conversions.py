@@ -1,4 +1,6 @@
-"""Reads for the conversion of stored files: which chunks differ from their folder's policy, and all pieces of one."""
+"""Queries for converting files to another redundancy: which chunks differ from their folder's policy, and where their
+pieces are.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +39,9 @@ def schemes(store: IKeyValueStore, file_ids: Iterable[int]) -> tuple[Scheme | No
 
 
 def size_of(store: IKeyValueStore, folder: str, others: Iterable[str]) -> int:
-    """The bytes of a top folder's files with their past.  For "" those of all files outside the ``others``."""
+    """The bytes of a top folder's files, including its trash and history.  For "", those of all files outside the
+    folders ``others``.
+    """
     if folder:
         usage = schema.USAGE.get(store, folder) or UsageRecord()
         past = usage.past or PastUsage()
@@ -55,7 +59,7 @@ def policies(store: IKeyValueStore, after: str | None) -> tuple[list[FolderPolic
 
 
 def goal_of(file: FileRecord, index: int, chunk: ChunkRecord, policy: Policy | None) -> Policy:
-    """How the chunk is to be stored.  Without a policy it stays as it is."""
+    """The policy by which a chunk should be stored, given its folder's ``policy``.  Without one it stays as it is."""
     scheme = chunk.scheme or Scheme.copies(file.replication)
     if policy is not None and follows_policy(file.replication, file.spec):
         is_coded = policy.scheme.is_coded and can_be_coded(index, chunk.length, file.name)
@@ -67,7 +71,9 @@ def goal_of(file: FileRecord, index: int, chunk: ChunkRecord, policy: Policy | N
 
 @frozen
 class Piece:
-    """A chunk or a shard, with the numbers of its replicas and what is retired of it but not deleted yet, by node."""
+    """A chunk's copies or one shard: its record, the number of each replica by node, and the retired replicas that are
+    not deleted yet.
+    """
 
     record: ChunkRecord
     numbers: Mapping[int, int]
@@ -118,7 +124,8 @@ def _shards(store: IKeyValueStore, file_id: int, index: int) -> Iterator[tuple[i
 
 @frozen
 class Due:
-    """A chunk that has another scheme than its ``goal``, or only pieces that it does not need (then ``length`` is 0).
+    """A chunk to convert: it has another scheme than its ``goal``.  If it only has surplus pieces to remove, ``length``
+    is 0.
 
     :ivar is_exposed: it survives fewer lost disks than its goal would.
     """
@@ -132,7 +139,9 @@ class Due:
 
 @define
 class Walked:
-    """:ivar recounted: (file id, its chunks, the copies that it is to have) for files that have another number.
+    """The work that one step of a scan for conversions has found.
+
+    :ivar recounted: (file id, its chunks, the copies that it is to have) for files that have another number.
     :ivar lowered: those of them that are to have fewer.  They wait unless ``is_traced``.
     :ivar shared: (file id, row) from which a file shows content that does not follow its folder yet.
     :ivar next: where the walk goes on, None at its end.
@@ -155,7 +164,9 @@ def _files(state: Transaction, store: IKeyValueStore, first: int, is_one_file: b
 
 
 def _mark(state: Transaction, check: Check, file_id: int) -> int:
-    """An upload keeps its mark until it is a file."""
+    """The index of the log entry that marked a file, or 0 if it has no mark to remove.  An upload keeps its mark until
+    it is a file.
+    """
     record = state.get(schema.MARKS, check, file_id)
     return 0 if record is None or state.has(schema.UPLOADS, file_id) else record.index
 
@@ -167,7 +178,8 @@ def is_short_lived(store: IKeyValueStore, file_id: int) -> bool:
 
 
 def trace(store: IKeyValueStore, start: Key, is_one_file: bool, traced: dict[tuple[int, str], int]) -> Walked:
-    """Look at a bounded number of files and rows for content that has to follow other folders than it does.
+    """Scan a bounded number of files and extents for shared content that must follow the policies of other folders than
+    it does.
 
     :param traced: by list and folder, the rows that earlier calls have seen.  All versions of a file that was appended
         to share one list.
@@ -204,7 +216,8 @@ def trace(store: IKeyValueStore, start: Key, is_one_file: bool, traced: dict[tup
 
 
 def walk(store: IKeyValueStore, start: Key, is_one_file: bool, folder: str = "") -> Walked:
-    """Look at a bounded number of files and chunks, in the order of their ids.
+    """Scan a bounded number of files and chunks, in the order of their ids, for those that differ from their redundancy
+    policy.
 
     :param folder: pass over the files that the policy of this top folder cannot affect.
     """
@@ -257,8 +270,10 @@ def _has_spare_pieces(store: IKeyValueStore, file_id: int, index: int, chunk: Ch
 
 
 def _needs_recount(store: IKeyValueStore, file_id: int, file: FileRecord, scheme: Scheme) -> bool:
-    """A file whose every chunk is about to be coded gets no further copies first, unless it came from a less safe
-    folder: its coding may be held up for long."""
+    """Whether a file's number of copies must be changed to the one that this scheme writes.  A file whose every chunk
+    is about to be coded gets no further copies first, unless it came from a less safe folder: its coding may be held up
+    for long.
+    """
     if file.replication == scheme.written_copies or not follows_policy(file.replication, file.spec):
         return False
     if file.replication <= scheme.parity and schema.FOLLOWED.get(store, file_id) is not None:

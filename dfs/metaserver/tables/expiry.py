@@ -1,4 +1,5 @@
-"""Reads of the rules of expiry and of the names that are due, and the judgement of ages."""
+"""Queries for lifecycle expiration: a folder's rules, the names that are due, and which files and versions are too
+old."""
 
 from __future__ import annotations
 
@@ -16,7 +17,7 @@ from dfs.protocol.limits import MAX_TOGETHER
 from dfs.protocol.messages import Expiry, ExpiryRule
 from dfs.protocol.messages.history import Version
 
-MAX_REST_MS = 3_600_000  # between two scans at the same thing; a tenth of the shortest age if that is less
+MAX_REST_MS = 3_600_000  # between two checks of the same thing; a tenth of the shortest age if that is less
 COUNTING_REST_MS = 60_000  # the same where a rule goes by the number of versions alone
 PAGE_ROWS = MAX_TOGETHER  # names or versions that are read at a time
 
@@ -45,7 +46,7 @@ def common_prefix(expiry: Expiry) -> str | None:
 
 
 def rest_ms(rules: Sequence[ExpiryRule]) -> int:
-    """How long may pass between two scans, and so how late something may expire."""
+    """The pause between two checks under these lifecycle rules, and so how late something may expire."""
     ages = [age for rule in rules for age in (rule.after_ms, rule.uploads_after_ms)]
     ages += [10 * COUNTING_REST_MS if rule.keeps_only_newest else rule.older_after_ms for rule in rules]
     return max(1, min([MAX_REST_MS, *(age // 10 for age in ages if age)]))
@@ -88,7 +89,9 @@ def due_names(store: IKeyValueStore, now_ms: int) -> list[str]:
 
 
 def is_marker(file: FileRecord) -> bool:
-    """Markers of folders never expire: a bucket would go with its last file."""
+    """Whether the file is a folder's marker: empty, with a name that ends in a slash.  Markers of folders never expire:
+    a bucket would go with its last file.
+    """
     return file.name.endswith("/") and not file.size
 
 
@@ -125,7 +128,7 @@ def covers(rule: ExpiryRule, older: Version) -> bool:
 
 @define
 class VersionScan:
-    """A scan at all versions of one name, the newest first, a page at a time.
+    """A scan of all versions of one name for expired ones, newest first, a page at a time.
 
     :ivar index: the log entry as of which it began.
     :ivar due_ms: when the first of those that were seen expires, or may be tried again; None: never.
@@ -142,8 +145,9 @@ class VersionScan:
     is_over: bool = False
 
     def read(self, store: IKeyValueStore, rules: Sequence[ExpiryRule], now_ms: int) -> None:
-        """Judge the next page.  A version became an older one when the next newer one came.  A lone delete marker also
-        goes at the age of files."""
+        """Read the next page of versions, and put the expired ones in ``old``.  A version's age as a noncurrent one
+        counts from when the next newer one came.  A lone delete marker also expires at the age of files.
+        """
         if self.index is None:
             self.index = Transaction.for_reading(store).head.index
 
@@ -184,12 +188,13 @@ class VersionScan:
 
 
 def _came_ms(version: Version, stamp: int) -> int:
-    """The cluster time at which it was written.  For an imported version that may be negative."""
+    """The cluster time at which a version was written.  For an imported version that may be negative."""
     return stamp // 1000 - (version.provenance.age_ms if version.provenance else 0)
 
 
 def _unlocked_ms(store: IKeyValueStore, file_id: int) -> int:
-    """A retention ends at its deadline at the earliest (dfs.metaserver.apply.files.locks)."""
+    """The earliest cluster time at which a file's retention can end: its deadline
+    (dfs.metaserver.apply.files.locks)."""
     return queries.readable_file(store, file_id).past.deadline_ms
 
 
@@ -208,6 +213,8 @@ def read_versions(store: IKeyValueStore, expiry: Expiry, scans: Sequence[Version
 
 
 def is_upload_expired(store: IKeyValueStore, upload_id: int, after_ms: int, time_ms: int) -> bool:
-    """An upload from before feature level 6 counts from its last use."""
+    """Whether a multipart upload is at least ``after_ms`` old.  One from before feature level 6 counts from its last
+    use.
+    """
     record = schema.MULTIPARTS.get(store, upload_id)
     return record is not None and after_ms <= time_ms - (record.began_ms or record.active_ms)

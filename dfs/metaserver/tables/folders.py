@@ -1,4 +1,4 @@
-"""Reads of what is kept about folders: settings, usage and renames in progress."""
+"""Queries about top folders: their settings, their usage, and renames in progress."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dfs.protocol.values import Properties
 
 NAMES_PER_ENTRY = 256  # names that one log entry renames, counts or expires
 PAGE_FOLDERS = 200  # folders; with the longest names a page still fits a frame
-MAX_RENAMES = 64  # records of renames; the oldest that is over makes room
+MAX_RENAMES = 64  # records of renames; beyond it the oldest finished one is dropped
 
 
 def folder_properties(record: FolderRecord, marker: FileRecord | FileInfo | None) -> Properties:
@@ -38,12 +38,13 @@ def get_folder(store: IKeyValueStore, folder: str) -> FolderInfo:
 
 
 def is_counted(store: IKeyValueStore) -> bool:
-    """Whether the usage covers every name."""
+    """Whether the folders' usage covers every name.  After an upgrade from a release without usage, that takes a
+    while."""
     return store.get(schema.COUNTED.letter) == schema.ALL_COUNTED
 
 
 def is_copied(store: IKeyValueStore) -> bool:
-    """Whether no name is left that an older release has stored without a copy of its file."""
+    """Whether the migration is complete that copies each file's record into the row of its name."""
     return store.get(schema.COPIED.letter) == schema.ALL_COUNTED
 
 

@@ -1,4 +1,5 @@
-"""Reads of the past: moments, names as they were, versions, snapshots and the feed.  Each call reads one bounded page.
+"""Point-in-time queries: names as they were at a moment, versions, snapshots and the change feed.  Each call reads one
+bounded page.
 
 At the stamp T a name shows its present file if that has ``since <= T``.  Otherwise it shows the first former file with
 ``until > T``, if that has ``since <= T``.  That is one seek, however long the history of the name is.
@@ -31,7 +32,7 @@ SCAN_ROWS = 64  # former files of a name that one scan reads
 
 
 class Get(Protocol):
-    """Reads one record: Transaction.get, or :func:`getter`."""
+    """A function that reads one record of a table: Transaction.get, or what :func:`getter` returns."""
 
     def __call__(self, table: Table[Record], *key: Any) -> Record | None: ...
 
@@ -55,7 +56,7 @@ def present_stamp(head: Head) -> int:
 
 
 def floor_of(get: Get, folder: str, head: Head) -> int:
-    """The stamp from which on every moment of the folder is exact.  The folder "" stands for all."""
+    """The oldest stamp from which on a folder's history is complete.  The folder "" stands for all folders."""
     usage = get(schema.USAGE, folder)
     if not folder:
         return max(head.first_stamp, head.highest_floor)
@@ -112,7 +113,9 @@ def list_snapshots(store: IKeyValueStore, folder: str) -> m.Snapshots:
 
 
 def _last_file(store: IKeyValueStore, name: str) -> tuple[int, FileRecord] | None:
-    """The last former file of a name.  The store cannot scan backwards, so a long history is bisected."""
+    """The id and record of the last file that had a name before, or None.  A long history is bisected, so no backward
+    scan is needed.
+    """
     rows = schema.FORMER.page(store, SCAN_ROWS, name + "\0")
     end = NEVER
     if not rows:
@@ -141,7 +144,9 @@ def _file_at(store: IKeyValueStore, name: str, when: When) -> tuple[int, FileRec
 
 
 def get_file(store: IKeyValueStore, request: m.GetFile) -> m.FileInfo:
-    """See GetFile.  Raises FileNotFound, HistoryGone, BadRequest."""
+    """Answer a GetFile request: look up a file now, at a past moment, or by version.  Raises FileNotFound, HistoryGone,
+    BadRequest.
+    """
     name = request.name
     file_id = request.file_id
     when = request.when
@@ -162,7 +167,7 @@ def get_file(store: IKeyValueStore, request: m.GetFile) -> m.FileInfo:
 
 
 class Names:
-    """Walks through the names of NAMES and of another table whose keys begin with a name, together and in order."""
+    """Iterates in order over the union of the names in NAMES and in another table whose keys begin with a name."""
 
     def __init__(self, store: IKeyValueStore, other: Table[Any], prefix: str) -> None:
         self._store = store
@@ -181,13 +186,13 @@ class Names:
 
 
 def _folder_of(name: str, prefix: str, delimiter: str) -> str:
-    """The folder that a listing shows in place of the name, or ""."""
+    """The common prefix up to the next delimiter, which a listing shows in place of the name; "" if there is none."""
     cut = name.find(delimiter, len(prefix)) if delimiter else -1
     return name[: cut + len(delimiter)] if cut >= 0 else ""
 
 
 def list_files(store: IKeyValueStore, request: m.ListFiles, time: TimeLimit = NO_LIMIT) -> m.FilePage:
-    """See ListFiles.  Raises HistoryGone, BadRequest."""
+    """Answer a ListFiles request: a page of the files now or at a past moment.  Raises HistoryGone, BadRequest."""
     prefix = request.prefix
     token = request.token
     when = request.when
@@ -233,7 +238,7 @@ def list_former(store: IKeyValueStore, request: m.ListFormer) -> m.FormerPage:
 
 
 def _present(get: Get, name: str) -> tuple[int, VersionRecord] | None:
-    """The present file as :func:`find_version` gives it."""
+    """The order and the version row of a name's present file, as :func:`find_version` returns them, or None."""
     file = None if (named := get(schema.NAMES, name)) is None else get(schema.FILES, named.number)
     if named is None or file is None:
         return None
@@ -241,7 +246,9 @@ def _present(get: Get, name: str) -> tuple[int, VersionRecord] | None:
 
 
 def find_version(get: Get, name: str, version_id: int, only_older: bool = False) -> tuple[int, VersionRecord]:
-    """The stamp by which a version is ordered, and its row.  Raises FileNotFound, BadRequest."""
+    """Look up a version of a name.  Returns the stamp by which it is ordered, and its row.  Raises FileNotFound,
+    BadRequest.
+    """
     check_name(name)
     if not only_older and (present := _present(get, name)) and present[1].version_id == version_id:
         return present
@@ -277,7 +284,7 @@ def versions_of(store: IKeyValueStore, name: str, below: int, limit: int) -> Ite
 
 
 def list_versions(store: IKeyValueStore, request: m.ListVersions, time: TimeLimit = NO_LIMIT) -> m.VersionPage:
-    """See ListVersions.  Raises BadRequest."""
+    """Answer a ListVersions request: a page of versions and delete markers.  Raises BadRequest."""
     queries.check_limit(request.limit)
     versions: list[m.Version] = []
     folders: list[str] = []
@@ -299,7 +306,7 @@ def list_versions(store: IKeyValueStore, request: m.ListVersions, time: TimeLimi
 
 
 def _entries(store: IKeyValueStore, request: m.ListVersions) -> Iterator[tuple[m.Version | str, int]]:
-    """Versions with their order, and folders, in the order of the listing."""
+    """Yield what a listing of versions shows, in order: each version with its stamp, and each common prefix with 0."""
     prefix = request.prefix
     after = request.after
     names = Names(store, schema.VERSIONS, prefix)
@@ -331,7 +338,9 @@ def _is_listed(store: IKeyValueStore, name: str, prefix: str) -> bool:
 
 
 def list_changes(store: IKeyValueStore, request: m.ListChanges) -> m.ChangePage:
-    """A page never ends between two changes of one stamp.  Raises HistoryGone, BadRequest."""
+    """A page of a folder's change feed.  It never ends between two changes of one stamp.  Raises HistoryGone,
+    BadRequest.
+    """
     folder = request.folder
     after = request.after
     head = queries.head(store)
@@ -356,6 +365,7 @@ def list_changes(store: IKeyValueStore, request: m.ListChanges) -> m.ChangePage:
 
 
 def _properties_after(store: IKeyValueStore, change: m.Change) -> Properties | None:
-    """Those of the file that a change has left, or None if the name has had another change since."""
+    """The properties, without tags, of the file that a change has left.  None if the name has had another change
+    since."""
     present = queries.named_file(store, change.name)
     return without_tags(present[1].properties) if present and present[1].since <= change.stamp else None

@@ -12,7 +12,9 @@ def page(store: IKeyValueStore, after: str) -> tuple[ImportNote, ...]:
 
 
 def half_moved(store: IKeyValueStore) -> dict[str, str]:
-    """The source of each folder whose move has not ended.  A folder that was removed has no properties."""
+    """The source URL of each folder whose import has not ended, by folder.  Removed folders, which have no properties,
+    are left out.
+    """
     notes = (note for note in page(store, MOVE_NOTE) if note.subject.startswith(MOVE_NOTE))
     sources = {note.subject.removeprefix(MOVE_NOTE): note.value for note in notes}
     return {name: url for name, url in sources.items() if (at := FOLDERS.get(store, name)) and at.settings.properties}

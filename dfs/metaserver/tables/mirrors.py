@@ -1,4 +1,6 @@
-"""Reads of mirrors.  Their lag follows from the feed, so it is known even while no process runs them."""
+"""Queries about mirrors.  Their replication lag follows from the change feed, so it is known even while no process runs
+them.
+"""
 
 from __future__ import annotations
 
@@ -27,8 +29,8 @@ MAX_NAMED = 3
 
 
 def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[MirrorLag]:
-    """All mirrors by name, with their lag at this wall time.  A wrong clock cannot make it less than the cluster has
-    run since.
+    """All mirrors in order of name, with their lag at this wall time.  The lag is at least the cluster time that has
+    passed, so a wrong clock cannot hide it.
 
     :param time_ms: cluster time, if it is later than that of the tables.
     """
@@ -68,7 +70,7 @@ def bucket_title(folder: str) -> str:
 
 
 def _summed(store: IKeyValueStore, whole: Mirror) -> Mirror:
-    """A whole mirror whose report includes those of its buckets."""
+    """The record of a mirror of all buckets, with the reports of its buckets added to its own."""
     troubled = [folder for folder, _ in schema.MIRROR_TROUBLES.page(store, MAX_SUMMED, whole.name, "")]
     reports = {folder: _bucket(store, whole, folder).report for folder in troubled}
 
@@ -88,7 +90,7 @@ def _summed(store: IKeyValueStore, whole: Mirror) -> Mirror:
 
 
 def is_current(bucket: Mirror | None, whole: Mirror) -> bool:
-    """Whether a bucket's record counts.  Those from before the whole mirror began anew do not."""
+    """Whether a bucket's mirror record is valid: it exists, and was made after the whole mirror was last reset."""
     return bucket is not None and bucket.added >= whole.added
 
 
@@ -100,7 +102,7 @@ def _bucket(store: IKeyValueStore, whole: Mirror, folder: str) -> Mirror:
 
 
 def whole_mirror(store: IKeyValueStore, name: str) -> tuple[Mirror, WholeRecord]:
-    """Both records of a whole mirror.  Raises FileNotFound."""
+    """The Mirror and the WholeRecord of a mirror of all buckets.  Raises FileNotFound."""
     whole = schema.MIRRORS.get(store, name)
     record = schema.WHOLE_MIRRORS.get(store, name)
     if whole is None or record is None:
@@ -109,7 +111,8 @@ def whole_mirror(store: IKeyValueStore, name: str) -> tuple[Mirror, WholeRecord]
 
 
 def list_buckets(store: IKeyValueStore, request: m.ListMirrorBuckets) -> m.MirrorBucketPage:
-    """See ListMirrorBuckets.  Raises FileNotFound."""
+    """Answer a ListMirrorBuckets request: a page of the buckets in which a whole mirror has work.  Raises
+    FileNotFound."""
     name = request.name
     whole, record = whole_mirror(store, name)
     if request.only:

@@ -22,7 +22,9 @@ RECIPE_FIELDS = 9
 
 
 def known(record: MultipartRecord | None, name: str) -> MultipartRecord:
-    """An open or completed upload of this name.  Raises UploadGone."""
+    """Return the record, after checking that it is an open or completed multipart upload of this name.  Raises
+    UploadGone.
+    """
     if record is None or record.name != name or not (record.is_open or record.file):
         raise UploadGone("there is no such multipart upload: it was aborted or has expired", hint="start it again")
     return record
@@ -80,7 +82,9 @@ def idle_uploads(store: IKeyValueStore, since_ms: int, limit: int) -> list[int]:
 
 
 def locate_part(store: IKeyValueStore, request: m.LocatePart) -> m.PartRange:
-    """Rows carry the place of their part, so a binary search finds its ends.  Raises FileNotFound."""
+    """The byte range of one part of a file that a multipart upload made.  The extents carry their part's position, so a
+    binary search finds its ends.  Raises FileNotFound.
+    """
     file = queries.readable_file(store, request.file_id)
     if not file.extents:
         return m.PartRange(0, 0, 0)
@@ -105,7 +109,9 @@ def locate_part(store: IKeyValueStore, request: m.LocatePart) -> m.PartRange:
 
 
 def next_recipe(store: IKeyValueStore, name: str) -> m.Recipe | m.Done:
-    """See GetRecipe.  Raises FileNotFound."""
+    """Answer a GetRecipe request: the next recipe (a copy of a composed file's extents) to store on chunk servers, or
+    Done if none is missing.  Raises FileNotFound.
+    """
     file_id = queries.get_file(store, name, None).file_id
     recipe = _recipe(store, file_id, None)
     stored = store.get(schema.PARTS.key(file_id, 0))
@@ -114,8 +120,9 @@ def next_recipe(store: IKeyValueStore, name: str) -> m.Recipe | m.Done:
 
 
 def check_recipe(store: IKeyValueStore, name: str, key: PartKey) -> None:
-    """Whether metadata can vouch for the recipe that a client wants to store.  Raises FileNotFound,
-    PreconditionFailed."""
+    """Check that the recipe which a client wants to store has the SHA-256 of the file's present one.  Raises
+    FileNotFound, PreconditionFailed.
+    """
     recipe = _recipe(store, key.owner, key.first_row)
     if recipe is None or recipe.file.name != name:
         raise FileNotFound(f"there is no file with id {key.owner}")

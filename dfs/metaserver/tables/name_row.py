@@ -53,13 +53,14 @@ class NameCodec:
 
 
 def copy_of(file: FileRecord) -> bytes:
-    """What the row of its name holds of a file."""
+    """The encoded copy of a file's record for the row of its name, or b"" if it is longer than MAX_COPY."""
     copy = _FILE.encode(file)[3 + len(file.name.encode()) :]
     return copy if len(copy) <= MAX_COPY else b""
 
 
 def copied_file(name: bytes, raw: bytes) -> tuple[int, FileRecord] | None:
-    """The id and the record in the bytes of a row, or None if it has no copy.  Raises Malformed."""
+    """Decode the file id and the file's record from the row of a name.  None if the row has no copy.  Raises
+    Malformed."""
     if raw[:1] != b"\x02":
         return None
     return int.from_bytes(raw[-8:]), _FILE.decode(b"\x01%b%b%b" % (len(name).to_bytes(2), name, raw[1:-8]))

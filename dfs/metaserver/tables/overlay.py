@@ -1,4 +1,4 @@
-"""Changes on top of a store, seen by whoever reads through it, and undone a command at a time.
+"""A write buffer on top of a store.  Reads see its changes, and the changes of one command can be rolled back.
 
 One overlay lives for one ``apply`` of the state machine: later commands of the batch see what earlier ones wrote, a
 command that is refused leaves nothing, and at the end all of it is one Batch.
@@ -25,8 +25,8 @@ Record = TypeVar("Record")
 
 
 class _Walk:
-    """Finds the first key under a prefix again and again, though keys are deleted and come: each key of the store is
-    passed once, each change is looked at once, whatever the size of the batch.
+    """Finds the first key under a prefix repeatedly, while keys are added and deleted.  It passes each stored key and
+    each change only once, whatever the size of the batch.
 
     ``_position``: every key of the store before it is among the changes.  ``_fresh``: changed keys, a heap; those that
     are gone meanwhile are dropped when they come up.
@@ -46,7 +46,7 @@ class _Walk:
         heappush(self._fresh, key)
 
     def forgotten(self, key: bytes) -> None:
-        """The change was undone: the store speaks for the key again."""
+        """Note that a key's change was rolled back, so that the store's value counts again."""
         if key < self._position:
             self._position = key
             self._page = []
@@ -73,7 +73,7 @@ class _Walk:
 
 
 class _Originals(dict[bytes, bytes | None]):
-    """What the store holds, read once."""
+    """A cache of the values in the store, each of which is read on first use."""
 
     def __init__(self, store: IKeyValueStore) -> None:
         self._store = store
@@ -84,8 +84,9 @@ class _Originals(dict[bytes, bytes | None]):
 
 
 class Overlay:
-    """Reads through to ``store``; writes stay here.  ``originals`` has what the store holds for each key that was
-    changed.  A key has a record or plain bytes, by its table."""
+    """Buffers writes in memory, and reads through to ``store``.  ``originals`` has the stored value of each changed
+    key.  A value is a record or plain bytes, depending on its table.
+    """
 
     def __init__(self, store: IKeyValueStore) -> None:
         self._store = store
@@ -99,7 +100,7 @@ class Overlay:
         self._near: dict[bytes, dict[bytes, None]] | None = None  # once wanted: changed keys by their first bytes
 
     def has(self, key: bytes) -> bool:
-        """Whether there is anything under a key."""
+        """Whether a key has a value, counting the buffered changes."""
         return (self.changes[key] if key in self.changes else self.originals[key]) is not None
 
     def get(self, key: bytes) -> bytes | None:
@@ -127,7 +128,7 @@ class Overlay:
         self.put(key, record)
 
     def add(self, key: bytes, codec: Codec[Record], record: Record) -> None:
-        """Set a record under a key of which the caller knows that the store has it not: spares a look."""
+        """Set a record under a key that the caller knows is not in the store.  This saves a read."""
         self.originals.setdefault(key, None)
         self._codecs[key[0]] = codec
         self.put(key, record)
@@ -150,8 +151,9 @@ class Overlay:
         return [walk for walk in found if walk is not None]
 
     def first(self, prefix: bytes) -> bytes | None:
-        """The first key under a prefix, with the changes.  Asked again and again it passes each key once, so its cost
-        grows neither with the table nor with the batch."""
+        """The first key under a prefix, counting the buffered changes, or None.  Repeated calls pass each key once, so
+        the cost grows neither with the table nor with the batch.
+        """
         walk = self._walks.get(prefix)
         if walk is None:
             near = self._changed_near(prefix) if len(prefix) == GROUP_PREFIX_LENGTH else self.changes
@@ -161,7 +163,9 @@ class Overlay:
         return walk.first()
 
     def keys(self, prefix: bytes, start: bytes, limit: int) -> list[bytes]:
-        """The first keys under a prefix from ``start`` on, with the changes.  It looks at each change of the batch."""
+        """The first ``limit`` keys under a prefix from ``start`` on, counting the buffered changes.  It goes through
+        every buffered change.
+        """
         changed = {key: value for key, value in self.changes.items() if key.startswith(prefix) and key >= start}
         stored = self._store.scan(start, prefix_end(prefix), limit + len(changed))
         return sorted(key for key, value in {**dict(stored), **changed}.items() if value is not None)[:limit]
@@ -193,8 +197,9 @@ class Overlay:
         self._undo.clear()
 
     def batch(self) -> Batch:
-        """The net changes (a key set back to what the store holds is none), in key order: the same batch whatever
-        the order of the puts was."""
+        """The buffered changes as a Batch, in key order, so that it does not depend on the order of the puts.  A key
+        that was set back to its stored value is left out.
+        """
         originals = self.originals
         codecs = self._codecs
         changes: dict[bytes, bytes | None] = {}

@@ -1,4 +1,4 @@
-"""When a page of a listing ends.
+"""Pagination: decides when a page of a listing ends, by its entries, its bytes and the time taken.
 
 One thread serves the tables, so all other requests wait while a page is read.  A page therefore ends after some time,
 too.  Its token says that more follows.
@@ -28,7 +28,9 @@ NO_LIMIT = TimeLimit(float("inf"), float)
 
 
 class PageBudget:
-    """What is left of a page that begins now.  The caller counts each entry, with its bytes."""
+    """Tracks the entries, bytes and time that one page of a listing has used.  The caller adds each entry, with its
+    bytes.
+    """
 
     def __init__(self, limit: int, time: TimeLimit) -> None:
         self.count = self.size = 0

@@ -1,4 +1,4 @@
-"""Which policy the bytes of a file follow.
+"""Decides which redundancy policy applies to the bytes of a file.
 
 Usually it is that of the file's top folder.  But files of several folders can show the same bytes, after a copy or a
 rename.  The table FOLLOWED then lists these folders, and the bytes follow the safest policy among them.
@@ -34,8 +34,9 @@ def _safety(policy: Policy | None) -> tuple[int, int]:
 
 
 def _safest(policies: Sequence[Policy]) -> Policy:
-    """The safest scheme, with the strictest limit for a machine among the policies that have at least as many pieces.
-    A limit that was set for fewer pieces might be impossible to keep."""
+    """Combine redundancy policies: the safest scheme, with the strictest per-machine limit among the policies that have
+    at least as many pieces.  A limit that was set for fewer pieces might be impossible to keep.
+    """
     safest = max(policies, key=_safety)
     limit = min(each.per_machine for each in policies if each.scheme.pieces >= safest.scheme.pieces)
     return safest if limit == safest.per_machine else evolve(safest, per_machine=limit)
@@ -78,7 +79,8 @@ class Policies:
         return _safest(list(filter(None, policies)))
 
     def after_showing(self, file: FileRecord, content_id: int) -> tuple[str, ...] | None:
-        """The folders that some content is to follow, given that ``file`` shows it.  None if nothing changes.
+        """The new list of folders whose policies some content must follow, given that ``file`` shows it.  None if the
+        list does not change.
 
         :param file: a composed file, or the content's own record.
         """
@@ -105,7 +107,7 @@ class Policies:
         return tuple(found)
 
     def shows_alone(self, file: FileRecord, content_id: int, content: FileRecord) -> bool:
-        """Whether no other file shows the content, apart from a fleeting stand-in of this one."""
+        """Whether ``file`` is the only file that shows the content, apart from a short-lived stand-in of its own."""
         state = self._state
         references = state.number(schema.REFERENCES, content_id) or 0
         stand_in = state.file(file.past.stand_in) if file.past.stand_in else None
@@ -116,7 +118,9 @@ class Policies:
         return content.state is FileState.CONTENT and references == holders == 1
 
     def is_fleeting(self, file: FileRecord) -> bool:
-        """Whether a record is only the former name of a renamed file, and will end with its time in the trash."""
+        """Whether a record is a short-lived stand-in: only the former name of a renamed file, which will end with its
+        time in the trash.
+        """
         if file.state is not FileState.TRASHED or not file.past.is_stand_in:
             return False
         record = self._state.folder(file.name)

@@ -1,6 +1,6 @@
-"""The principal of a user with policies, and what is left of it to a key or a session.  Pure.
+"""Pure functions that build the principal of a user from policies, and narrow it for a key or a session.
 
-Each function builds the layers by which the judge decides, and beside them the ``User`` that ``whoami`` has always
+Each function builds the layers by which a request is evaluated, and beside them the ``User`` that ``whoami`` has always
 shown.
 """
 
@@ -21,7 +21,9 @@ _LASTING = MANAGING | (Action.SET_HOLD | Action.PUT_NOTIFICATION).value
 
 
 def with_policies(user: User, policies: Sequence[NamedPolicy], unique_name: str = "") -> Principal:
-    """An admin could lift any denial, so a policy makes an admin only of a user who is denied nothing."""
+    """The principal of a user with these policies added.  They make the user an admin only if they deny nothing,
+    because an admin could lift any denial.
+    """
     if user.admin or not policies:
         return Principal(user, (), unique_name)
 
@@ -58,7 +60,7 @@ def narrowed(principal: Principal, policy: NamedPolicy, label: str) -> Principal
 
 
 def without_admin(principal: Principal) -> Principal:
-    """An admin keeps all rights to files."""
+    """The principal without the rank of an admin.  A former admin keeps all rights to files."""
     if not principal.admin:
         return principal
     shown = User(principal.name, (Rule("", Right.ALL | Right.MANAGE),))
@@ -66,8 +68,10 @@ def without_admin(principal: Principal) -> Principal:
 
 
 def without_managing(principal: Principal, session: NamedPolicy | None) -> Principal:
-    """What a temporary key has: neither admin nor gateway, nor anything that lasts beyond the key.  It may set a
-    retention only if a policy names that; neither the right ``write`` nor the rank of an admin is enough."""
+    """The principal narrowed for a temporary key, also by its ``session`` policy: neither admin nor gateway, and no
+    action that lasts beyond the key.  It may set a retention only if a policy names that; neither the right ``write``
+    nor the rank of an admin is enough.
+    """
     is_by_rank = principal.admin and session is None
 
     def brief(statement: Statement) -> Statement:

@@ -1,5 +1,5 @@
-"""Reads of the tables: for clients (after a read index, so that they are linearizable), for the leader's planners and
-for status.  Each call reads one bounded page.
+"""The basic queries of the tables, for clients, the leader's planners and status.  Each call reads one bounded page.
+Those of clients run after a read index, so they are linearizable.
 """
 
 from __future__ import annotations
@@ -79,11 +79,12 @@ class CodedChunk:
 
 @frozen
 class ChunkCopies:
-    """A committed chunk of a living file as the planner needs it; ``nodes`` are those recorded, dead ones among
-    them, ``retired`` those that were struck off as surplus and may still have it; ``former``, told where none is
-    recorded, others that may have damaged bytes of it.
+    """A committed chunk or shard of a living file, as the repair planner needs it.  ``nodes`` are its recorded holders,
+    including dead ones.  ``retired`` are nodes whose surplus replica may not be deleted yet.  If no holder is recorded,
+    ``former`` are other nodes that may have damaged bytes of it.
 
-    A shard is healed like a chunk that wants one replica.  ``coded`` is then the chunk that it belongs to."""
+    A shard is healed like a chunk that wants one replica.  ``coded`` is then the chunk that it belongs to.
+    """
 
     file_id: int
     index: int
@@ -110,7 +111,7 @@ class ChunkCopies:
 
     @property
     def others(self) -> tuple[int, ...]:
-        """The nodes of the other shards."""
+        """The nodes that hold the other shards of its chunk; () if it is not a shard."""
         return () if self.coded is None else tuple(node for each in self.siblings.values() for node in each.nodes)
 
     def is_whole_on(self, nodes: Container[int]) -> bool:
@@ -120,7 +121,7 @@ class ChunkCopies:
 
 
 def head(store: IKeyValueStore) -> Head | None:
-    """The counters; None before the first apply."""
+    """The head record, with the last applied index and the counters.  None before the first entry is applied."""
     return schema.HEAD.get(store)
 
 
@@ -146,7 +147,7 @@ def named_file(store: IKeyValueStore, name: str) -> tuple[int, FileRecord] | Non
 
 
 def upload(store: IKeyValueStore, file_id: int) -> UploadRecord | None:
-    """An upload in progress."""
+    """The record of an upload in progress, or None."""
     return schema.UPLOADS.get(store, file_id)
 
 
@@ -159,7 +160,7 @@ def node(store: IKeyValueStore, number: int) -> NodeRecord | None:
 
 
 def life(store: IKeyValueStore, number: int) -> NodeAdminRecord:
-    """What a node went through, and what is wished of it."""
+    """A node's administrative record: whether it is to stay or leave, its maintenance, and its recent returns."""
     return schema.NODE_ADMIN.get(store, number) or NodeAdminRecord()
 
 
@@ -172,7 +173,7 @@ def retired(store: IKeyValueStore, number: int, file_id: int, index: int) -> Ret
 
 
 def garbage(store: IKeyValueStore, file_id: int) -> GarbageRecord | None:
-    """An ended file that is not collected yet."""
+    """The record of an ended file whose chunks are not all deleted yet, or None."""
     return schema.GARBAGE.get(store, file_id)
 
 
@@ -306,12 +307,14 @@ def extent(store: IKeyValueStore, extents: int, row: int) -> ExtentRecord:
 
 
 def ended_lists(store: IKeyValueStore, limit: int) -> list[int]:
-    """Lists of extents that no file shows any more."""
+    """The ids of up to ``limit`` extent lists that no file uses any more, and that wait to be removed."""
     return [extents for extents, _ in schema.ENDED_LISTS.page(store, limit)]
 
 
 def next_in_trash(store: IKeyValueStore, limit: int) -> list[tuple[int, FileRecord]]:
-    """The files that end next, stand-ins among them, with their ids.  Those that a restore has spared never do."""
+    """The ids and records of the files whose trash time ends first, including stand-ins.  Files that a recovery keeps
+    until a person purges them are left out.
+    """
     table = schema.WAITING
     pairs = store.scan(table.letter, table.prefix(UNENDING_MS), limit)
     if len(pairs) < limit:
@@ -332,8 +335,10 @@ def list_chunks(
     limit: int,
     states: States,
 ) -> ChunkPage:
-    """Committed chunks of a file or an upload.  ``states`` is the leader's opinion by node number; without one the
-    recorded standing counts.  A page may be short (chunks of an upload that are not committed are passed over)."""
+    """A page of the committed chunks of a file or an upload, with their replicas.  It may be short, because uncommitted
+    chunks are skipped.  ``states`` is the leader's view of the nodes by number; for a node that it lacks, the recorded
+    standing counts.
+    """
     check_limit(limit)
     if schema.FILES.get(store, file_id) is None and upload(store, file_id) is None:
         raise FileNotFound(f"there is no file with id {file_id}")
@@ -357,7 +362,7 @@ def list_chunks(
 def only_chunk(
     store: IKeyValueStore, cluster_id: bytes, file_id: int, states: States, known: dict[int, Replica]
 ) -> ChunkInfo | None:
-    """The chunk of a file that has just one, as :func:`list_chunks` tells it.
+    """The chunk of a single-chunk file, as :func:`list_chunks` describes it, or None.
 
     :param known: nodes that were looked up, for files that are asked for together lie at the same few.
     """
@@ -402,7 +407,7 @@ def _replica(store: IKeyValueStore, number: int, states: States, known: dict[int
 
 
 def nodes_page(store: IKeyValueStore, after: int = 0, limit: int = MAX_PAGE) -> list[tuple[int, NodeRecord]]:
-    """Nodes by number, above ``after``."""
+    """A page of the nodes whose numbers are above ``after``."""
     return schema.NODES.page(store, limit, start=(after + 1,))
 
 
@@ -412,17 +417,17 @@ def labels(store: IKeyValueStore) -> dict[str, DiskLabel]:
 
 
 def uploads_page(store: IKeyValueStore, after: int = 0, limit: int = MAX_PAGE) -> list[tuple[int, UploadRecord]]:
-    """Uploads by file id, above ``after``: a new leader grants each a full lease."""
+    """A page of the uploads whose file ids are above ``after``.  A new leader reads them to grant each a full lease."""
     return schema.UPLOADS.page(store, limit, start=(after + 1,))
 
 
 def expired_range(store: IKeyValueStore, now_ms: int) -> int | None:
-    """Where the oldest open range of ids begins, if its time is over."""
+    """The first id of the oldest open range of reserved ids, if its time is over; else None."""
     return next((first for first, record in schema.OPEN_RANGES.page(store, 1) if record.ends_ms <= now_ms), None)
 
 
 def garbage_page(store: IKeyValueStore, after: int = 0, limit: int = MAX_PAGE) -> list[tuple[int, GarbageRecord]]:
-    """Files that ended, by file id, above ``after``."""
+    """A page of the ended files that await garbage collection, with file ids above ``after``."""
     return schema.GARBAGE.page(store, limit, start=(after + 1,))
 
 
@@ -434,33 +439,37 @@ def chunks_page(
 
 
 def short_page(store: IKeyValueStore, after: bytes = b"", limit: int = MAX_PAGE) -> list[tuple[int, int]]:
-    """(file id, index) of chunks with fewer recorded replicas than wanted, above ``after`` (12 bytes, schema.place)."""
+    """A page of the under-replicated chunks as (file id, index), after the cursor ``after`` (12 bytes,
+    schema.place)."""
     return [schema.place_of(key) for key, _ in schema.UNDER_REPLICATED.scan(store, limit, after=after)]
 
 
 def all_chunks_page(store: IKeyValueStore, after: bytes = b"", limit: int = MAX_PAGE) -> list[tuple[int, int]]:
-    """(file id, index) of every chunk, above ``after`` (12 bytes, schema.place)."""
+    """A page of all chunks as (file id, index), after the cursor ``after`` (12 bytes, schema.place)."""
     return [schema.place_of(key) for key, _ in schema.CHUNKS.scan(store, limit, after=after)]
 
 
 def retired_page(
     store: IKeyValueStore, after: bytes = b"", limit: int = MAX_PAGE
 ) -> list[tuple[int, tuple[int, int], RetiredRecord]]:
-    """(node, (file id, index), record) of what was struck off as surplus and is not reported gone, above ``after``
-    (16 bytes, :func:`retired_place`)."""
+    """A page of the retired surplus replicas as (node, (file id, index), record), after the cursor ``after`` (16 bytes,
+    :func:`retired_place`).
+    """
     pairs = schema.RETIRED.scan(store, limit, after=after)
     return [(int.from_bytes(key[1:5]), schema.place_of(key), schema.RETIRED.codec.decode(raw)) for key, raw in pairs]
 
 
 def retired_place(number: int, place: tuple[int, int]) -> bytes:
-    """Where a page of retired replicas goes on."""
+    """The cursor with which :func:`retired_page` goes on after this node's replica of this chunk."""
     return schema.RETIRED.key(number, *place)[1:]
 
 
 def replicas_page(
     store: IKeyValueStore, number: int, after: bytes = b"", limit: int = MAX_PAGE
 ) -> list[tuple[int, int, ReplicaRecord]]:
-    """(file id, index, record) of what a node is recorded to hold, above ``after`` (12 bytes, schema.place)."""
+    """A page of a node's recorded replicas as (file id, index, record), after the cursor ``after`` (12 bytes,
+    schema.place).
+    """
     prefix = schema.REPLICAS.prefix(number)
     start = prefix + after + b"\x00" if after else prefix
     pairs = store.scan(start, prefix_end(prefix), limit)
@@ -504,8 +513,9 @@ def shards(store: IKeyValueStore, file_id: int, index: int, scheme: Scheme) -> t
 
 
 def in_force(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | None:
-    """As :func:`copies`.  But for a piece of another scheme it gives the first piece of the scheme in force, which
-    must be whole before the other may go."""
+    """Like :func:`copies`, but for a piece of a former scheme it returns the first piece of the scheme in force, which
+    must be whole before the former piece may go.
+    """
     whole = chunk(store, file_id, chunk_of(index))
     first = whole.scheme.indexes(chunk_of(index))[0] if whole and whole.scheme else chunk_of(index)
     return copies(store, file_id, index) or copies(store, file_id, first)
@@ -517,6 +527,6 @@ def is_known(store: IKeyValueStore, file_id: int) -> bool:
 
 
 def max_disks_needed(store: IKeyValueStore, number: int, limit: int = 256) -> int:
-    """The most disks that one of the first chunks of a node needs; 0 where it holds none."""
+    """The highest number of disks that any of a node's first ``limit`` chunks needs; 0 if the node holds none."""
     held = [copies(store, file_id, index) for file_id, index, _ in replicas_page(store, number, limit=limit)]
     return max((chunk.scheme.pieces for chunk in held if chunk is not None), default=0)

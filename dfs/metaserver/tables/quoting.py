@@ -1,4 +1,5 @@
-"""Names in the messages that ``apply`` remembers: the same bytes at every member, whatever Python it runs.
+"""Quotes names in the error messages that the state machine stores, with the same bytes at every member, whatever
+Python it runs.
 
 ``repr`` asks the Unicode tables of its Python which letters can be printed, and these grow with each version: two
 members would remember two answers to one command, and the hashes of their states would part.  The letters that

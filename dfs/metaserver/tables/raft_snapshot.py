@@ -1,4 +1,4 @@
-"""The state as a stream, out of the tables in use and into a folder beside them.
+"""Raft snapshots: sends the tables as a stream, and receives such a stream into a folder beside the tables in use.
 
 The stream is dfs.kv.stream's; its header is ours:
 
@@ -45,7 +45,7 @@ LARGE_STREAM_BYTES = 4 << 20
 
 @frozen
 class StreamHead:
-    """What the stream says of itself before its pairs."""
+    """The header of a snapshot stream: its cluster, the last log entry that it covers, and the state hash there."""
 
     cluster_id: Bytes16
     index: U64
@@ -58,7 +58,9 @@ stream_head_codec = Codec(StreamHead, version=1)
 
 @implementer(IStoreSnapshot)
 class _Summed:
-    """A view that raises StoreCorrupt in the place of its end, unless its records have the expected sum."""
+    """Wraps a store's snapshot, and sums the hashes of the records that are read.  At the end it raises StoreCorrupt
+    unless the sum is the expected one.
+    """
 
     def __init__(self, view: IStoreSnapshot, expected: bytes) -> None:
         self._view = view
@@ -126,7 +128,7 @@ class Source:
 
 @implementer(ISnapshotSink)
 class Sink:
-    """A replacement being received.
+    """Receives a snapshot stream into a new store, verifies it, and switches the tables to it.
 
     :param applied: what is applied now; a stream that is older is refused, for applied never goes back.
     :param installed: called with the store once the folder has switched to it.
@@ -175,7 +177,7 @@ class Sink:
         return self._installed(self._folder.switch())
 
     def _check(self, header: bytes, store: IKeyValueStore) -> None:
-        """Everything that can be checked, before anything is replaced."""
+        """Verify the received snapshot's cluster, index and hash before it replaces the tables.  Raises BadStream."""
         try:
             stream = stream_head_codec.decode(header)
             head = schema.HEAD.codec.decode(store.get(schema.HEAD.letter) or b"")

@@ -1,4 +1,4 @@
-"""The records that were lately written or read, so that a lookup needs neither the store nor the tables' thread.
+"""A cache of recently written or read records, so that a lookup needs neither the store nor the tables' thread.
 
 Invariant: a key that is known here has the value that the store has, None for none.  ``apply`` notes every change.
 
@@ -22,7 +22,9 @@ class NotRecent(Exception):
 
 
 class Recent:
-    """Looks like a store to a question that reads by key.  It never blocks; it raises NotRecent instead."""
+    """A cache of recent records that can stand in for the store in queries by key.  It never blocks: a miss or a scan
+    raises NotRecent.
+    """
 
     def __init__(self) -> None:
         self._young: dict[bytes, bytes | None] = {}
@@ -30,7 +32,7 @@ class Recent:
         self._size = 0
 
     def note(self, records: Mapping[bytes, bytes | None]) -> None:
-        """The store has these values now."""
+        """Cache the present values of these keys.  None stands for an absent key."""
         self._young.update(records)
         self._size += (
             ENTRY_OVERHEAD * len(records) + sum(map(len, records)) + sum(map(len, filter(None, records.values())))
@@ -52,7 +54,7 @@ class Recent:
 
 
 class Noting:
-    """A store whose answers by key are noted as recent."""
+    """Wraps a store, and adds the result of each ``get`` to the cache of recent records."""
 
     def __init__(self, store: IKeyValueStore, recent: Recent) -> None:
         self._store = store

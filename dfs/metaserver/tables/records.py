@@ -50,14 +50,14 @@ UNENDING_MS = 100 * 365 * 86_400_000  # the cluster time of an end that waits fo
 MAX_CLOCKS = 1024  # rows of CLOCKS
 RANGE_IDS = 1024  # ids that a leader reserves at once
 MAX_FOLLOWED = 8  # top folders that are recorded for shared bytes
-MAX_REVOKED = 64  # keys that chunk servers are told of
+MAX_REVOKED = 64  # keys that chunk servers are sent, so that they refuse them
 MAX_ANSWERS = 64  # remembered answers of one session
 
 Short = Annotated[str, Text(255)]  # a node's name, address or rack
 
 
 class FileState(enum.Enum):
-    """What a file record stands for."""
+    """The state of a file record: live, in the trash, held for the history, or only content of other files."""
 
     LIVE = "it has its name"
     TRASHED = "it was deleted or replaced; it can still be read and restored"
@@ -69,7 +69,7 @@ _STATES = {0: FileState.LIVE, HELD: FileState.HELD, KEPT: FileState.CONTENT}
 
 
 class Holder(enum.IntEnum):
-    """What keeps a file that has lost its name; see dfs.metaserver.apply.files.past."""
+    """The reason why a file that has lost its name is still kept; see dfs.metaserver.apply.files.past."""
 
     TRASH = 0
     VERSION = 1
@@ -79,7 +79,7 @@ class Holder(enum.IntEnum):
 
 @record
 class History:
-    """What only some files have: a version id, a lock, or a past.
+    """The optional part of a file's record: its version id, the deadline of its lock, and its place in the history.
 
     :ivar deadline_ms: the cluster time before which its retention does not end.
     :ivar has_default_lock: its retention is its folder's default, so it stands for a duration and not for a date.
@@ -151,7 +151,7 @@ class FileRecord:
 
     @property
     def order(self) -> int:
-        """The stamp by which it is ordered among the versions of its name.  Listings rely on it not to change."""
+        """The stamp by which the file is ordered among the versions of its name.  Listings rely on it not to change."""
         return self.past.version_id or (self.since if self.past.order is None else self.past.order)
 
     @property
@@ -160,7 +160,9 @@ class FileRecord:
 
     @property
     def aged_from(self) -> int:
-        """The stamp at which it was stored or restored, 0 if that was before there were stamps."""
+        """The stamp from which the file's age counts: when it was stored or restored. 0 if that was before there were
+        stamps.
+        """
         return self.since if self.past.aged_from is None else self.past.aged_from
 
 
@@ -171,7 +173,8 @@ class FolderRecord:
 
     :ivar is_closing: its marker was removed, so the folder ends with its last name.
     :ivar is_removed: it was removed, and has only the settings that govern the versions that are left.
-    :ivar snapshots: their stamps, ascending.  ``dropped`` are those of former ones whose files wait to be judged.
+    :ivar snapshots: their stamps, ascending.  ``dropped`` are those of former ones whose files wait for their next
+        holder.
     :ivar dropped_before: the window holds no file that lost its name up to this stamp.
     :ivar schedule_ms: the cluster time at which a schedule is due next.
     :ivar feed_from: the feed has all changes after this stamp, in ``feed_rows`` rows.
@@ -192,13 +195,13 @@ class FolderRecord:
     mirrored: Annotated[U8, Since(LEVEL_8)] = 0
 
     def has_feed(self, time_ms: int) -> bool:
-        """Whether changes are recorded at this cluster time."""
+        """Whether the folder's change feed is on at this cluster time."""
         return self.settings.history.feed or self.mirrored > 0 or time_ms < self.listened_ms
 
 
 @record
 class WholeRecord:
-    """What a whole mirror has besides its Mirror.
+    """The additional state of a mirror of all buckets, beside its Mirror record.
 
     :ivar listed_to: the last bucket that its search for buckets has passed, or None.  ``is_listed`` once that is over.
     :ivar saved: its round at the last FINISH.
@@ -212,7 +215,8 @@ class WholeRecord:
 
 @record
 class MirrorWork:
-    """A whole mirror has work in a bucket, or with the folder ALL_BUCKETS must save the users.
+    """Says that a mirror of all buckets has changes to copy in a bucket.  With the folder ALL_BUCKETS, it must save the
+    users.
 
     :ivar stamp: of the oldest change that is not copied, at ``wall_ms``.  0 if only refused names are left.
     :ivar is_covered: the round under way includes that change.  ``next_stamp`` is then the first later one, or 0.
@@ -226,7 +230,7 @@ class MirrorWork:
 
     @property
     def has_changed(self) -> bool:
-        """Whether a change came after the last snapshot."""
+        """Whether the bucket has changed after the mirror's last snapshot."""
         return bool(self.next_stamp if self.is_covered else self.stamp)
 
 
@@ -250,9 +254,10 @@ class VersionRecord:
 
 @record
 class UsageRecord:
-    """The names below a top folder, the sum of their sizes, and its limit.
+    """The usage of a top folder: its number of files, their bytes, and its quota.
 
-    Its moments are exact from the stamp ``floor`` on."""
+    Its history is complete from the stamp ``floor`` on.
+    """
 
     files: U64 = 0
     bytes: U64 = 0
@@ -277,8 +282,8 @@ class RenameRecord:
 
 @frozen
 class ExpiryRecord:
-    """The rules of a top folder.  The next look at its multipart uploads is due at cluster time ``due_ms``.  Ages that
-    count by the wall clock were last judged by ``wall_ms`` at cluster time ``cluster_ms``.
+    """The lifecycle rules of a top folder.  The next check of its multipart uploads is due at cluster time ``due_ms``.
+    Ages that count by the wall clock were last reckoned with ``wall_ms``, at cluster time ``cluster_ms``.
 
     :ivar scheduled: the last name that has got its due time by these rules, or schema.ALL_COUNTED.
     """
@@ -292,7 +297,9 @@ class ExpiryRecord:
 
 @record
 class DueRecord:
-    """The cluster time at which something of a name may expire.  ``index`` is the last log entry that changed it."""
+    """The cluster time at which a name's file or one of its versions may next expire.  ``index`` is the last log entry
+    that changed this record.
+    """
 
     due_ms: U64
     index: U64
@@ -310,7 +317,9 @@ class RemovalRecord:
 
 @frozen
 class ExtentRecord:
-    """A row of a list: it shows ``length`` bytes of ``content`` from ``offset`` on, and ends at ``end`` in the list."""
+    """A row of an extent list: ``length`` bytes of the stored file ``content`` from ``offset`` on.  It ends at the byte
+    ``end`` of the list.
+    """
 
     end: U64
     content: U64
@@ -332,13 +341,15 @@ class ExtentList:
 
 @record
 class FollowedRecord:
-    """The top folders whose files show some content; see dfs.metaserver.tables.policies."""
+    """The top folders whose files share some content, and whose redundancy policies it follows; see
+    dfs.metaserver.tables.policies.
+    """
 
     folders: Annotated[tuple[Name, ...], AtMost(MAX_FOLLOWED)]
 
 
 class Check(enum.IntEnum):
-    """What the leader has to check of a marked file."""
+    """The kind of redundancy check for which a file is marked."""
 
     SHARING = 0  # whether the bytes that it shows follow its folder
     SCHEME = 1  # whether it is stored as its policy says
@@ -346,9 +357,10 @@ class Check(enum.IntEnum):
 
 @record
 class MarkRecord:
-    """``index`` is the last log entry that marked the file, and ``size`` its share of Head.marked_bytes.
+    """Marks a file for a redundancy check by the leader.  ``index`` is the last log entry that marked it, and ``size``
+    its share of Head.marked_bytes.
 
-    :ivar is_recounting: its number of copies has changed, and the healer may not have been told of all its chunks.
+    :ivar is_recounting: its number of copies has changed, and the healer may not know of all its chunks.
     """
 
     index: U64
@@ -377,7 +389,8 @@ Checksums = Annotated[tuple[U32, ...], AtMost(MAX_CHUNK_SERVERS)]
 
 @frozen
 class SweepRecord:
-    """What tells the sweep that chunks may have better places; see dfs.metaserver.healing.sweeps.
+    """The state by which the placement sweep knows whether chunks may have better places now; see
+    dfs.metaserver.healing.sweeps.
 
     :ivar nodes: a checksum of each node that is neither dead nor leaving, with its rack.
     :ivar racks: a checksum of each rack that can take chunks.
@@ -393,7 +406,7 @@ class SweepRecord:
 
 @frozen
 class CensusRecord:
-    """The sums of a long count; see dfs.metaserver.leader.census.  Times are cluster times.
+    """The saved totals of a long census of all chunks; see dfs.metaserver.leader.census.  Times are cluster times.
 
     :ivar places, changes: digests of the disks that it counts with, and of the files when it began.
     :ivar last_lost: the last file that is counted in ``lost``.
@@ -410,8 +423,7 @@ class CensusRecord:
 
 @frozen
 class WalkRecord:
-    """
-    The saved position of a walk, from which any leader continues.
+    """The saved position of a walk (a long scan over all files or chunks), from which any leader continues.
 
     :ivar asked: the last log entry that made it begin anew.
     :ivar due_ms: the cluster time at which the next one begins by itself.
@@ -431,8 +443,9 @@ class WalkRecord:
 
 @frozen
 class PartRecord:
-    """A part of a multipart upload: a range of the list ``extents``, or of ``content`` where that is 0.  It counts as a
-    holder of the one, or as a reference to the other."""
+    """A part of a multipart upload: a byte range of the extent list ``extents``, or of the stored file ``content`` if
+    that is 0.  It counts as one reference to that list or file.
+    """
 
     version: U64
     content: U64
@@ -445,7 +458,9 @@ class PartRecord:
 
 @frozen
 class Assembly:
-    """A list that is being filled: it has the parts before ``place``, and ``taken`` bytes of that one."""
+    """The progress of completing a multipart upload.  The extent list has the parts before position ``place``, and
+    ``taken`` bytes of that one.
+    """
 
     extents: U64
     place: U16
@@ -496,8 +511,9 @@ class UploadRecord:
 
 @record
 class RangeRecord:
-    """Reserved ids, with generations from ``generation`` on.  ``used`` and ``aborted`` have a bit for each id.  The
-    range is closed after ``ends_ms`` of cluster time."""
+    """A range of reserved file ids, with generations from ``generation`` on.  ``used`` and ``aborted`` have a bit for
+    each id.  The range is closed after the cluster time ``ends_ms``.
+    """
 
     generation: U64
     ends_ms: U64
@@ -508,7 +524,7 @@ class RangeRecord:
 @record
 class ChunkRecord:
     """A chunk that was allocated.  ``nodes`` are its targets until it is committed, its recorded replicas from then on;
-    ``tried`` are other nodes that may hold bytes of it, of any generation: they are told when the file is garbage.
+    ``tried`` are other nodes that may hold bytes of it, of any generation: they get the order to delete it too.
 
     A coded chunk has a ``scheme`` and needs no replicas.  Each of its shards has a record like this one.  If its writer
     codes it, the chunk has the scheme from its allocation on, and the shards get their records with the commit.
@@ -534,14 +550,15 @@ class ChunkRecord:
 
 @record
 class ReplicaRecord:
-    """A replica on a node; ``number`` is that of its durable add (S06)."""
+    """A replica on a node.  ``number`` is the sequence number under which the node made it durable (S06)."""
 
     number: U64
     length: U32
 
 
 class Standing(enum.IntEnum):
-    """What is recorded of a node's state; that it is suspect is the leader's own opinion, never recorded."""
+    """The recorded state of a chunk server.  That one is suspect is only the leader's opinion, and is never
+    recorded."""
 
     ALIVE = 1
     DEAD = 3
@@ -552,8 +569,10 @@ class Standing(enum.IntEnum):
 
 @record
 class NodeRecord:
-    """A chunk server's folder.  ``chunks`` and ``bytes`` count its recorded replicas; ``highest`` is the highest number
-    under which one was ever recorded: where the folder counts lower, it was put back to an older copy (S85)."""
+    """A chunk server, identified by its data folder.  ``chunks`` and ``bytes`` count its recorded replicas.
+    ``highest`` is the highest number under which one was ever recorded: a folder that counts lower was put back to an
+    older copy (S85).
+    """
 
     name: Short
     address: Short
@@ -567,7 +586,7 @@ class NodeRecord:
 
     @property
     def machine(self) -> str:
-        """The host of its address."""
+        """The host part of the node's address."""
         return self.address.rpartition(":")[0]
 
     def counted(self, chunks: int, length: int, number: int) -> NodeRecord:
@@ -590,7 +609,8 @@ class NodeRecord:
 
 @record
 class GarbageRecord:
-    """A file that ended; ``ended`` is the log index of the entry that ended it: the evidence of each deletion.
+    """The tombstone of a file whose chunks are still to be deleted.  ``ended`` is the index of the log entry that ended
+    it, which each order to delete cites as evidence.
 
     :ivar was_committed: False for an upload that never became a file, and for the parts of such a multipart upload.
     """
@@ -602,7 +622,9 @@ class GarbageRecord:
 
 @record
 class SessionRecord:
-    """What is remembered of a client: answers of ``sequences`` (ascending); below ``floor`` they were forgotten."""
+    """A client's session.  The answers to the operations ``sequences`` (ascending) are remembered, and those below
+    ``floor`` are forgotten.
+    """
 
     floor: U64
     active_ms: U64
@@ -619,22 +641,22 @@ class UnderReplicated:
 
 @frozen
 class MemberRecord:
-    """A metadata member, pinned at its first contact (R35)."""
+    """The incarnation of a metadata member, recorded at its first contact (R35)."""
 
     incarnation: Bytes16
 
 
 @record
 class NumberRecord:
-    """Points to a file id or a node number."""
+    """A record that holds one number, such as a file id, a node number or a count."""
 
     number: U64
 
 
 @frozen
 class RebuildRecord:
-    """This namespace was rebuilt from chunk servers: all that they held is at or below these, all that was issued since
-    is above.
+    """Says that the namespace was rebuilt from chunk servers.  All that they held is at or below ``file_id`` and
+    ``generation``, and all that was issued since is above.
 
     :ivar known_below: if it began with a backup, that knew all about the files with lower ids.  Otherwise 0.
     :ivar stamp: the last one of that backup, or 0 for a merge.
@@ -654,17 +676,19 @@ class RebuildRecord:
 
     @property
     def is_merge(self) -> bool:
-        """Whether the files are of a side that the owner has chosen against."""
+        """Whether the rebuild merges in the files of a fork's branch that the owner has chosen against."""
         return bool(self.known_below) and not self.stamp
 
     def knew(self, file_id: int) -> bool:
-        """Whether the backup knew all about this file."""
+        """Whether the backup from which the rebuild began had the full truth about this file id."""
         return file_id < self.known_below and not self.unknown_from <= file_id < self.unknown_below
 
 
 @frozen
 class Skip:
-    """The file ids that a run has left to any state from which it has parted: above ``after``, up to ``upto``."""
+    """The file ids that a run has skipped, because another branch of the metadata may have issued them: above
+    ``after``, up to ``upto``.
+    """
 
     after: U64
     upto: U64
@@ -672,7 +696,9 @@ class Skip:
 
 @frozen
 class LineageRecord:
-    """See dfs.protocol.lineage and LineageReport."""
+    """The stored lineage of the metadata: its runs, the ids that they skipped, and its known forks.  See
+    dfs.protocol.lineage and LineageReport.
+    """
 
     runs: Annotated[tuple[Run, ...], AtMost(MAX_RUNS)] = ()
     skips: Annotated[tuple[Skip, ...], AtMost(MAX_RUNS)] = ()
@@ -681,13 +707,15 @@ class LineageRecord:
 
     @property
     def skipped_to(self) -> int:
-        """The last run has issued the file ids above this."""
+        """The last file id that the latest run has skipped.  That run issues the ids above it."""
         return self.skips[-1].upto if self.skips else 0
 
 
 @frozen
 class BackupRecord:
-    """A backup of the metadata.  It is ``checked`` once it was read back.  One that a rebuild found is kept without."""
+    """A backup of the metadata.  ``checked`` is set once it was read back.  One that a rebuild has found is kept
+    without that check.
+    """
 
     checked: KeepBackup | None
     is_recovered: bool = False
@@ -698,7 +726,7 @@ class BackupRecord:
 
 
 class DesiredState(enum.IntEnum):
-    """What an operator wants of a node; it outlives a death and a return."""
+    """Whether an operator wants a node to stay, drain or be removed.  This outlives the node's death and return."""
 
     STAY = 0
     DRAIN = 1
@@ -713,9 +741,11 @@ class Balancing(enum.IntEnum):
 
 @frozen
 class NodeAdminRecord:
-    """What a node went through.  ``until_ms``: when its maintenance ends; ``returned_ms``: when it last came back from
-    the dead, for the ``returns``-th time of late (both cluster time); ``disturbed``: the last log index that recorded a
-    replica here, or struck another replica of one of its chunks off, while it was being drained."""
+    """The administrative state of a node.  ``wish`` is its DesiredState, and ``until_ms`` the end of its maintenance.
+    It last came back from the dead at ``returned_ms``, for the ``returns``-th time in a row (both are cluster times).
+    ``disturbed`` is the last log index that, during a drain, recorded a replica here or removed another replica of one
+    of its chunks.
+    """
 
     wish: U8 = 0
     until_ms: U64 = 0
@@ -726,10 +756,11 @@ class NodeAdminRecord:
 
 @frozen
 class RetiredRecord:
-    """A replica that was struck off as surplus and that its node was, or will be, ordered to give up.  ``evidence`` is
-    the log index that struck it off.  No add of this ``number`` or a lower one is recorded while the record is there.
-    It outlives ``gone_ms`` (cluster time, 0 before), when the node reported that it had obeyed, for a page of an older
-    inventory may still be on its way."""
+    """A surplus replica that no longer counts, and that its node is ordered to delete.  ``evidence`` is the log index
+    that retired it.  While this record exists, no replica with this ``number`` or a lower one is recorded again.  It is
+    kept beyond ``gone_ms`` (cluster time, 0 before), when the node reported the deletion, because a page of an older
+    inventory may still be on its way.
+    """
 
     generation: U64
     number: U64
@@ -739,7 +770,7 @@ class RetiredRecord:
 
 @frozen
 class EventRecord:
-    """See dfs.protocol.messages.Event; its sequence is in the key."""
+    """An entry of the event log; see dfs.protocol.messages.Event.  Its sequence number is in the key."""
 
     index: U64
     at_ms: U64
@@ -752,10 +783,9 @@ class EventRecord:
 
 @frozen
 class EventsAndBalance:
-    """
-    The single record of the event log's bounds and the state of rebalancing.  ``first`` and ``next`` are sequences of
-    events; ``loss`` is the last log index at which a node died or began to leave; then what is to be done about
-    balance, and above which difference in per mille.
+    """The single record of the event log's bounds and the state of rebalancing.  ``first`` and ``next`` are sequence
+    numbers of events.  ``loss`` is the last log index at which a node died or began to leave.  ``balancing`` is a
+    Balancing, and ``threshold`` the difference in per mille above which replicas move.
     """
 
     first: U64 = 1
@@ -785,7 +815,7 @@ class AccountRecord:
 
     @property
     def policies(self) -> tuple[str, ...]:
-        """The names of all that it uses."""
+        """The names of all policies that the account uses: its own, its keys' and its provider rules'."""
         of_rules = [rule.policy for rule in self.provider.rules] if self.provider else []
         return (*self.terms.policies, *filter(None, (key.info.terms.policy for key in self.keys)), *of_rules)
 
@@ -805,10 +835,14 @@ class AccessRecord:
 
 @define
 class Head:
-    """The one record that every apply rewrites: what was applied, the clock, the counters, the hash of the rest.
-    Mutable, for the commands of one apply change it one after the other.  ``file_counter``, ``generation`` and ``node``
-    are the last ones issued; ``chunks`` counts committed chunks, ``files`` and ``file_bytes`` files that have a name.
-    A file that is deleted waits for ``keep_ms``; ``waiting`` and ``waiting_bytes`` count those that do."""
+    """The one record that every apply rewrites: the last applied entry, cluster time, the counters, and the hash of all
+    other records.
+
+    It is mutable, because the commands of one apply change it in turn.  ``file_counter``, ``generation`` and ``node``
+    are the last ones issued.  ``chunks`` counts committed chunks, and ``files`` and ``file_bytes`` count files that
+    have a name.  A deleted file stays in the trash for ``keep_ms``; ``waiting`` and ``waiting_bytes`` count those
+    there.
+    """
 
     cluster_id: Bytes16
     index: U64 = 0
@@ -830,7 +864,7 @@ class Head:
     waiting: Annotated[U64, Since(LEVEL_3)] = 0
     waiting_bytes: Annotated[U64, Since(LEVEL_3)] = 0
     reserved: Annotated[U64, Since(LEVEL_4)] = 0  # odd values of file_counter up to here belong to ranges
-    wall_offset_ms: Annotated[U64, Since(LEVEL_5)] = 0  # wall time minus cluster time, as a leader last told it
+    wall_offset_ms: Annotated[U64, Since(LEVEL_5)] = 0  # wall time minus cluster time, as a leader last recorded it
     stamp: Annotated[U64, Since(LEVEL_5)] = 0  # the last one that was issued
     first_stamp: Annotated[U64, Since(LEVEL_5)] = 0
     floor: Annotated[U64, Since(LEVEL_5)] = 0  # of all folders that have no row of usage
@@ -864,6 +898,6 @@ class SpaceRecord:
 
 @record
 class NotifyRecord:
-    """Who is notified of problems, and of the events of buckets."""
+    """The targets that are notified of problems, and of the events of buckets."""
 
     targets: Annotated[tuple[NotifyTarget, ...], AtMost(ALL_TARGETS)] = ()

@@ -1,4 +1,5 @@
-"""Sums of the recorded replicas in memory, so that an inventory that agrees need not read them again.
+"""Anti-entropy with chunk servers: sums of the recorded replicas in memory, so that an inventory that agrees need not
+read them again.
 
 The replicas of a node are cut into blocks of about a thousand, in the order of the table.  Each block has their count
 and the sum of their hashes (dfs.protocol.digests).  The digest of any long range is then the sum of whole blocks, and
@@ -23,7 +24,7 @@ from dfs.protocol.digests import digest_of, sum_of_hashes
 from dfs.protocol.messages import RangeDigest
 
 BLOCK_REPLICAS = 1024
-"""Neighbours are joined while they have no more replicas together."""
+"""Adjacent blocks are joined while they have no more replicas together."""
 MAX_BLOCK = 4 * BLOCK_REPLICAS
 """A block that grows beyond this is forgotten, with all behind it.  The next inventory learns them again."""
 
@@ -47,7 +48,9 @@ def _scan(store: IKeyValueStore, node: int, after: bytes, upto: bytes, limit: in
 
 @define
 class _Blocks:
-    """Those of one node.  A block has the places above the end of the one before it, up to its own end."""
+    """The counts and hash sums of one node's replicas, in blocks.  A block covers the keys above the end of the one
+    before it, up to its own end.
+    """
 
     ends: list[bytes] = Factory(list)
     counts: list[int] = Factory(list)
@@ -95,7 +98,7 @@ class ReplicaSums:
         self._nodes: dict[int, _Blocks] = {}
 
     def follow(self, originals: Mapping[bytes, bytes | None], changes: Mapping[bytes, bytes | None]) -> None:
-        """A batch has made these changes."""
+        """Update the sums for the changes of one batch."""
         if not self._nodes:
             return
         for key in changes:
@@ -103,11 +106,13 @@ class ReplicaSums:
                 blocks.change(key, originals[key], changes[key])
 
     def known_upto(self, node: int) -> bytes:
-        """The last place that :meth:`are_recorded` can answer for."""
+        """The last (file id, index), in 12 bytes, that a node's sums cover.  :meth:`are_recorded` cannot answer beyond
+        it.
+        """
         return self._nodes.get(node, _Blocks()).end
 
     def is_recorded(self, store: IKeyValueStore, node: int, after: bytes, reported: RangeDigest) -> bool:
-        """Whether the table has exactly the replicas that a node tells of one range, under the same numbers.
+        """Whether the table has exactly the replicas that a node reports for one range, under the same numbers.
 
         It reads the range, but never much more than the node has reported or MAX_BLOCK records.
         """
@@ -122,7 +127,8 @@ class ReplicaSums:
         return len(pairs) == reported.count and digest_of(_sum(pairs)) == reported.digest
 
     def are_recorded(self, store: IKeyValueStore, node: int, after: bytes, reported: Sequence[RangeDigest]) -> bool:
-        """The same for ranges that follow one another, taken as one.  It reads parts of two blocks at most.
+        """Like :meth:`is_recorded`, for consecutive ranges taken as one.  It uses the sums, and reads parts of at most
+        two blocks.
 
         False also if the blocks do not tell: the ranges go beyond them, or lie within one.
         """

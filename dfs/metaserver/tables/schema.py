@@ -1,4 +1,6 @@
-"""Every table, declared once; the comment behind each names the parts of its key.  Letters are never reused."""
+"""The schema: declares every table, with the letter that its keys begin with.  The comment after each names the parts
+of its key.  Letters are never reused.
+"""
 
 from __future__ import annotations
 
@@ -115,17 +117,19 @@ _PLACE = struct.Struct(">QI")
 
 
 def pin_of(level: int) -> str:
-    """The name in MEMBERS under which it is pinned that all members understand a level."""
+    """The key in MEMBERS whose presence says that all members understand this feature level."""
     return f"/commands-{level}"
 
 
 def place(file_id: int, index: int) -> bytes:
-    """(file id, index) in 12 bytes: the order of inventories."""
+    """Encode (file id, index) in 12 bytes that sort in the order of inventories.  Scans over chunks use them as a
+    cursor.
+    """
     return _PLACE.pack(file_id, index)
 
 
 def shards_of(file_id: int, chunk: int) -> bytes:
-    """What the keys of a chunk's shards in CHUNKS begin with; b"" if it can have none."""
+    """The prefix of the keys of a chunk's shards in CHUNKS; b"" if the chunk can have none."""
     return CHUNKS.key(file_id, FIRST_SHARD | chunk << 8)[:-1] if chunk << 8 < FIRST_SHARD else b""
 
 

@@ -1,4 +1,5 @@
-"""The scrub of the tables: it reads every record, and compares their sum with the hash in the head.
+"""Scrubbing of the tables against bit rot: it reads every record, and compares the sum of their hashes with the hash in
+the head.
 
 It finds what the checks of an engine miss, such as a write that the disk lost, and damage that no request has met yet.
 
@@ -47,7 +48,7 @@ _SAVED = Struct("!BQ32s32s")
 
 
 def with_records(total: bytes, pairs: list[tuple[bytes, bytes]]) -> bytes:
-    """Add records to a sum.  The head is left out, because it holds the sum of the others."""
+    """Add the hashes of records to a running sum.  The head is left out, because it holds the sum of the others."""
     records = {key: value for key, value in pairs if key != schema.HEAD.letter}
     return updated(total, dict.fromkeys(records), records)
 
@@ -74,7 +75,9 @@ class Scrub:
         self._is_saved = True
 
     def keep_in(self, disk: IDisk, folder: str, state_hash: bytes) -> None:
-        """Go on from what was saved in the folder, and save there from now on."""
+        """Resume the scrub from the position saved in ``folder``, if it was saved at this state hash, and save there
+        from now on.
+        """
         path = f"{folder}/{FILE_NAME}"
         self._file = disk, path
         try:

@@ -1,4 +1,6 @@
-"""Reading what holds the space besides the files that have a name.  Each call reads one bounded page."""
+"""Queries for the space that is used by other things than named files: trash, history and unfinished uploads.  Each
+call reads one bounded page.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ PAGE_ROWS = 256
 
 @frozen
 class FolderPast:
-    """The past of a top folder.
+    """The space that a top folder's trash, versions and snapshots use, and what may prevent freeing it.
 
     :ivar outlives_trash: a window or a snapshot may take over what leaves the trash.
     :ivar has_locked_snapshots, may_lock_versions: then nobody can promise to free what these hold.
@@ -49,12 +51,14 @@ def _has_locked_snapshot(store: IKeyValueStore, folder: str, count: int) -> bool
 
 
 def uploads(store: IKeyValueStore, start: int) -> list[tuple[int, UploadRecord]]:
-    """The unfinished uploads from this file id on."""
+    """A page of the unfinished uploads, from the file id ``start`` on."""
     return schema.UPLOADS.page(store, PAGE_ROWS, start=(start,))
 
 
 def open_multiparts(store: IKeyValueStore, start: int) -> tuple[list[tuple[int, int]], int | None]:
-    """The id and the cluster time of the last use of those from ``start`` on, and where the next page begins."""
+    """A page of the open multipart uploads from the id ``start`` on, each as its id and the cluster time of its last
+    use.  Also returns where the next page begins.
+    """
     rows = schema.MULTIPARTS.page(store, PAGE_ROWS + 1, start=(start,))
     found = [(upload_id, record.active_ms) for upload_id, record in rows[:PAGE_ROWS] if record.is_open]
     return found, rows[PAGE_ROWS][0] if len(rows) > PAGE_ROWS else None

@@ -30,7 +30,8 @@ def of_folder(store: IKeyValueStore, folder: str) -> Subscriptions:
 
 
 class KnownProgress:
-    """The progress in all folders, of which only those are read again that have changed.
+    """Caches how far each notification target has got in each folder, and reads again only the folders that have
+    changed.
 
     It is no part of the replicated state.  Only the tables' thread uses it.
     """
@@ -40,11 +41,11 @@ class KnownProgress:
         self._by_folder: dict[str, list[Progress]] = {}
 
     def note(self, keys: Iterable[bytes]) -> None:
-        """A batch has changed these keys."""
+        """Note the folders to read again, from the keys that a batch has changed."""
         self._touched.note(keys)
 
     def read(self, store: IKeyValueStore) -> list[Progress]:
-        """That of every target in every folder whose rules name it."""
+        """The progress of every notification target, in every folder whose rules name it."""
         touched = self._touched.take()
         if touched is None or len(touched) > MAX_SUBSCRIBED:
             self._by_folder = {}

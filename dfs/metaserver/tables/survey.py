@@ -1,4 +1,5 @@
-"""Pages over all committed files and where their chunks are recorded: what `dfs fsck` and `dfs whatif` look at.
+"""Lists all committed files with the recorded locations of their chunks, a page at a time, for `dfs fsck` and `dfs
+whatif`.
 
 Every file that has chunks is shown, with or without a name.  The trash is only the first holder of a deleted file: a
 snapshot, a window or a copy may show the same bytes.
@@ -35,7 +36,7 @@ BY_NAME, a section and a number (see :func:`_shown`), and the key in that table 
 
 
 class _Page:
-    """A page in the making.
+    """Collects the files, chunks and nodes of one page of a survey, within its limits of rows and bytes.
 
     :ivar at: the place of the last row that is in it, b"" before the first.
     """
@@ -54,7 +55,8 @@ class _Page:
         return self._left <= 0 or self._bytes <= 0
 
     def take(self, file_id: int, raw: bytes, first_index: int) -> bool:
-        """Add a file's chunks from an index on, as far as there is room; whether all of them are in."""
+        """Add a file's chunks from ``first_index`` on, until the page is full.  Returns whether all of them were
+        added."""
         record = schema.FILES.codec.decode(raw)
         if record.extents or record.past.is_stand_in:  # its content is shown by itself
             self.at = schema.place(file_id, LAST_INDEX)
@@ -83,7 +85,7 @@ class _Page:
         return complete
 
     def pass_over(self) -> None:
-        """A row was read that adds nothing."""
+        """Count a row that was read but adds nothing against the page's limit."""
         self._left -= 1
 
     def _has_ended(self, file: FileRecord) -> bool:
@@ -126,7 +128,9 @@ class _Page:
 
 
 def survey(store: IKeyValueStore, after: bytes, limit: int, states: queries.States, prefix: str = "") -> SurveyPage:
-    """See Survey.  ``states`` is the leader's opinion by node number.  Raises BadRequest."""
+    """Answer a Survey request: a page of files with their chunks, after the token ``after``.  ``states`` is the
+    leader's view of the nodes by number.  Raises BadRequest.
+    """
     within = after[PLACE_LENGTH:]
     after = after[:PLACE_LENGTH]
     is_token = len(within) >= _WITHIN.size if prefix else len(after) == PLACE_LENGTH and not within
@@ -163,12 +167,15 @@ def _by_name(store: IKeyValueStore, page: _Page, prefix: str, within: bytes) -> 
 
 
 def _is_listed(content: FileRecord, prefix: str) -> bool:
-    """Whether the content is a present or a former file under the prefix, and so comes by its own name."""
+    """Whether some content is itself a present or former file under the prefix, and so is surveyed under its own
+    name."""
     return content.name.startswith(prefix) and (content.state is FileState.LIVE or bool(content.past.until))
 
 
 def _under(store: IKeyValueStore, prefix: str, within: bytes) -> Iterator[tuple[int, bool, bytes]]:
-    """The id of each file, whether it was found by its own name, and what follows the place in the next token."""
+    """Yield each file whose bytes belong to a name under the prefix: its id, whether it was found by its own name, and
+    the rest of the token that resumes after it.
+    """
     first, *resumed = _WITHIN.unpack_from(within) if within else (0, 0, 0)
     for number, table in enumerate(BY_NAME[first:], first):
         begin = table.prefix(prefix)
@@ -188,8 +195,10 @@ def _rows(store: IKeyValueStore, start: bytes, prefix: bytes) -> Iterator[tuple[
 def _shown(
     store: IKeyValueStore, table: Table[Any], key: bytes, value: bytes, start: tuple[int, int]
 ) -> Iterator[tuple[tuple[int, int], int]]:
-    """The ids that a row of BY_NAME stands for, from a section and a number on, each with these.  Section 0 is the file
-    itself, 1 are the rows of its list, 2 the recipes of that list, and 3 its own recipe or the parts of an upload."""
+    """Yield ((section, number), file id) for each stored file that a row of a BY_NAME table needs, from the position
+    ``start`` on.  Section 0 is the file itself, 1 the rows of its extent list, 2 the recipes of that list, and 3 its
+    own recipe or the parts of an upload.
+    """
     is_upload = table is schema.OPEN_MULTIPARTS
     owner = schema.file_id_of(key) if is_upload else table.codec.decode(value).number
     if start == (0, 0):

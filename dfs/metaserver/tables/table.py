@@ -1,4 +1,5 @@
-"""A table: a letter, the parts of its keys, and the class of its records.
+"""Typed tables on the key-value store.  A table has a letter that prefixes its keys, a key layout, and a class of
+records.
 
 Numbers in keys are big endian, so keys sort as their numbers do, and each question is one point or one short range.
 """
@@ -28,7 +29,9 @@ class _Plain:
 
 
 class Table(Generic[Record]):
-    """:param letter: what all its keys begin with.
+    """A table in the key-value store: it encodes and parses its keys, and reads its records.
+
+    :param letter: what all its keys begin with.
     :param parts: a letter for each part of a key.  ``Q`` is a number of 8 bytes, ``I`` one of 4, ``s`` are 16 bytes,
         and ``n`` is a name in UTF-8, with a NUL behind it if another part follows.
     :param record: an attrs class, or ``bytes``.
@@ -47,7 +50,9 @@ class Table(Generic[Record]):
             self.key = partial(struct.Struct(f">{len(letter)}s{parts.replace('s', '16s')}").pack, letter)
 
     def prefix(self, *values: Any) -> bytes:
-        """What the keys with these first parts begin with.  A name that comes last stands for all that begin so."""
+        """The key prefix for these leading parts of a key.  If the last given part is a name, it matches all names that
+        begin with it.
+        """
         key = self.letter
         end = b""
         for part, value in zip(self.parts, values, strict=False):
@@ -56,7 +61,7 @@ class Table(Generic[Record]):
         return key
 
     def parse(self, key: bytes) -> tuple[Any, ...]:
-        """The parts of a key."""
+        """Decode a key into its parts."""
         values: list[Any] = []
         rest = key[len(self.letter) :]
         for part in self.parts:
@@ -70,12 +75,14 @@ class Table(Generic[Record]):
         return tuple(values)
 
     def get(self, store: IKeyValueStore, *key: Any) -> Record | None:
-        """The record under a key."""
+        """Read the record whose key has these parts, or None."""
         raw = store.get(self.key(*key))
         return None if raw is None else self.codec.decode(raw)
 
     def scan(self, store: IKeyValueStore, limit: int, *prefix: Any, after: bytes = b"") -> list[tuple[bytes, bytes]]:
-        """The first keys under a prefix, with their bytes.  ``after`` is what follows the letter in an earlier key."""
+        """Read up to ``limit`` raw keys and values under a prefix.  ``after`` resumes behind an earlier key, given
+        without the table's letter.
+        """
         begin = self.prefix(*prefix)
         return store.scan(max(begin, self.letter + after + b"\0") if after else begin, prefix_end(begin), limit)
 

@@ -1,4 +1,4 @@
-"""The top folders whose rows have changed, so that the leader reads only those again."""
+"""Tracks the top folders whose rows have changed, so that the leader reads only those again."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ OF_DUE_TIMES = (
 
 
 class TouchedFolders:
-    """No part of the replicated state.  Only the tables' thread uses it.
+    """The set of top folders whose rows in some tables have changed.  It is not part of the replicated state, and only
+    the tables' thread uses it.
 
     It notes nothing before the first :meth:`take`, nor after an overflow.  So it costs a follower nothing.
 
@@ -35,7 +36,7 @@ class TouchedFolders:
         self._folders: set[str] | None = None
 
     def note(self, keys: Iterable[bytes]) -> None:
-        """A batch has changed these keys."""
+        """Add the folders of the keys that a batch has changed."""
         if self._folders is None:
             return
         for key in keys:

@@ -46,8 +46,9 @@ Found = TypeVar("Found", covariant=True)
 
 @frozen
 class ShortChunk:
-    """A chunk has fewer replicas than wanted now, or may have, as some are recorded at dead nodes.  The planner looks
-    at it, so this also tells of a shard that has too many."""
+    """An event for the repair planner: a chunk has fewer replicas than wanted, or may have because some are at dead
+    nodes.  It is also sent for a shard that has too many.
+    """
 
     file_id: int
     index: int
@@ -55,14 +56,14 @@ class ShortChunk:
 
 @frozen
 class NodeChanged:
-    """A node's record is another one, or gone."""
+    """An event: a node's record has changed or was deleted."""
 
     node: int
 
 
 @frozen
 class UploadBegan:
-    """An upload was begun, or taken over by a writer with this epoch."""
+    """An event: an upload was begun, or taken over by a writer with this epoch."""
 
     file_id: int
     epoch: int
@@ -70,28 +71,28 @@ class UploadBegan:
 
 @frozen
 class UploadCommitted:
-    """An upload has become a file."""
+    """An event: an upload has become a file."""
 
     file_id: int
 
 
 @frozen
 class FileStored:
-    """A file was stored or named that may differ from its folder's policy."""
+    """An event: a file was stored or named that may differ from its folder's redundancy policy."""
 
     file_id: int
 
 
 @frozen
 class FileEnded:
-    """A file has ended, so its chunks are garbage."""
+    """An event: a file has ended, so its chunks are garbage."""
 
     file_id: int
 
 
 @frozen
 class SparePiece:
-    """A piece of this chunk was recorded that does not belong to the scheme in force."""
+    """An event: a copy or shard of this chunk was recorded that does not belong to the scheme in force."""
 
     file_id: int
     index: int
@@ -99,7 +100,7 @@ class SparePiece:
 
 @frozen
 class FileMoved:
-    """The bytes of this file may have to follow another folder's policy now."""
+    """An event: the bytes of this file may have to follow another folder's redundancy policy now."""
 
     file_id: int
 
@@ -112,7 +113,7 @@ class _Get(Protocol[Found]):
 
 
 def _shorthands(table: Table[Record]) -> tuple[_Get[Record], Callable[..., None]]:
-    """Transaction.get and Transaction.put for a table that most rules use."""
+    """Build the pair of Transaction methods that get and put the records of one much-used table."""
     key = table.key
     codec = table.codec
 
@@ -126,7 +127,7 @@ def _shorthands(table: Table[Record]) -> tuple[_Get[Record], Callable[..., None]
 
 
 class Transaction:
-    """The state as the current command sees it.  ``index`` is that of its log entry.
+    """Typed access to the tables for the command being applied, with rollback.  ``index`` is that of its log entry.
 
     :ivar audited: what the entry has done to names.  A rule adds to it, and dfs.metaserver.apply.audit records it.
     :ivar audit_fields: who asked for the entry, or b"" if it does not say so.
@@ -163,7 +164,7 @@ class Transaction:
         return cls(Overlay(store), head)
 
     def begin(self, index: int) -> None:
-        """A command begins: what follows can be undone up to here."""
+        """Begin a command of the log entry ``index``: set the savepoint to which :meth:`roll_back` returns."""
         self.index = index
         self._stamp = 0
         self.floors.clear()
@@ -186,7 +187,9 @@ class Transaction:
         del self.audited[self._saved_audited :]
 
     def stamp(self) -> int:
-        """The stamp of the change that is being made.  Each :meth:`begin` and :meth:`next_change` starts another."""
+        """The stamp (logical timestamp) of the change being made, issued on first use.  Each :meth:`begin` and
+        :meth:`next_change` starts another change.
+        """
         if not self._stamp:
             head = self.head
             self._stamp = head.stamp = max(head.stamp + 1, head.time_ms * 1000)
@@ -197,7 +200,7 @@ class Transaction:
         self._stamp = 0
 
     def notify(self, event: Event) -> None:
-        """Note for the leader's planner; no part of the state."""
+        """Queue an event for the leader's planners.  Events are not part of the replicated state."""
         self.events.append(event)
 
     # ---- any table
@@ -209,11 +212,11 @@ class Transaction:
         return self._overlay.has(table.key(*key))
 
     def put(self, table: Table[Any], *key_and_record: Any) -> None:
-        """Set the record, which comes after the parts of its key; None deletes it."""
+        """Store a record.  The arguments are the parts of its key and then the record, or None to delete it."""
         self._overlay.write(table.key(*key_and_record[:-1]), table.codec, key_and_record[-1])
 
     def add(self, table: Table[Any], *key_and_record: Any) -> None:
-        """As :meth:`put`, and quicker, for a key that cannot be in the table."""
+        """Like :meth:`put`, but faster, for a key that is known not to be in the table."""
         self._overlay.add(table.key(*key_and_record[:-1]), table.codec, key_and_record[-1])
 
     def first(self, table: Table[Any], *prefix: Any) -> tuple[Any, ...] | None:
@@ -264,7 +267,9 @@ class Transaction:
         self.put(schema.NAMES, file.name, NameRow(file_id, copy_of(file) if self.has_level(LEVEL_6) else b""))
 
     def names(self, prefix: str, after: str, limit: int) -> list[str]:
-        """The first names with a prefix; behind ``after``, which has it too, unless that is ""."""
+        """The first ``limit`` names with a prefix.  Unless ``after`` is "", they follow that name, which must have the
+        prefix too.
+        """
         return [name for (name,) in self.keys(schema.NAMES, limit, prefix, after=(after,) if after else ())]
 
     def named_file(self, name: str) -> tuple[int, FileRecord] | None:
@@ -291,7 +296,9 @@ class Transaction:
         self.put(schema.FOLDERS, folder, None if record == _NO_SETTINGS else record)
 
     def wall_ms(self) -> int:
-        """Wall time, for a command that carries none.  Until a leader has told it, this is far in the past."""
+        """The wall time as the tables know it, for a command that carries none.  Until a leader has recorded its clock,
+        this is far in the past.
+        """
         return min(self.head.time_ms + self.head.wall_offset_ms, MAX_TIME_MS)
 
     def extent_list(self, extents: int) -> ExtentList:
@@ -341,9 +348,10 @@ class Transaction:
     def index_replica_count(
         self, file_id: int, index: int, recorded: int, wanted: int, may_be_dead: bool = False, had_none: bool = False
     ) -> None:
-        """Keep the tables of under-replicated and over-replicated chunks true.
+        """Update the tables of under-replicated and over-replicated chunks for a chunk's number of replicas, and notify
+        the planner if it may be short.
 
-        :param may_be_dead: some recorded replicas may be on dead nodes, so the planner is told in any case.
+        :param may_be_dead: some recorded replicas may be on dead nodes, so the planner is notified in any case.
         :param had_none: no replica was recorded until now, so the chunk was not over-replicated.
         """
         if recorded < wanted:

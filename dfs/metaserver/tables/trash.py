@@ -36,7 +36,9 @@ def list_trash(store: IKeyValueStore, request: ListTrash, user: Principal) -> Tr
 
 
 def _rows(store: IKeyValueStore, request: ListTrash, user: Principal) -> list[tuple[bytes, int]]:
-    """Keys with their file ids, and one more than the page takes if there are more."""
+    """The keys and file ids for a page of the trash, in the requested order.  There is one more than the page takes if
+    more follow.
+    """
     token = request.token
     limit = request.limit + 1
     if request.order is TrashOrder.BY_NAME:  # its token shows a name, so it reads only what the user may see
@@ -48,7 +50,7 @@ def _rows(store: IKeyValueStore, request: ListTrash, user: Principal) -> list[tu
 
 
 def _keys_before(store: IKeyValueStore, token: bytes, limit: int) -> list[bytes]:
-    """The last keys of WAITING before a token, last first.  The store cannot scan backwards, so this bisects."""
+    """The last ``limit`` keys of WAITING before a token, last first.  It bisects, so it needs no backward scan."""
     end = WAITING.letter + token[:KEY_LENGTH] if token else prefix_end(WAITING.letter)
     low = 0
     high = int.from_bytes(token[:KEY_LENGTH].ljust(KEY_LENGTH, b"\0")) if token else 1 << 8 * KEY_LENGTH

@@ -1,4 +1,4 @@
-"""The search for buckets that have no finished backup.  Each call reads one bounded page."""
+"""Finds the buckets that have no finished backup by a mirror.  Each call reads one bounded page."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ PAGE_ROWS = 256
 
 
 def page(store: IKeyValueStore, user: Principal, start: str) -> tuple[list[Usage], str | None]:
-    """Those that the user may list among the buckets from ``start`` on, and the start of the next page."""
+    """A page of the buckets without a finished backup that the user may list, from ``start`` on.  Also returns where
+    the next page begins.
+    """
     mirrors = [mirror for _, mirror in schema.MIRRORS.page(store, MAX_MIRRORS)]
     copied = {mirror.folder for mirror in mirrors if mirror.position}
     wholes = [mirror for mirror in mirrors if mirror.is_whole]

@@ -1,4 +1,4 @@
-"""Listings that see only some prefixes."""
+"""Filters listings by access rights: views of the store that show only the names which a user may list."""
 
 from __future__ import annotations
 
@@ -12,8 +12,9 @@ Found = TypeVar("Found")
 
 
 def within(store: IKeyValueStore, user: Principal, question: Callable[..., Found], *arguments: Any) -> Found:
-    """Ask a question that scans a table by names as if only those that the user may list were there.  So neither an
-    entry nor a page's token shows another name, and hidden names cost no time."""
+    """Run the query ``question`` on a view of the store that has only the names which the user may list.  So neither an
+    entry nor a page's token reveals another name, and hidden names cost no time.
+    """
     shown, hidden = user.visible
     if hidden:
         return question(_Visible(_Without(store, [each.encode() for each in hidden]), shown), *arguments)
@@ -21,7 +22,9 @@ def within(store: IKeyValueStore, user: Principal, question: Callable[..., Found
 
 
 class _Visible:
-    """The two calls of a store that listings use."""
+    """A view of the store whose scans show only the names with these prefixes.  It has the two methods that listings
+    use.
+    """
 
     def __init__(self, store: IKeyValueStore | _Without, prefixes: tuple[str, ...]) -> None:
         self._store = store

@@ -1,4 +1,6 @@
-"""Reads of what the leader's long jobs have left to do: the places of walks, and the files that are marked."""
+"""Queries for the work that the leader's long scans (walks) have left: their saved positions, and the files marked for
+a check.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,9 @@ NEVER_WALKED = WalkRecord(stage=Stage.TRACING)
 
 
 def conversions_walk(state: Transaction) -> WalkRecord | None:
-    """The record of the walk for conversions.  None while entries below level 6 are replayed, which keep no marks."""
+    """The saved state of the scan for files to convert.  None while entries below level 6 are replayed, which keep no
+    marks.
+    """
     return (state.get(schema.WALKS, Walker.CONVERSIONS) or NEVER_WALKED) if state.has_level(LEVEL_6) else None
 
 
@@ -28,18 +32,18 @@ def read_conversions_walk(store: IKeyValueStore) -> WalkRecord | None:
 
 
 def is_traced(state: Transaction) -> bool:
-    """Whether it is known, since the last change of a policy, which folders show shared bytes."""
+    """Whether the scan since the last change of a redundancy policy has found out which folders show shared bytes."""
     walk = conversions_walk(state)
     return walk is None or walk.stage is not Stage.TRACING
 
 
 def marked(store: IKeyValueStore, check: Check, after: int, limit: int) -> list[int]:
-    """The next ids of files that are marked."""
+    """The next ``limit`` ids above ``after`` of the files that are marked for this check."""
     return [file_id for file_id, _ in schema.MARKS.page(store, limit, check, start=(check, after + 1))]
 
 
 def first_unfinished(store: IKeyValueStore) -> int:
-    """Every file with a lower id is committed or has ended."""
+    """The lowest file id that may still be committed.  Every file with a lower id is committed or has ended."""
     head = Transaction.for_reading(store).head
     unfinished: list[int] = [key for each in (schema.UPLOADS, schema.OPEN_RANGES) for key, _ in each.page(store, 1)]
     return min([(head.incarnation << 48 | head.file_counter) + 1, *unfinished])

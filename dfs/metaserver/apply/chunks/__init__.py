@@ -1,4 +1,4 @@
-"""The rules about where the bytes are.
+"""The rules of the state machine for chunks: which chunk servers hold their replicas and shards.
 
 ::
 

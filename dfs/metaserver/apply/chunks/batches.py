@@ -1,12 +1,12 @@
-"""The rules for many small files in one entry of the log.
+"""The rules for batches: many small files created, committed or deleted by one log entry.
 
 A batch is one operation with one remembered answer, so asked again it does nothing twice.  Within it each part is
-judged alone, by the very rules of a single one, in the order of the parts: a part that is refused is undone alone
+applied alone, by the very rules of a single one, in the order of the parts: a part that is refused is undone alone
 and takes nothing of the others along.
 
-Nearly every small file has a reserved id, a free name and all its replicas.  :func:`add_ordinary` tells that case by a
-few comparisons and writes the final records at once; any other file becomes an upload first and goes by the general
-rules.  Both ways leave the same records, to the byte: a test holds them equal.
+Nearly every small file has a reserved id, a free name and all its replicas.  :func:`add_ordinary` recognises that case
+by a few comparisons and writes the final records at once; any other file becomes an upload first and goes by the
+general rules.  Both ways leave the same records, to the byte: a test holds them equal.
 """
 
 from __future__ import annotations
@@ -74,21 +74,20 @@ def create(state: Transaction, command: CreateUploads) -> UploadsGranted:
 
 
 def commit(state: Transaction, command: CommitFiles) -> FilesCommitted:
-    """Make their names appear."""
+    """Commit a batch of finished uploads, each independently, so that their names appear."""
     singles = (filled(commands.CommitFile, part, command) for part in command.files)
     outcomes = [CommitRefusal(_alone(state, partial(commit_file, state, single))[1]) for single in singles]
     return FilesCommitted(tuple(outcomes))
 
 
 def finish(state: Transaction, command: FinishUploads) -> UploadsFinished:
-    """Commit chunks, and with the only chunk of an upload its file."""
+    """Commit a batch of chunks.  A chunk that is the whole of its upload also commits the file."""
     return UploadsFinished(tuple([_finish_one(state, item, command.wall_ms) for item in command.commits]))
 
 
 def _finish_one(state: Transaction, item: ChunkCommit, wall_ms: int) -> FinishOutcome:
-    """
-    Commit a chunk, and its file if that is then complete.  Where the file is refused, the name being taken say, the
-    chunk stays committed, and the writer hears why when it commits the file.
+    """Commit a chunk, and its file if that is then complete.  If the file is refused, for example because its name is
+    taken, the chunk stays committed, and the writer learns why when it commits the file.
     """
     (outcome,) = chunks.commit(state, CommitChunks((item,))).outcomes
     if FinishOutcome(outcome) is FinishOutcome.COMMITTED and _is_whole(state, item):
@@ -105,8 +104,9 @@ def delete(state: Transaction, command: DeleteFiles) -> FilesDeleted:
 
 
 def _is_whole(state: Transaction, item: ChunkCommit) -> bool:
-    """Whether the chunk is all of its file: of an upload of this size by the writer to whom it was granted, or of a
-    file that was finished already."""
+    """Whether the chunk is all of its file.  That may be a finished file, or an upload of this size that no other
+    writer has taken over.
+    """
     upload = state.upload(item.file_id)
     if upload is not None:
         chunk = state.chunk(item.file_id, item.index)
@@ -135,7 +135,9 @@ def _alone(state: Transaction, rule: Callable[[], Done]) -> tuple[Done | None, R
 
 
 def _targets(state: Transaction, command: CreateUploads) -> tuple[Target, ...]:
-    """Where the chunks go: the nodes that :func:`dfs.metaserver.apply.files.uploads.create` took."""
+    """The chunk servers to which the batch's chunks go: those that :func:`dfs.metaserver.apply.files.uploads.create`
+    chose.
+    """
     targets = []
     for node in dict.fromkeys(command.nodes):
         record = state.node(node)
@@ -152,7 +154,9 @@ def _cut(message: str, limit: int) -> str:
 
 
 def create_files(state: Transaction, command: CreateFiles) -> UploadsFinished:
-    """As :func:`finish`.  An id that may not be used has no upload, so its commit is GONE, or finds its file."""
+    """Like :func:`finish`, but also creates the files that have reserved ids and no upload record yet.  An id that may
+    not be used gets no upload, so its commit is GONE, or finds its existing file.
+    """
     by_id = {each.file_id: each for each in command.reserved}
     nodes = {replica.node: None for item in command.commits for replica in item.replicas}
     known = {node: record for node in nodes if (record := state.node(node))}
@@ -179,7 +183,9 @@ def create_files(state: Transaction, command: CreateFiles) -> UploadsFinished:
 
 
 def create_coded_files(state: Transaction, command: commands.CreateCodedFiles) -> UploadsFinished:
-    """Shards that are refused leave no record, and their id stays unused.  So their writer can abort it."""
+    """Create files with reserved ids whose writer has stored them as shards.  A refused file leaves no record and its
+    id stays unused, so its writer can abort it.
+    """
     return UploadsFinished(tuple([_create_coded(state, each, command.wall_ms) for each in command.files]))
 
 
@@ -206,7 +212,9 @@ def _create_coded(state: Transaction, file: commands.CodedFile, wall_ms: int) ->
 
 
 def create_stored_files(state: Transaction, command: commands.CreateStoredFiles) -> FilesStored:
-    """The writer never hears the id of a file that is refused, so what is left of it ends here."""
+    """Create the files of a StoreFiles request.  The writer never learns the id of a refused file, so its chunks become
+    garbage here.
+    """
     by_id = {each.file_id: each for each in command.reserved}
     wall_ms = command.wall_ms
     outcomes: dict[int, FinishOutcome] = {}
@@ -239,7 +247,9 @@ def _create_empty(state: Transaction, reserved: ReservedUpload, wall_ms: int) ->
 
 
 def abandon(state: Transaction, command: commands.AbandonReserved) -> ReservedAborted:
-    """The order to delete its chunk reaches copies and shards alike, also those that are still on their way."""
+    """Abort a reserved id, and mark its chunk as garbage.  The order to delete it reaches copies and shards alike, also
+    those that are still being written.
+    """
     aborted = ranges.abort(state, command)
     if aborted.in_time and state.garbage(command.file_id) is None:
         generation = ranges.generation_of(state, command.file_id)
@@ -259,7 +269,9 @@ def _is_stored(reserved: ReservedUpload, item: ChunkCommit, known: Container[int
 def add_ordinary(
     state: Transaction, reserved: ReservedUpload, item: ChunkCommit, steady: set[NodeNumber], wall_ms: int
 ) -> bool:
-    """Make the file if it has as many replicas at steady nodes as are wanted, a free name, and room in its quota."""
+    """The fast path for a small file: write its final records at once, and return True.  Returns False and writes
+    nothing unless it has all its replicas at steady nodes, a free name, and fits its quota.
+    """
     upload = reserved.upload
     nodes = tuple(map(attrgetter("node"), item.replicas))
     if not reserved.replication <= len(nodes) == len(steady.intersection(nodes)):

@@ -1,8 +1,8 @@
-"""The rules of commits and replicas: what is recorded, and what may be struck off.
+"""The rules for committing chunks, and for recording and removing their replicas.
 
 A record says: this node made these bytes of this generation durable, under this number.  It is made by a commit of the
 generation that is allocated in the present epoch, or later by an add that names the committed generation, length and
-SHA-256.  It is struck off only by a removal that names the very number recorded (and the model).
+SHA-256.  It is deleted only by a removal that names the very number recorded (and the model).
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ def _matches(chunk: ChunkRecord, item: ChunkCommit) -> bool:
 
 
 def _known(state: Transaction, item: ChunkCommit) -> tuple[DurableReplica, ...]:
-    """The replicas at registered nodes, one a node."""
+    """The replicas of a commit that are at registered nodes, at most one for each node."""
     by_node = {replica.node: replica for replica in item.replicas}
     return tuple(replica for node, replica in by_node.items() if state.has_node(node))
 
@@ -124,7 +124,9 @@ def _record(
 
 
 def _may_return(state: Transaction, item: ChunkCommit, replica: DurableReplica) -> bool:
-    """A replica that was retired returns under a new number only: the order to give the old one up is on its way."""
+    """Whether a reported replica may be recorded.  A retired one may only under a higher number, which also ends its
+    retirement: the order to delete the old one is on its way.
+    """
     retired = state.retired(replica.node, item.file_id, item.index)
     if retired is None:
         return True
@@ -135,8 +137,9 @@ def _may_return(state: Transaction, item: ChunkCommit, replica: DurableReplica) 
 
 
 def wanted(state: Transaction, file_id: int, index: int) -> int | None:
-    """How many replicas a chunk or a shard needs.  None if its file has ended; 0 if it lives but does not belong to the
-    scheme in force."""
+    """How many replicas a chunk or a shard needs.  None if its file has ended, and 0 if the piece does not belong to
+    the scheme in force.
+    """
     owner = state.upload(file_id) or state.file(file_id)
     whole = state.chunk(file_id, chunk_of(index))
     if owner is None:
@@ -145,8 +148,9 @@ def wanted(state: Transaction, file_id: int, index: int) -> int | None:
 
 
 def add(state: Transaction, command: AddReplicas) -> Changed:
-    """Recorded where generation, length and SHA-256 are the committed ones.  At a file that has ended the node is
-    noted, so that the order to delete reaches it as well."""
+    """Record further replicas whose generation, length and SHA-256 are the committed ones.  If the file has ended, the
+    node is only noted, so that the order to delete reaches it as well.
+    """
     count = 0
     for item in command.replicas:
         chunk = state.chunk(item.file_id, item.index) or unrecorded_shard(state, item)
@@ -166,7 +170,9 @@ def add(state: Transaction, command: AddReplicas) -> Changed:
 
 
 def begin_copies(state: Transaction, command: BeginCopies) -> Changed:
-    """Note the targets as tried.  If the report of a copy is lost, the order to delete its file still reaches it."""
+    """Record the nodes to which replicas are about to be copied.  If the report of a copy is lost, the order to delete
+    its file still reaches that node.
+    """
     count = 0
     for target in command.targets:
         chunk = state.chunk(target.file_id, target.index)
@@ -182,8 +188,10 @@ def blank_shard(chunk: ChunkRecord, index: int) -> ChunkRecord:
 
 
 def unrecorded_shard(state: Transaction, item: ChunkCommit) -> ChunkRecord | None:
-    """A record for a shard that has none, if it fits a committed chunk.  The log entries that made it may have been
-    lost, and it may be all that is left of the chunk.  It counts for nothing until it has passed a proof."""
+    """A blank record for a reported shard that has none, if the shard fits a committed chunk; else None.  The log
+    entries that made it may have been lost, and it may be all that is left of the chunk.  It counts for nothing until
+    it has passed a proof.
+    """
     index = chunk_of(item.index)
     if not is_shard(item.index) or not is_piece_of(item.index, index) or not state.has_level(LEVEL_5):
         return None
@@ -195,8 +203,10 @@ def unrecorded_shard(state: Transaction, item: ChunkCommit) -> ChunkRecord | Non
 
 
 def _mark_garbage_abandoned(state: Transaction, item: ChunkCommit) -> ChunkRecord | None:
-    """What an interrupted writer left under a reserved id becomes garbage like any other.  So does a replica whose
-    file has ended.  Whoever has just written it reports one; an inventory only if this lineage has issued its id."""
+    """Mark a reported replica without a record as garbage, if its reserved id was abandoned or its file has ended.
+    Returns the new chunk record, or None.  Such a replica is reported by whoever has just written it, or by an
+    inventory if this lineage has issued its id.
+    """
     unused = None if chunk_of(item.index) else ranges.unused(state, item.file_id, item.generation)
     is_abandoned = unused is ranges.Unused.ABANDONED
     if not is_abandoned and not has_ended(state, item):
@@ -209,8 +219,9 @@ def _mark_garbage_abandoned(state: Transaction, item: ChunkCommit) -> ChunkRecor
 
 
 def has_ended(state: Transaction, item: ChunkCommit) -> bool:
-    """Whether this metadata has issued its generation, and its file has ended since.  A file from before a recovery or
-    a rebuild may only have been forgotten."""
+    """Whether a replica certainly belongs to a file that has ended: this metadata issued its generation, and has no
+    such file any more.  A file from before a recovery or a rebuild may only have been forgotten.
+    """
     issued = Generation(state.head.generation)
     if not may_delete(issued, item.generation) or wanted(state, item.file_id, item.index) is not None:
         return False
@@ -236,7 +247,9 @@ def tried_with(tried: tuple[int, ...], node: int) -> tuple[int, ...]:
 
 
 def remove(state: Transaction, command: RemoveReplicas) -> Changed:
-    """Judged anew here: between the leader's look and this entry's turn a copy may have made the replica again."""
+    """Remove the records of lost or corrupt replicas.  Each must still have the number that the leader saw, because a
+    copy may have recreated the replica since.
+    """
     count = 0
     for item in command.items:
         recorded = state.replica(command.node, item.file_id, item.index)

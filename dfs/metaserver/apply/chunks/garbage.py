@@ -1,5 +1,5 @@
-"""The rule of collection: what is left of an ended file goes in bounded commands, as its nodes report that they hold
-nothing.
+"""Garbage collection: the records of an ended file are removed in bounded commands, as its nodes report that they have
+deleted its chunks.
 
 A node that is dead keeps its place in the chunk's record until it comes back and deletes: an order that was not carried
 out is never forgotten.
@@ -32,7 +32,8 @@ def collect(state: Transaction, command: CollectGarbage) -> Collected:
 
 
 def free(state: Transaction, file_id: int, index: int, node: int) -> None:
-    """The node holds nothing of an ended file's chunk any more."""
+    """Record that a node holds nothing of an ended file's chunk any more.  The chunk's record goes with its last
+    node."""
     state.put_retired(node, file_id, index, None)
     chunk = state.chunk(file_id, index)
     if chunk is None:

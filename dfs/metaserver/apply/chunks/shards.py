@@ -45,7 +45,9 @@ def set_policy(state: Transaction, command: SetPolicy) -> Done:
 
 
 def set_copies(state: Transaction, command: SetCopies) -> Changed:
-    """Files get another number of copies.  The healer is told of each chunk, and copies or trims it as usual."""
+    """Change the number of copies of files.  The repair planner is notified of each chunk, and copies or trims it as
+    usual.
+    """
     Scheme.copies(command.copies).check()
     for place in command.places:
         file = state.file(place.file_id)
@@ -86,7 +88,9 @@ def begin(state: Transaction, command: BeginPieces) -> Changed:
 
 
 def switch(state: Transaction, command: SwitchScheme) -> Changed:
-    """Changed(0) if the proof does not hold any more."""
+    """Put a chunk's new scheme in force, and retire all pieces that do not belong to it.  Returns Changed(0) if the
+    verified pieces are no longer recorded as they were read.
+    """
     file_id = command.file_id
     scheme = command.scheme
     scheme.check()
@@ -118,7 +122,9 @@ def switch(state: Transaction, command: SwitchScheme) -> Changed:
 
 
 def adopt(state: Transaction, command: AdoptScheme) -> Changed:
-    """Changed(0) if the proof does not hold any more.  Repair makes the pieces that are missing."""
+    """Put a scheme in force for a chunk that is unreadable in its present one.  Nothing is retired, and repair makes
+    the missing pieces.  Returns Changed(0) if the verified pieces are no longer recorded as they were read.
+    """
     file_id = command.file_id
     scheme = command.scheme
     scheme.check()
@@ -150,7 +156,7 @@ def _is_recorded(state: Transaction, file_id: int, piece: PlacedPiece) -> bool:
 
 
 def _living(state: Transaction, file_id: int, index: int) -> ChunkRecord | None:
-    """A committed chunk of a committed file."""
+    """The record of a chunk, or None unless both the chunk and its file are committed."""
     chunk = None if is_shard(index) or state.file(file_id) is None else state.chunk(file_id, index)
     return chunk if chunk is not None and chunk.committed else None
 

@@ -1,4 +1,4 @@
-"""The rule by which a chunk is committed that its writer has coded.
+"""The rule for committing a chunk that its writer has erasure-coded itself.
 
 Such a chunk never has copies, so it is only acknowledged in the state that a conversion would have left it in:
 

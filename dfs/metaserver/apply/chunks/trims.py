@@ -1,4 +1,5 @@
-"""The rules of trims: a surplus replica is struck off the record first, by number, and only then ordered away.
+"""The rules for trimming surplus replicas.  A replica is first retired in the tables, by its number, and only then is
+its node ordered to delete it.
 
 What is retired does not return to the record under its number: an inventory that was taken before the order was carried
 out would make metadata count on a replica that is about to go, or is gone.  A node that serves it again gives it
@@ -23,7 +24,7 @@ STAYING = (Standing.ALIVE, Standing.MAINTENANCE)
 
 
 def stays(state: Transaction, node: int) -> bool:
-    """Whether a replica there counts for the future: the node is neither dead nor leaving."""
+    """Whether a node is neither dead nor leaving, so that its replicas can be relied on."""
     record = state.node(node)
     return record is not None and record.standing in STAYING and state.life(node).wish == DesiredState.STAY
 
@@ -66,8 +67,9 @@ def _nodes_of_other_shards(state: Transaction, file_id: int, index: int) -> set[
 
 
 def _recorded(state: Transaction, item: Retirement, chunk: ChunkRecord) -> dict[int, RecordedReplica]:
-    """The replica that goes and those that are said to stay, as they are recorded now.  A shard does not
-    leave a disk of its own for one that holds another shard of its chunk."""
+    """The present records of the replica to retire and of its survivors, by node.  A survivor does not count if that
+    would leave a shard on a disk with another shard of its chunk, in place of a disk of its own.
+    """
     recorded: dict[int, RecordedReplica] = {}
     shared = _nodes_of_other_shards(state, item.file_id, item.index)
     for node in (item.node, *(survivor.node for survivor in item.survivors)):
@@ -79,7 +81,9 @@ def _recorded(state: Transaction, item: Retirement, chunk: ChunkRecord) -> dict[
 
 
 def trimmed(state: Transaction, command: TrimmedReplicas) -> Changed:
-    """The orders were carried out: nothing is left to be told there.  Said again after KEEP_MS, the record goes too."""
+    """Record that nodes have deleted their retired replicas.  When the same is reported again after KEEP_MS, the record
+    of the retirement is removed too.
+    """
     count = 0
     now = state.head.time_ms
     for item in command.trimmed:
@@ -102,7 +106,7 @@ def trimmed(state: Transaction, command: TrimmedReplicas) -> Changed:
 
 
 def _drop_if_unused(state: Transaction, file_id: int, index: int) -> None:
-    """The record of a shard of a former scheme goes once no node can hold it or report it."""
+    """Remove the record of a shard of a former scheme, once no node can hold it or report it."""
     shard = state.chunk(file_id, index) if is_shard(index) else None
     if shard is not None and not shard.nodes and not shard.tried and wanted(state, file_id, index) == 0:
         state.put_chunk(file_id, index, None)

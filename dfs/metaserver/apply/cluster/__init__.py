@@ -9,5 +9,5 @@
     founding rebuild   where file ids begin; metadata that is made anew from the chunk servers
     lineage            runs and forks
     providers          OpenID Connect providers
-    notify space       who is told of problems; how much space was used when
+    notify space       who is notified of problems; how much space was used when
 """

@@ -1,4 +1,4 @@
-"""The rule by which the tables know the wall time: now, and at each stamp of the past."""
+"""The rule that records the leader's wall clock, so that the tables know the wall time now and at each past stamp."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ def set_clock(state: Transaction, command: SetClock) -> Changed:
 
 
 def _clock_to_drop(state: Transaction, stamps: list[int]) -> int:
-    """The row that makes room: the oldest, unless one has held only briefly.  So a clock that jumps to and fro for an
-    afternoon does not push the record of earlier years out."""
+    """The stamp of the row to drop from a full CLOCKS table: the oldest, unless one was valid only briefly.  So a clock
+    that jumps to and fro for an afternoon does not push out the record of earlier years.
+    """
     length, stamp = min((later - stamp, stamp) for stamp, later in pairwise(stamps[1:]))
     return stamp if length < MINUTE_MS * 1000 and state.has_level(LEVEL_6) else stamps[0]

@@ -1,4 +1,4 @@
-"""The replicated log of events: what happened to nodes and what the mover did, bounded, the same on every member."""
+"""The replicated, bounded event log: what happened to nodes, and what repair and rebalancing did."""
 
 from __future__ import annotations
 
@@ -19,8 +19,9 @@ MAX_KEPT = 10_000
 def note(
     state: Transaction, kind: EventKind | int, node: int = 0, detail: str = "", count: int = 0, length: int = 0
 ) -> None:
-    """Append an event; at the bound the oldest one goes.  A detail that is too long is cut: what cannot be written
-    would stop every member, and for ever."""
+    """Append an event, and drop the oldest beyond MAX_KEPT.  A long detail is truncated, because a record that cannot
+    be encoded would stop every member for ever.
+    """
     detail = detail.encode()[:MAX_MESSAGE_TEXT].decode(errors="ignore")
     record = state.node(node) if node else None
     name = record.name if record is not None else ""
@@ -35,7 +36,7 @@ def note(
 
 
 def note_event(state: Transaction, command: NoteEvent) -> Changed:
-    """What a leader tells, summed up."""
+    """Append an event in which the leader sums up its work."""
     note(state, command.kind, command.node, command.detail, command.count, command.bytes)
     return Changed(1)
 
@@ -46,7 +47,9 @@ def events_and_balance(store: IKeyValueStore) -> EventsAndBalance:
 
 
 def page(store: IKeyValueStore, after: int, limit: int) -> EventPage:
-    """Events above ``after``, oldest first; with ``after`` 0 the newest ``limit``."""
+    """A page of the events with a sequence above ``after``, oldest first.  With ``after`` 0, the newest ``limit``
+    events.
+    """
     kept = events_and_balance(store)
     first = max(kept.first, after + 1 if after else kept.next - limit)
     rows = schema.EVENTS.page(store, max(0, limit), start=(first,))

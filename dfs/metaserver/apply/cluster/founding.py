@@ -1,4 +1,4 @@
-"""Where a history of the cluster begins: what its file ids and generations start with.
+"""Cluster bootstrap: chooses at random where the file ids and generations of a new cluster begin.
 
 The same key, and so the same cluster id, outlives metadata: where all metadata folders were lost and the cluster is
 founded anew, the chunk servers still hold what the former history stored.  So chance decides, once and by the first
@@ -36,7 +36,7 @@ def draw(entropy: Callable[[int], bytes], protected: bool = False) -> BeginHisto
 
 
 def is_begun(store: IKeyValueStore) -> bool:
-    """Whether ids were issued, or will be of the history that was drawn."""
+    """Whether the cluster is initialised: it has applied BeginHistory, or has issued ids."""
     head = queries.head(store)
     return head is not None and (head.generation > 0 or head.file_counter > 0)
 

@@ -1,4 +1,4 @@
-"""The rules of groups.  Every member and every policy that a group names exists."""
+"""The rules for groups of users.  Every member and every policy that a group names exists."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def remove(state: Transaction, command: RemoveGroup) -> Done:
 
 
 def forget(state: Transaction, user: str) -> None:
-    """A later user of the same name must not inherit the groups."""
+    """Remove a user from all groups, so that a later user of the same name does not inherit them."""
     for group in state.groups():
         if user in group.members:
             state.put(GROUPS, group.name, evolve(group, members=tuple(each for each in group.members if each != user)))
@@ -61,7 +61,9 @@ def _group(state: Transaction, name: str) -> Group:
 
 
 def _check_counts(groups: list[Group]) -> None:
-    """The judge reads all policies of a user for each request."""
+    """Raises BadRequest if these groups give a user more than MAX_OF_GROUPS policies.  Each request evaluates all
+    policies of its user.
+    """
     policies: defaultdict[str, set[str]] = defaultdict(set)
     for group in groups:
         for member in group.members:

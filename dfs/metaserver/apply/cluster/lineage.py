@@ -1,4 +1,4 @@
-"""The rules of runs and forks; see dfs.protocol.lineage."""
+"""The rules that record the metadata's lineage, by which a fork (split brain) is detected; see dfs.protocol.lineage."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ def draw(entropy: Callable[[int], bytes], time_ms: int, wall_ms: int, first_id: 
 
 
 def lineage_of(head: Head, runs: tuple[Run, ...], tallies: Tallies = ()) -> Lineage:
-    """:param runs: may be of a later moment than the head."""
+    """The lineage of the tables as of this head.
+
+    :param runs: may be of a later moment than the head.
+    """
     while runs and runs[-1].index > head.index:
         runs = runs[:-1]
     if not head.changes:
@@ -46,8 +49,9 @@ def read(state: Transaction) -> LineageRecord:
 
 
 def begin_run(state: Transaction, command: BeginRun) -> Changed:
-    """The tables may have been put back to an earlier state, after which ids were issued.  So each run but the first
-    skips some, and chance decides how many."""
+    """Record the start of a new run in the lineage.  Each run but the first skips a random number of file ids, because
+    the tables may have been put back to a state after which ids were issued.
+    """
     head = state.head
     record = read(state)
     lineage = with_run(lineage_of(head, record.runs), command, state.index)
@@ -61,7 +65,9 @@ def begin_run(state: Transaction, command: BeginRun) -> Changed:
 
 
 def note_skip(state: Transaction, after: int) -> None:
-    """A recovery has skipped the ids above this one.  Another recovery from the same base may issue them."""
+    """Record that a recovery has skipped the file ids above ``after``.  Another recovery from the same base may issue
+    them.
+    """
     if (record := read(state)).runs:
         skip = Skip(after, state.head.incarnation << 48 | state.head.file_counter)
         state.put(schema.LINEAGE, evolve(record, skips=(*record.skips, skip)[-MAX_RUNS:]))
@@ -84,7 +90,9 @@ def note_evidence(state: Transaction, command: ReportWitness) -> Changed:
 
 
 def end_forks(state: Transaction, command: EndForks) -> Changed:
-    """A fork that has appeared or grown since the owner looked stays open."""
+    """Mark the given forks as given up by the owner.  A fork that has appeared or grown since the owner saw them stays
+    open.
+    """
     record = read(state)
     forks = record.forks
     served = lineage_of(state.head, record.runs)

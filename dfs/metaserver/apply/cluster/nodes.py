@@ -1,10 +1,10 @@
-"""The rules of chunk servers: who is who, who is dead, drained, in maintenance or removed.
+"""The rules for chunk servers: registration, death and return, maintenance, and decommissioning (drain and removal).
 
 A node number belongs to one folder (incarnation) for ever.  Death and return are one record each: which replicas are
 live follows from their node's standing, nothing is evicted chunk by chunk because a node is silent.
 
 A wish (to drain, to remove) outlives the node's death and return.  A drain ends only where nothing was recorded at the
-node, and nothing lost elsewhere, since somebody looked at all its chunks and found each whole without it.
+node, and nothing lost elsewhere, since the leader scanned all its chunks and found each whole without it.
 """
 
 from __future__ import annotations
@@ -110,7 +110,7 @@ def register(state: Transaction, command: RegisterNode) -> NodeRegistered:
 
 
 def _take_name(state: Transaction, name: str, holder: int) -> None:
-    """Another folder has the name: it is taken over only from the dead."""
+    """Raises Unavailable unless the node ``holder``, which has this name with another folder, is dead."""
     record = state.node(holder)
     if record is not None and record.standing != Standing.DEAD:
         raise Unavailable(
@@ -168,7 +168,9 @@ def died(state: Transaction, command: NodeDied) -> Changed:
 
 
 def _return(state: Transaction, node: int) -> Changed:
-    """Back from the dead, to what was wished of it.  Whoever comes back often of late is relied on later."""
+    """Bring a dead node back as alive, or as draining if it is to leave.  Returns within FLAPPING_WINDOW_MS are
+    counted, so that a flapping node is trusted later.
+    """
     life = state.life(node)
     now = state.head.time_ms
     returns = min(life.returns + 1, MAX_RETURNS) if now - life.returned_ms < FLAPPING_WINDOW_MS else 1
@@ -201,7 +203,7 @@ def pin(state: Transaction, command: PinMember) -> MemberPinned:
 
 
 def raise_incarnation(state: Transaction, command: RaiseIncarnation) -> Changed:
-    """File ids of an older history never return."""
+    """Raise the upper bits of new file ids, so that the ids of an older history are never issued again."""
     if command.incarnation <= state.head.incarnation:
         return Changed(0)
     state.head.incarnation = command.incarnation
@@ -234,7 +236,9 @@ def undrain(state: Transaction, command: UndrainNode) -> Changed:
 
 
 def drained(state: Transaction, command: NodeDrained) -> Changed:
-    """Judged anew: since the look began nothing may have been recorded here, nor lost elsewhere."""
+    """Mark a draining node as drained.  This is refused if a replica was recorded there or lost elsewhere since the
+    leader's scan began.
+    """
     record = _node(state, command.node)
     life = state.life(command.node)
     if record.standing != Standing.DRAINING:

@@ -1,4 +1,4 @@
-"""The list of targets that are notified of problems, or of the events of buckets."""
+"""The rule for the list of targets that are notified of problems, or of the events of buckets."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ from dfs.protocol.messages.notify import MAX_EVENT_TARGETS, MAX_TARGETS
 
 
 def change_target(state: Transaction, command: ChangeNotifyTarget) -> Done:
-    """A target that is added again stays where it is.  One with a name may get another URL and token that way."""
+    """Add or remove a notification target.  Adding one again keeps its position, and gives a named one its new URL and
+    token.
+    """
     targets = (state.get(schema.NOTIFY_TARGETS) or NotifyRecord()).targets
     given = command.target
 

@@ -42,7 +42,9 @@ def set_provider(state: Transaction, command: commands.SetProvider) -> Done:
 
 
 def _check_distinct(state: Transaction, provider: Provider) -> None:
-    """A token finds its provider by issuer and audience, so the rules of a second such provider would be ignored."""
+    """Raises BadRequest if another provider has the same issuer and client id.  A token finds its provider by these, so
+    the second one's rules would be ignored.
+    """
     for (name,) in state.keys(USERS, MAX_USERS + 1):
         account = state.account(name) if name.endswith(SUFFIX) and name != provider.name + SUFFIX else None
         other = account.provider if account else None

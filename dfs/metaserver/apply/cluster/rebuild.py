@@ -1,4 +1,4 @@
-"""The rules of a rebuild: files that chunk servers hold are recorded anew in an empty namespace.
+"""Disaster recovery: the rules of a rebuild, which records the files found on chunk servers in an empty namespace.
 
 A file comes in parts, in order, as an upload of epoch 0 (uploads.RECOVERED); the last part makes the name appear, by
 the rule of any commit.  Its chunks are recorded as committed, at no node: what each chunk server holds of them is
@@ -12,7 +12,7 @@ A file that was recovered, in part or whole, and then deleted is remembered for 
 bring it back with a second run (S36).  Of what this namespace issued since, it knows best itself.
 
 A rebuild also completes tables that came from a backup (dfs.metaserver.restored_folder).  It leaves the files alone
-that the backup knew of, and a newer file takes its name from one of those.  If the owner has chosen against the side
+that the backup knew of, and a newer file takes its name from one of those.  If the owner has chosen against the branch
 that those files are of, it is a *merge*, and they take no name from another file.  A merge also takes over the uploads
 that earlier runs of this branch have left unfinished, because the other branch may have finished them.
 """
@@ -84,7 +84,7 @@ def begin(state: Transaction, command: BeginRebuild) -> Changed:
 
 
 def unknown_ids(former: RebuildRecord | None) -> tuple[int, int]:
-    """The ids whose files all earlier rebuilds may have missed.  One range covers them."""
+    """The range of file ids (from, below) in which earlier rebuilds may have missed files; (0, 0) if there was none."""
     if former is None:
         return 0, 0
     first = min(former.known_below, former.unknown_from) if former.unknown_below else former.known_below
@@ -109,7 +109,9 @@ def draw_skip(entropy: Callable[[int], bytes], wall_time: float) -> SkipIds:
 
 
 def skip_ids(state: Transaction, command: SkipIds) -> Changed:
-    """Chunk servers may hold chunks of the lost entries. No new file may be confused with those."""
+    """Skip the file ids and generations that lost log entries may have issued.  Chunk servers may hold their chunks,
+    which no new file may be confused with.
+    """
     head = state.head
     after = head.incarnation << 48 | head.file_counter
     head.file_counter = max(head.file_counter, head.reserved) + LEAP + min(command.further, MAX_SKIPPED)
@@ -122,7 +124,9 @@ def skip_ids(state: Transaction, command: SkipIds) -> Changed:
 
 
 def recover(state: Transaction, command: RecoverFile) -> Changed:
-    """How many chunks of the part were not recorded before; the last part counts the name as well."""
+    """Record some chunks of a file that a rebuild has found.  With its last chunks the file gets its name.  Returns how
+    many chunks were new, plus one for the name.
+    """
     rebuild = _begun(state)
     file_id = command.file_id
     is_issued_since = rebuild.file_id < file_id <= last_id(state.head)
@@ -158,7 +162,8 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
 
 def _forget_unfinished(state: Transaction, file_id: int) -> None:
     """Forget an upload that an earlier run has left unfinished, whether it has expired since or not.  The records of
-    its chunks go as the recovered ones take their places."""
+    its chunks go as the recovered ones replace them.
+    """
     if not state.has_level(ERASING_LEVEL) or file_id > lineage.read(state).skipped_to:
         return
     if (upload := state.upload(file_id)) is not None and upload.epoch != RECOVERED:
@@ -181,7 +186,9 @@ def _forget_unfinished_chunk(state: Transaction, file_id: int, index: int) -> No
 
 
 def _is_ours(state: Transaction, file_id: int) -> bool:
-    """Whether the bytes are of an upload of this side that is under way or given up, or of a file that has ended."""
+    """Whether a merge must leave this file id alone: it belongs to a running or abandoned upload of this branch, or to
+    a file that has ended.
+    """
     upload = state.upload(file_id)
     rebuild = _begun(state)
     was_recovered = rebuild.unknown_from <= file_id < rebuild.unknown_below  # it is refused, which tells the owner
@@ -191,7 +198,9 @@ def _is_ours(state: Transaction, file_id: int) -> bool:
 
 
 def _check_free(state: Transaction, name: str, file_id: int) -> None:
-    """Raises FileExists, unless nothing has the name but an older file that had it in the backup."""
+    """Raises FileExists unless a recovered file may take this name: the name is free, or belongs to an older file from
+    the backup.
+    """
     there = state.named_file(name)
     if there is None:
         return
@@ -228,8 +237,9 @@ def _check(command: RecoverFile, rebuild: RebuildRecord) -> None:
 
 
 def _put_chunks(state: Transaction, command: RecoverFile) -> tuple[UploadRecord, int]:
-    """Record the chunks that are not yet, and how many these are; the upload's counters run along.  Raises
-    BadRequest."""
+    """Record the recovered chunks that have no record yet, and count them in the upload.  Returns the upload and their
+    number.  Raises BadRequest.
+    """
     upload = state.upload(command.file_id)
     if upload is None:
         state.head.uploads += 1
@@ -259,8 +269,9 @@ def _put_chunks(state: Transaction, command: RecoverFile) -> tuple[UploadRecord,
 
 
 def _put_shards(state: Transaction, file_id: int, found: FoundShards) -> None:
-    """Record the shards of a chunk at no node, as chunks are.  Those that are missing get their hash when repair has
-    made them.  Raises BadRequest."""
+    """Record the shards of a recovered chunk, without nodes until the inventories report them.  Missing shards get
+    their hash when repair has made them.  Raises BadRequest.
+    """
     chunk = state.chunk(file_id, found.index)
     hashes = {shard.index: shard.sha256 for shard in found.shards}
     assert chunk is not None
@@ -292,7 +303,9 @@ def _is_new(state: Transaction, file_id: int, chunk: CommittedChunk) -> bool:
 
 
 def recover_recipe(state: Transaction, command: RecoverRecipe) -> Changed:
-    """Whether anything was new.  A list has no holder until its first file is recovered, and is kept meanwhile."""
+    """Recover a composed file, or some rows of its extent list, from a recipe found on chunk servers.  The answer is 0
+    if nothing was new.  A list has no holder until its first file is recovered, and is kept meanwhile.
+    """
     recipe = command.recipe
     info = command.recipe.file
     if max(command.content, recipe.extents, info.file_id) > _begun(state).file_id:
@@ -366,7 +379,7 @@ def _put_composed(state: Transaction, recipe: Recipe, name: str) -> None:
 
 
 def _hide(state: Transaction, file_id: int) -> None:
-    """Content that a composed file holds leaves lost+found."""
+    """Take a recovered file out of lost+found, because it is only the content of a composed file."""
     file = _content(state, file_id)
     place = f"{LOST}/{file_id:016x}"
     if file.state is FileState.LIVE and file.name.startswith(place):

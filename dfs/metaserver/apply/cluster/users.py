@@ -48,7 +48,9 @@ from dfs.protocol.tally import Effect
 
 
 def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
-    """The answer is remembered, so a client that asks again gets the same key."""
+    """Add an access key to a user, who is created first if new.  The answer is remembered, so a client that retries
+    gets the same key.
+    """
     account = _new_account(state, command.user) if command.is_new else _account(state, command.user.name)
     name = account.user.name
     if command.is_new:
@@ -75,7 +77,9 @@ def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
 
 
 def restore_account(state: Transaction, command: commands.RestoreAccount) -> Done:
-    """It can be repeated, and never undoes what an admin has done since."""
+    """Restore a user and one key from a mirror's saved users.  This can be repeated, and never undoes what an admin has
+    done since.
+    """
     name = command.user.name
     if name != ADMIN.name and state.account(name) is None:
         named_policies.check_exist(state, command.terms.policies)
@@ -143,7 +147,9 @@ def revoke(state: Transaction, command: RevokeKeys) -> Done:
 
 
 def replace_key(state: Transaction, command: commands.ReplaceKey) -> Done:
-    """A key that was revoked meanwhile stays revoked."""
+    """Replace a key's record by a newly sealed one, or end an expired key.  A key that was revoked meanwhile stays
+    revoked.
+    """
     account = state.account(command.name)
     if account is not None and command.former in account.keys:
         if command.key is None:
@@ -160,7 +166,9 @@ def protect(state: Transaction, command: Protect) -> Done:
 
 
 def set_public(state: Transaction, command: SetPublic) -> Done:
-    """The rules of guests lie with the folder's settings, and so end with the folder."""
+    """Set a bucket's policy, ACL or public access block.  They are stored with the folder's settings, and so end with
+    the folder.
+    """
     folder = command.folder
     present = state.folder(command.folder).settings.public
     public = Public(command.policy or present.policy, present.acl if command.acl is None else command.acl)
@@ -197,7 +205,9 @@ def _check_public_rules(folder: str, rules: Sequence[Rule], public: Public) -> N
 
 
 def _blocks_against(command: SetPublic) -> int:
-    """As in S3, a policy may be stored that is not in force.  A rule of `dfs public` may not."""
+    """The bits of a public access block that forbid this command.  As in S3, a policy may be stored even if it will not
+    be in force, but a rule of `dfs public` may not.
+    """
     against = PublicBlock.NEW_ACLS if command.acl else 0
     if command.policy is not None and any(not each.denies for each in command.policy.statements):
         return against | PublicBlock.NEW_POLICIES
@@ -225,7 +235,7 @@ def set_import_note(state: Transaction, command: SetImportNote) -> Done:
 
 
 def _as_own(account: AccountRecord) -> AccountRecord:
-    """What an admin has changed here, no later import may undo."""
+    """The account without the note that it was imported, so that no later import undoes what an admin has changed."""
     return evolve(account, terms=evolve(account.terms, origin=""))
 
 
@@ -276,7 +286,7 @@ def _new_account(state: Transaction, user: User) -> AccountRecord:
 
 
 def count_account(state: Transaction) -> None:
-    """Count a new one, if there is room for it."""
+    """Count a new account.  Raises BadRequest if there are MAX_USERS already."""
     access = state.access()
     if access.users >= MAX_USERS:
         raise BadRequest(f"there are {MAX_USERS} users already", hint="remove some with `dfs user remove`")

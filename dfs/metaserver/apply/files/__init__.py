@@ -1,4 +1,4 @@
-"""The rules about files, their names and their past.  Every change of a name asks what the past must keep.
+"""The rules of the state machine for files, their names and their history.
 
 ::
 

@@ -1,4 +1,6 @@
-"""The rules of backups of the metadata.  A backup is content without a name, which its row in BACKUPS holds."""
+"""The rules for backups of the metadata.  A backup is stored like a file without a name, and kept by its row in
+BACKUPS.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +35,9 @@ def keep(state: Transaction, command: KeepBackup) -> Changed:
 
 
 def _ids(state: Transaction, counting: bool) -> list[int]:
-    """The ids of the backups that count, or of those that do not, oldest first."""
+    """The ids of the backups that are verified or recovered, oldest first.  With ``counting`` False, those of the
+    others.
+    """
     rows = ((each, state.get(schema.BACKUPS, each)) for (each,) in state.keys(schema.BACKUPS, MAX_ROWS))
     return [each for each, row in rows if row is not None and row.counts == counting]
 

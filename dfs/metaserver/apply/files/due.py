@@ -1,8 +1,9 @@
-"""When the leader has to look at a name because of a rule of expiry, so that it reads no others (doc/adr/walks.md).
+"""Keeps the time at which each name is next due for a lifecycle check, so that the leader reads only due names
+(doc/adr/walks.md).
 
 Invariant: once a folder's names are scheduled, nothing of a name expires more than one rest before its due time.  A
-time that is too early costs only a look.  The time of the present file is known here.  Those of older versions
-depend on all versions of the name, so after a change the leader reads these, and tells the result with PostponeNames.
+time that is too early costs only a read.  The time of the present file is known here.  Those of older versions
+depend on all versions of the name, so after a change the leader reads these, and reports the result with PostponeNames.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ NAMES_PER_ENTRY = 64  # names that one entry schedules.  Each may cost a seek, d
 
 
 def changed(state: Transaction, name: str, file: FileRecord | None) -> None:
-    """The name has another file, other versions, other tags or another lock.  ``file`` has the name now."""
+    """Update a name's due time after its file, versions, tags or lock have changed.  ``file`` has the name now."""
     folder = top_folder(name)
     if not folder or (record := state.get(EXPIRY, folder)) is None or not state.has_level(LEVEL_6):
         return
@@ -38,7 +39,7 @@ def changed(state: Transaction, name: str, file: FileRecord | None) -> None:
 
 
 def schedule_names(state: Transaction, command: ScheduleNames) -> Changed:
-    """One step of the walk over a folder's names and versions.  It is also the migration of older tables."""
+    """Give the next names of a folder their due times by its lifecycle rules.  This also migrates older tables."""
     record = state.get(EXPIRY, command.folder)
     if record is None or record.scheduled == ALL_COUNTED:
         return Changed(0)
@@ -65,7 +66,9 @@ def schedule_names(state: Transaction, command: ScheduleNames) -> Changed:
 
 
 def postpone(state: Transaction, command: PostponeNames) -> Changed:
-    """What should have expired and has not is tried again after a rest.  So is a name that has changed meanwhile."""
+    """Set the next due times of names that the leader has checked.  A name that is overdue, or has changed meanwhile,
+    is checked again after a pause.
+    """
     for each in command.names:
         if (former := state.get(DUE_TIMES, each.name)) is None:
             continue
@@ -88,7 +91,9 @@ def _present(state: Transaction, name: str) -> FileRecord | None:
 
 
 def _file_due_ms(state: Transaction, rules: list[ExpiryRule], file: FileRecord | None) -> int:
-    """See dfs.metaserver.tables.clock.file_age_ms."""
+    """The cluster time at which a file expires by these rules, or NEVER.  Its age is reckoned as in
+    dfs.metaserver.tables.clock.file_age_ms.
+    """
     if file is None or not (after_ms := expiry.lifetime_ms(rules, file)):
         return NEVER
     if file.aged_from:

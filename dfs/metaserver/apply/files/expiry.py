@@ -1,4 +1,6 @@
-"""The rules of deleting files and versions by age.  The leader proposes them (dfs.metaserver.background.expiry)."""
+"""Lifecycle expiration: the rules that delete files and versions by age.  The leader proposes the commands
+(dfs.metaserver.background.expiry).
+"""
 
 from __future__ import annotations
 
@@ -45,9 +47,8 @@ def set_expiry(state: Transaction, command: SetExpiry) -> Done:
 
 
 def expire(state: Transaction, command: ExpireFiles) -> Changed:
-    """
-    Delete expired files.  Each file is judged again, since it or the rules may have changed after the leader looked.
-    """
+    """Delete expired files.  Each is checked again, since it or the rules may have changed after the leader read
+    them."""
     record = state.get(schema.EXPIRY, command.folder)
     if record is None:
         return Changed(0)
@@ -69,7 +70,9 @@ def expire(state: Transaction, command: ExpireFiles) -> Changed:
 
 
 def _age_ms(state: Transaction, file: FileRecord, wall_ms: int) -> int:
-    """A file from before there were stamps must be old by the first clock and by the leader's: either may be ahead."""
+    """The age of a file for expiry.  One from before there were stamps gets the lower of its ages by the first recorded
+    clock and by the leader's, since either may be ahead.
+    """
     if not state.has_level(LEVEL_6):
         return wall_ms - file.created_ms
     if file.aged_from:

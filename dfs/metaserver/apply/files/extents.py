@@ -1,4 +1,4 @@
-"""The rules of files that share stored bytes: lists of extents over content (doc/adr/extents.md).
+"""The rules for composed files, which share stored bytes through reference-counted extent lists (doc/adr/extents.md).
 
 Invariants, each needed by the model in dfs.metaserver.test.models.extents: a row refers only to content that is held in
 this entry; content ends when neither a file nor a row needs it; a list is taken apart only after the last file that
@@ -40,7 +40,7 @@ MAX_ROWS = 256
 
 @frozen
 class Row:
-    """``length`` bytes of content, from an offset on."""
+    """One extent: ``length`` bytes of the stored file ``content``, from ``offset`` on."""
 
     content: int
     offset: int
@@ -55,12 +55,14 @@ def _row(state: Transaction, extents: int, number: int) -> ExtentRecord:
 
 
 def _rows_before(state: Transaction, extents: int, offset: int) -> int:
-    """How many rows end at this offset or before."""
+    """How many rows of an extent list end at or before this offset."""
     return bisect_right(range(state.extent_list(extents).rows), offset, key=lambda row: _row(state, extents, row).end)
 
 
 def first_rows(state: Transaction, content: int, extents: int, offset: int, length: int, limit: int) -> list[Row]:
-    """At most ``limit`` rows of a range of the list ``extents``, or of ``content`` where that is 0."""
+    """The first extents, at most ``limit``, that cover a byte range of the list ``extents``.  If that is 0, the range
+    is one of the plain file ``content``.
+    """
     if not extents:
         return [Row(content, offset, length)] if length else []
     found: list[Row] = []
@@ -76,7 +78,7 @@ def first_rows(state: Transaction, content: int, extents: int, offset: int, leng
 
 
 def rows_of(state: Transaction, file_id: int, file: FileRecord, offset: int, length: int) -> list[Row]:
-    """What a range of a file shows.  Raises BadRequest where that are too many rows for one entry."""
+    """The extents that cover a byte range of a file.  Raises BadRequest if they are too many for one log entry."""
     found = first_rows(state, file_id, file.extents, offset, length, MAX_ROWS + 1)
     if len(found) > MAX_ROWS:
         raise BadRequest(f"{quoted(file.name)} has more than {MAX_ROWS} parts here", "download it and store it anew")
@@ -84,7 +86,9 @@ def rows_of(state: Transaction, file_id: int, file: FileRecord, offset: int, len
 
 
 def find_source(state: Transaction, source: Source) -> tuple[int, FileRecord, int]:
-    """The file, with its id and the length of the range.  Raises FileNotFound, PreconditionFailed, BadRequest."""
+    """Look up the source of a copy.  Returns its file id, its record and the length of the range.  Raises FileNotFound,
+    PreconditionFailed, BadRequest.
+    """
     if source.version_id is None:
         file_id, file = named_file(state, source.name, source.version)
     else:
@@ -139,7 +143,7 @@ def refer(state: Transaction, content: int, step: int) -> None:
 
 
 def composed(state: Transaction, file: FileRecord, rows: list[Row]) -> FileRecord:
-    """The file with a new list of just these rows."""
+    """A copy of the file's record whose content is just these rows, in a newly stored extent list."""
     if not rows:
         return evolve(file, size=0, digest=file_digest(b""), count=0, extents=0)
     extents = new_list(state)
@@ -148,7 +152,9 @@ def composed(state: Transaction, file: FileRecord, rows: list[Row]) -> FileRecor
 
 
 def appended(state: Transaction, file_id: int, file: FileRecord, rows: list[Row]) -> FileRecord:
-    """The file with these rows behind what it shows."""
+    """A copy of the file's record with these rows appended.  Its extent list is extended if the file shows all of it,
+    and otherwise a new one is stored.
+    """
     if file.extents and state.extent_list(file.extents).length == file.size:
         hold(state, file.extents, 1)
         digest = add_rows(state, file.extents, rows, file.digest)
@@ -157,7 +163,9 @@ def appended(state: Transaction, file_id: int, file: FileRecord, rows: list[Row]
 
 
 def compose(state: Transaction, sources: tuple[Source, ...], target: tuple[int, FileRecord] | None) -> FileRecord:
-    """What the sources show, as a file that nobody sees yet: behind the target's bytes, where there is one."""
+    """The record of a file that joins the ranges of the sources, after the bytes of ``target`` if that is given.  The
+    caller gives it its id and name.
+    """
     rows: list[Row] = []
     first: FileRecord | None = None
     for source in sources:
@@ -182,7 +190,9 @@ def keep_part(state: Transaction, name: str, key: PartKey, part: PartRecord) -> 
 
 
 def keep_recipe(state: Transaction, name: str, key: PartKey, content: int) -> None:
-    """The file holds its latest recipe, and the list each one with rows that no other has.  Raises FileNotFound."""
+    """Record a stored recipe: a copy of a composed file's extents on chunk servers, for a rebuild.  The file keeps its
+    latest recipe, and the extent list keeps each one with rows that no other has.  Raises FileNotFound.
+    """
     file = state.file(key.owner)
     if file is None or file.name != name or not file.extents:
         raise FileNotFound(f"{quoted(name)} is another file by now")
@@ -193,7 +203,7 @@ def keep_recipe(state: Transaction, name: str, key: PartKey, content: int) -> No
 
 
 def record_rows(state: Transaction, extents: int, end: int, content: int) -> None:
-    """Record a stored recipe, with which chunk servers have the first ``end`` rows of the list."""
+    """Record that with the stored recipe ``content``, chunk servers have the first ``end`` rows of an extent list."""
     state.put(schema.EXTENT_LISTS, extents, evolve(state.extent_list(extents), recorded=end))
     hold_recipe(state, extents, end - 1, content)
 
@@ -251,7 +261,9 @@ def _mark_garbage(state: Transaction, file_id: int, file: FileRecord) -> None:
 
 
 def end(state: Transaction, command: EndExtents) -> Changed:
-    """Take a list apart from its end; content that nothing else needs is garbage."""
+    """Remove up to MAX_ROWS rows from the end of an unused extent list.  Content that nothing else refers to becomes
+    garbage.
+    """
     record = state.extent_list(command.extents)
     if record.holders or not state.has(schema.ENDED_LISTS, command.extents):
         return Changed(0)

@@ -1,4 +1,6 @@
-"""How the record of a new file is made, and the rules of files that need no upload: copies, and new properties."""
+"""Builds the records of new files, and has the rules that need no upload: server-side copies, and changes of
+properties.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +37,7 @@ from dfs.protocol.values import (
 
 
 class Described(Protocol):
-    """Whatever says what a new file is to be: a request, an upload, a recipe."""
+    """Anything that gives a new file its name, properties and spec: a request, an upload or a recipe."""
 
     @property
     def name(self) -> str: ...
@@ -48,7 +50,7 @@ class Described(Protocol):
 
 
 class Stored(NamedTuple):
-    """Where the bytes of a new file lie; see FileRecord."""
+    """The fields of a FileRecord that say how a new file's bytes are stored."""
 
     size: int
     digest: bytes
@@ -64,7 +66,7 @@ class Stored(NamedTuple):
 
 
 def new_file(described: Described, stored: Stored, wall_ms: int) -> FileRecord:
-    """The one place where the record of a file is made."""
+    """Build the record of a new file.  No other place does that."""
     size, digest, replication, chunk_size, count, epoch, list_id = stored
     return FileRecord(
         described.name, size, digest, replication, chunk_size, count, wall_ms, epoch,
@@ -79,7 +81,9 @@ def changed_bytes(state: Transaction, properties: Properties | None, changed_ns:
 
 
 def _with_checksums(state: Transaction, properties: Properties | None, of: Properties | None) -> Properties | None:
-    """Checksums follow the bytes, once every member applies this rule.  Raises BadRequest."""
+    """The properties with the checksums from ``of``, because checksums belong to the bytes.  They are unchanged until
+    every member applies this rule.  Raises BadRequest.
+    """
     changed = with_checksums(properties, of)
     if changed is properties or not state.has_level(LEVEL_4):
         return properties
@@ -88,14 +92,14 @@ def _with_checksums(state: Transaction, properties: Properties | None, of: Prope
 
 
 def check_target(state: Transaction, name: str, replaces: int) -> None:
-    """Whether a new file may take the name.  Raises FileExists, PreconditionFailed."""
+    """Check that a new file may take the name, given what it ``replaces``.  Raises FileExists, PreconditionFailed."""
     if replaces == NOTHING and state.name(name) is not None:
         raise FileExists(f"there is a file named {quoted(name)} already", hint="replace it with --force")
     check_version(state, name, replaces)
 
 
 def compose(state: Transaction, command: ComposeFile) -> FileInfo:
-    """A file of what others show; no stored byte moves."""
+    """Create a file, or append to one, from ranges of other files.  They share the stored bytes, so none are copied."""
     check_name(command.target)
     check_properties(command.properties)
     locks.check_wanted(state, command.target, command.spec)
@@ -121,12 +125,13 @@ def compose(state: Transaction, command: ComposeFile) -> FileInfo:
 
 
 def with_copies_of(file: FileRecord, spec: FileSpec | None) -> FileSpec | None:
-    """A new file that takes the number of copies of another one also takes over who chose that number."""
+    """The spec for a new file that inherits the number of copies of ``file``: it also inherits who chose that
+    number."""
     return evolve(spec or FileSpec(), copies=file.spec.copies) if file.spec and file.spec.copies else spec
 
 
 def take_name(state: Transaction, file: FileRecord, cause: Cause = Cause.PLAIN) -> FileInfo:
-    """A composed file gets an id and its name."""
+    """Give a composed file a new id, and link it under its name."""
     past.check_countable(state, file.size)
     file_id = new_id(state)
     return describe(file_id, names.link(state, file_id, file, cause=cause))
@@ -157,7 +162,9 @@ def set_properties(state: Transaction, command: SetProperties) -> FileInfo:
 
 
 def _cause_of_tags(former: Properties | None, new: Properties | None) -> Cause:
-    """Setting the same tags again is no change of them, so a receiver that tags what it is told of comes to an end."""
+    """The cause to record in the change feed for new properties.  Setting the same tags again is no change of tags, so
+    a receiver that tags the files it is notified of does not loop.
+    """
     before, after = ({tag for tag in each.own if tag.key.startswith(TAG)} if each else set() for each in (former, new))
     if before == after:
         return Cause.PROPERTIES

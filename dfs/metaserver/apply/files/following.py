@@ -1,4 +1,6 @@
-"""The rules by which bytes follow the folders of the files that show them; see dfs.metaserver.tables.policies."""
+"""The rules by which moved or shared bytes follow the redundancy policies of the folders whose files show them; see
+dfs.metaserver.tables.policies.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,9 @@ from dfs.protocol.messages.folders import top_folder
 
 
 def moved(state: Transaction, file_id: int, former_name: str, file: FileRecord) -> None:
-    """The file has got another name.  A composed file may have many rows, so the leader goes through them later."""
+    """Make a renamed file's bytes follow the redundancy policy of its new top folder.  A composed file may have many
+    rows, so it is only marked for the leader.
+    """
     source = top_folder(former_name)
     target = top_folder(file.name)
     if source == target or not file.size or not state.has_level(LEVEL_5):
@@ -34,8 +38,9 @@ def moved(state: Transaction, file_id: int, former_name: str, file: FileRecord) 
 
 
 def restored(state: Transaction, file_id: int, file: FileRecord) -> None:
-    """A file comes back from the past.  Its bytes may have stopped following its folder, if that was gone or the file
-    was only a fleeting stand-in."""
+    """Mark a restored file's bytes for a check of their redundancy.  They may have stopped following its folder, if
+    that was gone or the file was only a short-lived stand-in.
+    """
     if file.extents:
         walks.moved(state, file_id)
     for content in contents(state, file, 0, MAX_ROWS) if file.extents else (file_id,):

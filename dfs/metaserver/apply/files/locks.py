@@ -1,4 +1,4 @@
-"""Object lock.  The rules know no users, so a lock binds every door and every admin.
+"""Object lock: retention and legal holds.  The rules know no users, so a lock binds every front end and every admin.
 
 Replacing, renaming or deleting a name leaves a locked version behind, so these are allowed.  Only erasing a version,
 dropping a snapshot and changing a lock can do harm, and each of them calls :func:`check_lock`.
@@ -35,7 +35,7 @@ MAX_LOCK_MS = Locking().longest_ms
 
 @frozen
 class Term:
-    """A lock, with what decides its end.
+    """An object lock, with the values that decide when it ends.
 
     :ivar deadline_ms: see History, and so ``is_default``.
     :ivar longest_ms: how long a new lock in compliance mode may last.
@@ -48,7 +48,9 @@ class Term:
 
 
 def _is_date_void(state: Transaction, term: Term) -> bool:
-    """A default lock is a duration.  Any other date may be meant as it stands, unless no lock could reach so far."""
+    """Whether a lock's date came from a clock that was far ahead, and is to be ignored.  A default lock is a duration,
+    so two days ahead suffice.  Any other date may be meant as it stands, unless no lock could reach so far.
+    """
     allowed_ms = 2 * clock.DAY_MS if term.is_default else max(term.longest_ms, MAX_LOCK_MS)
     offset_ms = state.head.wall_offset_ms
     return state.has_level(LEVEL_6) and clock.is_date_void(term.lock.until_ms, term.deadline_ms, offset_ms, allowed_ms)
@@ -73,7 +75,7 @@ def check_lock(state: Transaction, what: str, term: Term, bypass: bool) -> None:
 
 
 def _end(state: Transaction, term: Term) -> str:
-    """The lock's date, or when its deadline comes if that is what ends it."""
+    """When a lock ends, as text for a message: its date, or the time of its deadline if that is what ends it."""
     end_ms = term.lock.until_ms
     deadline_ms = term.deadline_ms + state.head.wall_offset_ms
     if _is_date_void(state, term) or (state.has_level(LEVEL_6) and deadline_ms > end_ms + clock.MINUTE_MS):
@@ -88,7 +90,9 @@ def check(state: Transaction, file: FileRecord, bypass: bool) -> None:
 
 
 def check_null_version(state: Transaction, name: str, coming: Provenance) -> None:
-    """An imported null version replaces the one that is there, even in a folder with locks.  Raises Locked."""
+    """Raises Locked if an imported null version would replace a locked one.  It replaces the existing null version even
+    in a folder with locks.
+    """
     if coming.is_null:
         with suppress(FileNotFound):
             check(state, version_file(state.get, name, 0)[1], False)
@@ -104,7 +108,7 @@ def lock_of(file: FileRecord) -> Lock:
 
 
 def without(file: FileRecord) -> FileRecord:
-    """A lock belongs to one version, so it does not go along to the next."""
+    """The file's record without its lock.  A lock belongs to one version, and does not pass to the next."""
     return file if file.spec is None else _with_lock(file, Term())
 
 
@@ -115,9 +119,10 @@ def _with_lock(file: FileRecord, term: Term) -> FileRecord:
 
 
 def check_wanted(state: Transaction, name: str, spec: FileSpec | None) -> None:
-    """Whether a new file can have the lock and the time that it asks for.  Raises BadRequest.
+    """Raises BadRequest unless a new file can have the lock and the imported time that its spec asks for.
 
-    An imported lock is kept as it is, even if it has ended or is longer than a new one may be."""
+    An imported lock is kept as it is, even if it has ended or is longer than a new one may be.
+    """
     if spec is not None and spec.provenance:
         provenance.check(state, spec.provenance)
     if spec is not None and spec.lock is not None and spec.is_imported:
@@ -157,7 +162,9 @@ def _deadline(state: Transaction, lock: Lock) -> int:
 
 
 def begin(state: Transaction, file: FileRecord) -> FileRecord:
-    """The file that gets its name now, with the lock that it asks for or its folder's default.  Raises BadRequest."""
+    """The record of a file that is getting its name, with the lock that it asks for, or else its folder's default.
+    Raises BadRequest.
+    """
     lock = lock_of(file)
     if lock is UNLOCKED and (state.folder(file.name).settings.locking is None or not file.past.version_id):
         return file
@@ -170,7 +177,7 @@ def begin(state: Transaction, file: FileRecord) -> FileRecord:
 
 
 def changed(state: Transaction, what: str, term: Term, command: SetLock | LockSnapshot) -> Term:
-    """The lock after the command.  A retention can always be extended.  Raises Locked, BadRequest."""
+    """The lock that results from a command.  A retention can always be extended.  Raises Locked, BadRequest."""
     lock = term.lock
     deadline_ms = term.deadline_ms
     wanted = command.retention
@@ -189,7 +196,9 @@ def changed(state: Transaction, what: str, term: Term, command: SetLock | LockSn
 
 
 def _is_extension(state: Transaction, term: Term, new: Lock) -> bool:
-    """Whether a lock whose date is void gets one that lies behind its deadline."""
+    """Whether the new lock only extends one whose date is void: it has the same mode, and ends no earlier than the old
+    deadline.
+    """
     return new.mode is term.lock.mode and _is_date_void(state, term) and _deadline(state, new) >= term.deadline_ms
 
 
@@ -213,6 +222,6 @@ def set_lock(state: Transaction, command: SetLock) -> FileInfo:
 
 
 def new_lock(state: Transaction, lock: Lock | None) -> int:
-    """The deadline of the lock of a new snapshot.  Raises BadRequest."""
+    """Validate the lock of a new snapshot, and return its deadline in cluster time.  Raises BadRequest."""
     _check_new(state, lock or UNLOCKED, MAX_LOCK_MS)
     return _deadline(state, lock or UNLOCKED)

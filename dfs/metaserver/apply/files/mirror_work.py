@@ -1,4 +1,4 @@
-"""The buckets in which a whole mirror has work.  The entry that changes a bucket notes that here.
+"""Tracks the buckets that have changed since a whole mirror (a mirror of all buckets) last copied them.
 
 So a round, the lag and the status read only the buckets that have changed, however many there are.
 """
@@ -22,7 +22,9 @@ CHANGES_OF_USERS = (
 
 
 def note_command(state: Transaction, command: commands.Command) -> None:
-    """A client's change was applied.  Any that names a top folder may have changed the settings of that folder."""
+    """Give the whole mirrors work for a client's command that changes the users, or may change the settings of a top
+    folder.
+    """
     folder = getattr(command, "folder", None)
     if isinstance(command, CHANGES_OF_USERS):
         note(state, m.ALL_BUCKETS)
@@ -31,7 +33,7 @@ def note_command(state: Transaction, command: commands.Command) -> None:
 
 
 def note(state: Transaction, folder: str) -> None:
-    """A bucket has changed, so every whole mirror has work there."""
+    """Record for every whole mirror that this bucket has changed."""
     for name in state.head.whole_mirrors:
         add(state, name, folder)
 
@@ -52,13 +54,13 @@ def add(state: Transaction, name: str, folder: str) -> None:
 
 
 def cover(state: Transaction, name: str, folder: str) -> None:
-    """A round begins, which includes all changes so far."""
+    """Record that a mirror's round has begun in a bucket, and includes all changes so far."""
     if (work := state.get(MIRROR_WORK, name, folder)) is not None:
         state.put(MIRROR_WORK, name, folder, MirrorWork(work.stamp, work.wall_ms, is_covered=True))
 
 
 def finish(state: Transaction, name: str, folder: str, has_refused: bool = False) -> bool:
-    """The round is finished.  Returns whether work is left."""
+    """Record that a mirror's round in a bucket is finished.  Returns whether work is left there."""
     work = state.get(MIRROR_WORK, name, folder)
     if work is not None and work.has_changed:
         left = MirrorWork(work.next_stamp, work.next_ms) if work.is_covered else work

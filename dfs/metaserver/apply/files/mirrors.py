@@ -1,4 +1,5 @@
-"""The rules of mirrors.  A mirror holds at most two snapshots: its position, and that of the round under way.
+"""The rules for mirrors, which replicate a folder to another place in rounds.  A mirror holds at most two snapshots:
+the last one copied (its position), and that of the round under way.
 
 So its user, who needs no right to change anything, can make the folder keep no more than those two moments.
 """
@@ -46,7 +47,7 @@ def add(state: Transaction, command: m.AddMirror) -> Mirror:
 
 
 def remove(state: Transaction, command: m.RemoveMirror) -> Mirror:
-    """The feed stays on, because others may read it."""
+    """Remove a mirror, and release its snapshots.  The folder's change feed stays on, because others may read it."""
     mirror = named(state, command.name)
     release_snapshots(state, mirror)
     state.put(MIRRORS, mirror.name, None)
@@ -54,9 +55,8 @@ def remove(state: Transaction, command: m.RemoveMirror) -> Mirror:
 
 
 def confirm(state: Transaction, command: m.ConfirmDeletes) -> Mirror:
-    """
-    Confirm the deletes that a mirror holds back.  Nothing is confirmed in advance by accident: it would still hold on
-    the day of a mistake.
+    """Confirm the deletes that a mirror holds back, or let a mirror go on that was stopped by a recovery.  Nothing is
+    confirmed in advance by accident: that would still hold on the day of a mistake.
     """
     mirror = named(state, command.name)
     if mirror.doubted == RESTORED:
@@ -80,13 +80,17 @@ def check_confirmation(mirror: Mirror, command: m.ConfirmDeletes) -> None:
 
 
 def stop_all(state: Transaction) -> None:
-    """Entries may have been lost, so a target may hold the only copy of newer files.  Each waits for an admin."""
+    """Stop every mirror until an admin confirms it.  Log entries may have been lost, so a target may hold the only copy
+    of newer files.
+    """
     for (name,) in state.keys(MIRRORS, MAX_MIRRORS):
         state.put(MIRRORS, name, evolve(named(state, name), doubted=RESTORED))
 
 
 def _begin_anew(state: Transaction, mirror: Mirror) -> Mirror:
-    """The stamps that the target has recorded are those of the lost history.  Another ``added`` makes them void."""
+    """Reset a mirror after a recovery, so that it compares everything again.  Its new ``added`` stamp voids the stamps
+    of the lost history that the target has recorded.
+    """
     release_snapshots(state, mirror)
     new = Mirror(mirror.name, mirror.folder, mirror.user, mirror.alarm_ms, state.stamp(), position_ms=state.wall_ms())
     confirmed = NEVER if mirror.confirmed == NEVER else 0
@@ -102,7 +106,9 @@ def move(state: Transaction, command: m.MoveMirror) -> Mirror:
 
 
 def stepped(state: Transaction, mirror: Mirror, command: m.MoveMirror) -> Mirror:
-    """Take and release the snapshots of one step.  Returns the record that the caller must store."""
+    """Apply one step of a mirror's round, and take or release its snapshots.  Returns the record that the caller must
+    store.
+    """
     step = command.step
     if mirror.folder != command.folder:  # the user's rights were checked for the folder of the command
         raise PreconditionFailed(f"the mirror {mirror.name} is one of another folder now", hint="start it again")

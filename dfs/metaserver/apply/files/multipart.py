@@ -40,7 +40,9 @@ def begin(state: Transaction, command: BeginMultipart) -> MultipartUpload:
 
 
 def copy_part(state: Transaction, command: CopyPart) -> Part:
-    """O(1): the part holds the source's content, or its whole list."""
+    """Add a part that is a range of an existing file.  It takes constant time, because the part refers to the source's
+    content or to its whole extent list.
+    """
     check_properties(command.properties)
     file_id, file, length = extents.find_source(state, command.source)
     part = PartRecord(
@@ -51,7 +53,9 @@ def copy_part(state: Transaction, command: CopyPart) -> Part:
 
 
 def complete(state: Transaction, command: CompleteMultipart) -> Completion:
-    """Add at most MAX_ROWS rows to the upload's list; with the last part the name appears."""
+    """Run one step of completing a multipart upload: add at most MAX_ROWS rows to its extent list.  With the last part
+    the file gets its name.
+    """
     record = known(state.get(schema.MULTIPARTS, command.upload_id), command.name)
     if record.file is None or record.choice != command.choice:
         record = _step(state, command, open_multipart(state, command.name, command.upload_id))
@@ -94,7 +98,9 @@ def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecor
 
 
 def _add_parts(state: Transaction, command: CompleteMultipart, assembly: Assembly) -> Assembly:
-    """Go on where the last step stopped, which may be within a part that was copied from many rows."""
+    """Add the next chosen parts to the extent list of the file being assembled.  Go on where the last step stopped,
+    which may be within a part that was copied from many rows.
+    """
     place = assembly.place
     taken = assembly.taken
     rows: list[extents.Row] = []
@@ -116,7 +122,7 @@ def _add_parts(state: Transaction, command: CompleteMultipart, assembly: Assembl
 
 
 def abort(state: Transaction, command: AbortMultipart) -> Done:
-    """The parts go later, in bounded entries."""
+    """Abort a multipart upload.  Its parts are removed later, in bounded log entries."""
     _close(state, command.upload_id, open_multipart(state, command.name, command.upload_id))
     return Done()
 
@@ -128,8 +134,9 @@ def _close(state: Transaction, upload_id: int, record: MultipartRecord) -> None:
 
 
 def end(state: Transaction, command: EndMultipart) -> Changed:
-    """Take some parts of an upload away that has ended or is idle.  After the last one a completed upload is remembered
-    for one more period, for callers that complete it again."""
+    """Remove some parts of a multipart upload that has ended or is idle.  After the last part, a completed upload is
+    remembered for one more period, for callers that complete it again.
+    """
     upload_id = command.upload_id
     record = state.get(schema.MULTIPARTS, command.upload_id)
     if record is None or record.active_ms > command.idle_since_ms:

@@ -1,4 +1,4 @@
-"""The one place where names change.  Every rule that gives a file a name or takes it away comes through here.
+"""The namespace: every rule that gives a file a name or takes it away goes through this module.
 
 A name is unique, and changes whole, by one entry, or not at all.  Each change has a stamp, so a file had its name from
 ``since`` until ``until``, and the spans of one name never overlap.  An id has one name for one span: when it goes on
@@ -27,7 +27,7 @@ COPY_STEP = 32  # names.  Each may cost a seek, during which the member serves n
 
 
 def is_fenced(state: Transaction, fence: int | None) -> bool:
-    """Whether a change depends on a file that has lost its name."""
+    """Whether a change is fenced off: its fencing token, the id of a file, names one that was deleted or replaced."""
     if not fence:
         return False
     return (file := state.file(fence)) is None or file.state is not FileState.LIVE
@@ -47,7 +47,8 @@ def link(
     is_restoring: bool = False,
     cause: Cause = Cause.PLAIN,
 ) -> FileRecord:
-    """The file takes its name, and is stored as it is returned.  A file that had the name joins the past.
+    """Give a file its name, and return its record as stored.  A file that had the name moves to the trash or the
+    history.
 
     Raises QuotaExceeded, Fenced, Locked, and BadRequest for a lock that the folder does not allow.
 
@@ -75,7 +76,9 @@ def link(
 
 
 def unlink(state: Transaction, file_id: int, file: FileRecord, coming: Provenance | None = None) -> Version:
-    """The file is deleted: it loses its name and joins the past.  Returns what :func:`vacate` does."""
+    """Delete a file: it loses its name, and moves to the trash or the history.  Returns the delete marker, as
+    :func:`vacate` does.
+    """
     state.effects.append(Effect.OTHER if file.name.endswith("/") else Effect.FILE_DELETED)
     _take_name(state, file)
     past.keep(state, file_id, file, versions.outlives(state, file, coming))
@@ -83,7 +86,9 @@ def unlink(state: Transaction, file_id: int, file: FileRecord, coming: Provenanc
 
 
 def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, checks_quota: bool) -> FileRecord:
-    """The id goes on as ``new``: under another name, with other properties, or back from the past."""
+    """Link an existing file id again with the record ``new``: for a rename, a change of properties, or a restore.
+    Returns the record as stored.
+    """
     is_live = file.state is FileState.LIVE
     if is_live:
         _take_name(state, file)
@@ -161,7 +166,9 @@ def retag(state: Transaction, file_id: int, file: FileRecord, cause: Cause) -> N
 
 
 def hide(state: Transaction, file_id: int, file: FileRecord, name: str) -> None:
-    """A rebuild has found that the file is only content of another one, which was uploaded as ``name``."""
+    """Remove a recovered file from the namespace, because a rebuild has found that it is only content of another file,
+    uploaded as ``name``.
+    """
     locks.check(state, file, False)
     _take_name(state, file)
     content = evolve(file, name=name, ends_ms=KEPT)
@@ -172,7 +179,9 @@ def hide(state: Transaction, file_id: int, file: FileRecord, name: str) -> None:
 
 
 def copy_files(state: Transaction, command: CopyFiles) -> Changed:
-    """One step of the migration from versions whose names had no copy of their files."""
+    """Copy the records of the next files into the rows of their names.  This is one step of the migration from older
+    releases.
+    """
     mark = state.get(COPIED) or b""
     if mark == ALL_COUNTED or not state.has_level(LEVEL_6):
         return Changed(0)
@@ -210,7 +219,9 @@ def _take_name(state: Transaction, file: FileRecord) -> None:
 
 
 def _lineage(file: FileRecord, stand_in: int) -> History | None:
-    """What an id takes along into its next span."""
+    """The part of a file's History that survives a rename or restore: its origin and its latest stand-in.  None if it
+    has neither.
+    """
     origin = file.past.origin
     stand_in = stand_in or file.past.stand_in
     if not (origin or stand_in):
@@ -224,14 +235,15 @@ def _restored(state: Transaction, file: FileRecord) -> FileRecord:
 
 
 def _last_change(state: Transaction, file: FileRecord) -> int:
-    """The time that the next change of its name must not go back behind.  One from a clock that was far ahead would
-    stay with the name for years, so it does not count."""
+    """The earliest time that the next change of the file's name may have.  A time from a clock that was far ahead
+    counts as 0, or it would stay with the name for years.
+    """
     is_far_ahead = file.last_change_ms > state.wall_ms() + DAY_MS
     return 0 if is_far_ahead and state.has_level(LEVEL_6) else file.last_change_ms
 
 
 def _changed(state: Transaction, file: FileRecord, at_ms: int) -> FileRecord:
-    """A name's time of last change never goes back."""
+    """The file's record with ``at_ms`` as its time of last change, unless that would move the time back."""
     return (
         evolve(file, changed_ms=min(at_ms, MAX_TIME_MS))
         if at_ms > file.last_change_ms and state.has_level(LEVEL_5)

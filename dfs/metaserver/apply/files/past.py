@@ -1,10 +1,11 @@
-"""What becomes of a file that has lost its name.  Only this module ends such a file (doc/adr/history.md).
+"""Retention of files that have lost their name, as versions, in the trash or for a folder's history.  Only this module
+ends such a file (doc/adr/history.md).
 
 It has one holder at a time.  They are tried in this order, and when one lets go :func:`_with_next_holder` tries the
 next:
 
 1. *version*: it is an S3 version.  Only its erasure ends that, which a lock forbids.
-2. *trash*: for the cluster's trash time.  Only a lack of room or the owner's limit ends this early.
+2. *trash*: for the cluster's trash time.  Only a lack of free space or the owner's limit ends this early.
 3. *window*: it lost its name within the folder's window.
 4. *snapshot*: it had its name at the moment of a snapshot.
 
@@ -55,14 +56,16 @@ def check_countable(state: Transaction, size: int) -> None:
 
 
 def keep(state: Transaction, file_id: int, file: FileRecord, is_version: bool, is_spared: bool = False) -> None:
-    """The file has just lost its name."""
+    """Hand a file that has just lost its name to its first holder: a version, the trash, the window or a snapshot.  If
+    none holds it, it ends.
+    """
     file = _with_next_holder(state, _closed(state, file), is_version, wants_trash=True)
     _store_or_end(state, file_id, _spared(file) if is_spared and not is_version else file)
 
 
 def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
-    """
-    Release a file from its holder.  An erased version goes to the trash, where it can be seen like any deleted file.
+    """Release a file from its holder, and pass it to the next one or end it.  An erased version goes to the trash,
+    where it can be seen like any deleted file.
     """
     _hold(state, file_id, file, -1)
     was_version = file.past.holder is Holder.VERSION
@@ -80,7 +83,9 @@ def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
 
 
 def spare_in_trash(state: Transaction, file_id: int) -> None:
-    """A stand-in is left alone.  The file that it stands in for has the same bytes, and is kept for longer."""
+    """Keep a file in the trash until a person purges it.  A stand-in is left alone: the file that it stands in for has
+    the same bytes, and is kept for longer.
+    """
     file = state.file(file_id)
     if file is not None and not file.past.is_stand_in:
         _hold(state, file_id, file, -1)
@@ -106,7 +111,9 @@ def purge_early(state: Transaction, file_id: int, file: FileRecord) -> None:
 
 
 def leave_stand_in(state: Transaction, file_id: int, file: FileRecord, is_version: bool) -> int:
-    """The id is about to go on.  A copy takes over its span, if anything holds that.  Returns the copy's id, or 0."""
+    """Store a file's old state under a new id, a stand-in, because the file keeps its own id through a rename or
+    restore.  Returns the new id, or 0 if the history does not need the old state.
+    """
     if file.state is FileState.LIVE:
         file = _with_next_holder(state, _closed(state, file), is_version, wants_trash=True)
     else:
@@ -133,7 +140,9 @@ def leave_stand_in(state: Transaction, file_id: int, file: FileRecord, is_versio
 
 
 def window_start(state: Transaction, record: FolderRecord) -> int:
-    """The window holds the files that lost their name after this stamp."""
+    """The stamp at which a folder's history window begins: it holds the files that lost their name later.  NEVER if the
+    folder has no window.
+    """
     if not (window_ms := record.settings.history.window_ms):
         return NEVER
     return max(record.dropped_before, (state.head.time_ms - window_ms) * 1000)
@@ -148,7 +157,7 @@ def leaves_window_ms(record: FolderRecord, stamp: int) -> int:
 
 
 def note_gap(state: Transaction, name: str, until: int) -> None:
-    """Moments before ``until`` are not exact any more."""
+    """Record that the history of the name's folder is incomplete before the stamp ``until``."""
     folder = top_folder(name)
     usage = quota.usage(state, folder)
     state.head.highest_floor = max(state.head.highest_floor, until)
@@ -160,7 +169,7 @@ def _closed(state: Transaction, file: FileRecord) -> FileRecord:
 
 
 def _with_next_holder(state: Transaction, file: FileRecord, is_version: bool, wants_trash: bool) -> FileRecord:
-    """The record with its next holder, or with ``ends_ms`` 0 if nothing holds it."""
+    """The file's record with the next holder that wants it, or with ``ends_ms`` 0 if none does."""
     holder = Holder.TRASH
     snapshot = 0
     ends_ms = HELD
@@ -182,7 +191,7 @@ def _with_next_holder(state: Transaction, file: FileRecord, is_version: bool, wa
 
 
 def _store_or_end(state: Transaction, file_id: int, file: FileRecord) -> None:
-    """Store the file under the holder that was judged, or end it."""
+    """Store a file under the holder that its record names, or end it if nothing holds it."""
     if file.state is FileState.LIVE:
         _forget(state, file)
         extents.release(state, file_id, file)
@@ -202,7 +211,7 @@ def _forget(state: Transaction, file: FileRecord) -> None:
 
 
 def _hold(state: Transaction, file_id: int, file: FileRecord, step: int) -> None:
-    """Add the row by which its holder finds the file, or with ``step`` -1 remove it, and count the file."""
+    """Add a file to its holder's index and to the usage counters, or with ``step`` -1 remove it from them."""
     head = state.head
     history = file.past
     folder = top_folder(file.name)

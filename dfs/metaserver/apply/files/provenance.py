@@ -1,4 +1,5 @@
-"""Versions that come from another service, with the time and the age that they had there (doc/adr/import.md).
+"""The rules for imported versions, which keep the time and the age that they had at another service
+(doc/adr/import.md).
 
 Stamps and the deadlines of locks never follow such a time.  So it changes neither the past of a folder nor any lock.
 """
@@ -23,12 +24,13 @@ def check(state: Transaction, given: Provenance) -> None:
 
 
 def believed(state: Transaction, given: Provenance) -> Provenance:
-    """Expiry deletes by the age, so it counts only as far as the clocks of the source and of the cluster agree."""
+    """The provenance with its age capped at what the cluster's own clock confirms, because expiry deletes by that
+    age."""
     return evolve(given, age_ms=min(given.age_ms, max(0, state.wall_ms() - given.time_ms)))
 
 
 def dated(state: Transaction, file: FileRecord, given: Provenance) -> FileRecord:
-    """The file that gets its name now, with its former time and age."""
+    """The record of an imported file that is getting its name, with the time and the age that it had at its source."""
     given = believed(state, given)
     history = evolve(file.past, former_age_ms=given.age_ms) if given.age_ms else file.history
     aged_from_ms = state.wall_ms() - given.age_ms

@@ -1,4 +1,4 @@
-"""The rules of usage and quota: what the names of each top folder add up to, and how much they may."""
+"""The rules for usage and quotas: they count the files and bytes of each top folder, and enforce its limit."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def has_versions(state: Transaction, folder: str) -> bool:
 
 
 def _counted_bytes(record: UsageRecord) -> int:
-    """A quota counts what the user can erase: names and older versions."""
+    """The bytes that count against a quota: those that the user can erase, in present files and older versions."""
     return record.bytes + (record.past.version_bytes if record.past else 0)
 
 
@@ -82,8 +82,9 @@ def check(state: Transaction, name: str, size: int) -> None:
 
 
 def count_names(state: Transaction, command: CountNames) -> Changed:
-    """One step of the migration from versions that kept no usage.  Names up to the mark are counted as they come and
-    go, and those behind it when the mark passes them."""
+    """Count the next names in their folders' usage: one step of the migration from releases that kept none.  Names up
+    to the stored position are counted as they come and go, and the others when the migration reaches them.
+    """
     mark = state.get(COUNTED) or b""
     if mark == ALL_COUNTED:
         return Changed(0)

@@ -25,19 +25,19 @@ KEEP_MS = 30 * 86_400_000  # a closed range stays so long, for chunk servers tha
 
 
 class Unused(enum.Enum):
-    """What a reserved id is that has not entered the tables."""
+    """The state of a reserved file id that no file or upload has used."""
 
     PENDING = "it may still be committed"
     ABANDONED = "it never will be"
 
 
 def place_of(file_id: int) -> tuple[int, int]:
-    """Where the range of an odd id begins, and which of its ids that is."""
+    """The first id of the range that an odd, reserved id belongs to, and the id's position in that range."""
     return file_id - file_id % RANGE_SPAN, file_id % RANGE_SPAN // 2
 
 
 def reserve(state: Transaction, command: ReserveRange) -> RangeReserved:
-    """The next ids, and a generation for each."""
+    """Reserve the next range of file ids, and a generation for each."""
     head = state.head
     head.file_counter = (max(head.file_counter, head.reserved) // RANGE_SPAN + 1) * RANGE_SPAN
     head.reserved = head.file_counter + RANGE_SPAN - 1
@@ -50,8 +50,9 @@ def reserve(state: Transaction, command: ReserveRange) -> RangeReserved:
 
 
 def close(state: Transaction, command: CloseRange) -> Changed:
-    """A range whose granted ids were all used leaves no record.  Another one is closed once its time is over; then
-    the count is 1, since chunk servers may hold abandoned bytes."""
+    """Close a range of reserved ids.  If all granted ids were used, its record is deleted.  Otherwise it is closed only
+    once its time is over, and the answer is then 1, since chunk servers may hold abandoned bytes.
+    """
     record = state.get(schema.OPEN_RANGES, command.first)
     if record is None:
         return Changed(0)
@@ -87,7 +88,7 @@ def unused(state: Transaction, file_id: int, generation: int | None = None) -> U
 
 
 def use(state: Transaction, file_id: int, generation: int) -> bool:
-    """Whether the id may enter the tables now; never again after that."""
+    """Mark a reserved id as used.  Returns False if it was used before, was aborted, or its range is closed."""
     if unused(state, file_id, generation) is not Unused.PENDING:
         return False
     first, at = place_of(file_id)
@@ -108,7 +109,7 @@ def generation_of(state: Transaction, file_id: int) -> int:
 
 
 def abort(state: Transaction, command: AbortReserved | AbandonReserved) -> ReservedAborted:
-    """An id that was not used by now never will be."""
+    """Abort a reserved id, so that it can never be used.  The answer says whether it was still unused."""
     if unused(state, command.file_id) is None:
         return ReservedAborted(False)
     first, at = place_of(command.file_id)

@@ -1,4 +1,5 @@
-"""The settings of a top folder: they go along when it is renamed, and end when it is removed.
+"""The rules for the settings of a top folder (a bucket).  They move with a rename of the folder, and end when it is
+removed.
 
 A folder is removed when its marker and all its names are gone, in any order and by any command.  A folder that never
 had a marker may be empty for a while, as a spool is, so only RemoveFolder or a rename ends its settings.  Its window,
@@ -58,7 +59,7 @@ def change(state: Transaction, folder: str, **changes: Any) -> None:
 
 
 def set_quota(state: Transaction, command: SetQuota) -> Done:
-    """A quota below the usage deletes nothing; it only refuses more."""
+    """Set or remove the quota of a top folder.  A quota below the usage deletes nothing; it only refuses more."""
     folder = command.folder
     quota.check_top(folder)
     quota.put_usage(state, folder, evolve(quota.usage(state, folder), quota=command.quota))
@@ -91,9 +92,11 @@ def set_properties(state: Transaction, command: SetFolderProperties) -> Done:
 
 
 def copy(state: Transaction, folder: str, target: str) -> bool:
-    """A folder is renamed to one that holds nothing.  The target gets the settings that it does not have yet.
+    """Copy a folder's settings to the empty folder that it is being renamed to, except those that the target has
+    already.
 
-    Returns whether a quota is among them."""
+    Returns whether a quota is among them.
+    """
     if folder != top_folder(folder) or target != top_folder(target) or not state.has_level(LEVEL_5):
         return False
     given = _settings_of(state, folder)
@@ -115,7 +118,7 @@ def _moved(given: RemovalRecord, target: str) -> Expiry:
 
 
 def _for_versions(expiry: Expiry) -> Expiry:
-    """What the rules say of older versions and delete markers."""
+    """The lifecycle rules reduced to their actions on older versions and delete markers."""
     rules = [evolve(rule, after_ms=0, uploads_after_ms=0) for rule in expiry.rules]
     return Expiry(tuple(rule for rule in rules if rule.has_action))
 
@@ -126,7 +129,8 @@ def _settings_of(state: Transaction, folder: str) -> RemovalRecord:
 
 
 def _give(state: Transaction, given: RemovalRecord, target: str) -> bool:
-    """The target gets those of these settings that it does not have yet.  Returns whether a quota is among them."""
+    """Give the target folder those of these settings that it does not have yet.  Returns whether a quota is among
+    them."""
     ours = given.settings
     theirs = state.folder(target).settings
     unset = FolderSettings()
@@ -153,7 +157,9 @@ def _give(state: Transaction, given: RemovalRecord, target: str) -> bool:
 
 
 def name_came(state: Transaction, name: str) -> None:
-    """A file took the name.  One that only shows again, because what lay above it was erased, does not count."""
+    """Note that a file took this name, which revives a removed top folder.  An older version that reappears because a
+    newer one was erased does not count.
+    """
     folder = top_folder(name)
     _make_again(state, folder)
     if name == folder and (record := state.folder(name)).is_closing:
@@ -161,7 +167,9 @@ def name_came(state: Transaction, name: str) -> None:
 
 
 def name_left(state: Transaction, name: str) -> None:
-    """The name was deleted or renamed, and no other file took it."""
+    """Note that a name was deleted or renamed, and no other file took it.  If that completes the removal of its top
+    folder, end the folder's settings.
+    """
     folder = top_folder(name)
     record = state.folder(name)
     if name == folder and state.has_level(LEVEL_5):
@@ -197,7 +205,9 @@ def end_if_empty(state: Transaction, folder: str) -> bool:
 
 
 def _end_beside_versions(state: Transaction, folder: str) -> bool:
-    """End all that does not govern the versions that are left.  Returns whether that has changed anything."""
+    """End the settings of a removed folder that still has versions, except those that govern the versions.  Returns
+    whether anything changed.
+    """
     record = state.folder(folder)
     before = _settings_of(state, folder)
     left = evolve(record.settings, properties=None, public=Public())

@@ -1,7 +1,7 @@
-"""The rules of windows, snapshots and their schedules: what an admin decides about a folder's past.
+"""The rules for a folder's history: its retention window, its snapshots and their schedules.
 
-A snapshot is one row, whatever the folder holds.  It takes effect when a file is judged (see past.py).
-When a window moves on or a snapshot is dropped, the leader has the files that they held judged again, NAMES_PER_ENTRY
+A snapshot is one row, whatever the folder holds.  It takes effect when a file is given its next holder (see past.py).
+When a window moves on or a snapshot is dropped, the leader has the files that they held passed on, NAMES_PER_ENTRY
 an entry.
 """
 
@@ -218,7 +218,9 @@ def _is_scheduled(state: Transaction, record: FolderRecord) -> bool:
 
 
 def due_ms(state: Transaction, folder: str) -> int:
-    """The cluster time from which TendHistory has anything to do, unless the folder changes before; or NEVER."""
+    """The cluster time from which :func:`maintain_history` has work in a folder, unless the folder changes before; or
+    NEVER.
+    """
     record = state.folder(folder)
     history = record.settings.history
     if record.dropped or (record.dropped_before and not history.window_ms):

@@ -24,7 +24,9 @@ from dfs.protocol.values import check_name
 
 
 def set_rules(state: Transaction, command: m.SetEventRules) -> m.Done:
-    """A rule that stays keeps the events that wait for it, and one that goes takes them along."""
+    """Replace the notification rules of a bucket.  A rule that stays keeps its pending events, and a removed rule loses
+    them.
+    """
     folder = command.folder
     _check_exists(state, folder)
     known = {each.name for each in (state.get(NOTIFY_TARGETS) or NotifyRecord()).targets if each.name}
@@ -47,7 +49,9 @@ def _meaning(rule: m.EventRule) -> tuple[object, ...]:
 
 
 def _subscribe(state: Transaction, folder: str) -> None:
-    """The feed stays on after the last rule, because others may read it."""
+    """Turn on a folder's change feed for its first notification rule.  It stays on after the last rule, because others
+    may read it.
+    """
     if len(folder.encode()) > MAX_SUBSCRIBED_NAME:
         raise BadRequest(f"a folder with notifications has a name of at most {MAX_SUBSCRIBED_NAME} bytes")
     if len(state.keys(SUBSCRIPTIONS, MAX_SUBSCRIBED)) == MAX_SUBSCRIBED:
@@ -65,7 +69,9 @@ def _check_exists(state: Transaction, folder: str) -> None:
 
 
 def _put(state: Transaction, folder: str, rules: Iterable[m.DatedRule], positions: Iterable[m.FeedPosition]) -> None:
-    """Store them, without the rules that have ended and are served.  Of a target's positions the last one counts."""
+    """Store a folder's notification rules and its targets' positions.  Ended rules whose events were all delivered are
+    dropped.  Of several positions of a target the last one counts.
+    """
     of = {each.target: each for each in positions}
     left = tuple(each for each in rules if not 0 < each.until <= of[each.rule.target].stamp)
     needed = tuple(of[target] for target in sorted({each.rule.target for each in left}))
@@ -82,7 +88,9 @@ def keep_position(state: Transaction, command: m.KeepPosition) -> m.Done:
 
 
 def skip_event(state: Transaction, command: m.SkipEvent) -> m.Done:
-    """Mark the event.  The sender then moves the position past it, as past one that no rule asks for."""
+    """Mark an event that a target is not to get.  The sender then moves the target's position past it, as past one that
+    no rule asks for.
+    """
     event = command.event
     folder = top_folder(event.name)
     stamp = event.stamp - state.head.position_offset
@@ -112,7 +120,9 @@ def keep_feed(state: Transaction, command: m.KeepFeed) -> m.Done:
 
 
 def end(state: Transaction, folder: str) -> bool:
-    """The folder is removed.  Its last changes are still posted.  Returns whether it had rules."""
+    """End the notification rules of a removed folder.  Its last changes are still delivered.  Returns whether it had
+    rules.
+    """
     record = state.get(SUBSCRIPTIONS, folder)
     if record is None or not record.in_force:
         return False
@@ -121,7 +131,9 @@ def end(state: Transaction, folder: str) -> bool:
 
 
 def note_missed(state: Transaction, folder: str) -> None:
-    """The feed was trimmed.  A target that had not got the rows goes on with the oldest one that is left."""
+    """Move the targets that are behind a trimmed change feed to its oldest remaining row, and record that they have
+    missed events.
+    """
     if (record := state.get(SUBSCRIPTIONS, folder)) is not None:
         first = state.folder(folder).feed_from
         now_ms = state.head.time_ms
@@ -130,7 +142,9 @@ def note_missed(state: Transaction, folder: str) -> None:
 
 
 def forget_target(state: Transaction, target: str) -> None:
-    """Drop the events of removed folders that wait for it.  Raises BadRequest while a rule in force names it."""
+    """Drop the pending events of removed folders for a target that is being removed.  Raises BadRequest while a rule in
+    force names it.
+    """
     for (folder,) in state.keys(SUBSCRIPTIONS, MAX_SUBSCRIBED):
         record = state.get(SUBSCRIPTIONS, folder)
         assert record is not None

@@ -1,4 +1,4 @@
-"""The rules of deleting files, and of the trash, where they wait for their readers and can be restored."""
+"""The rules for deleting files, and for the trash, in which deleted files stay readable and can be restored."""
 
 from __future__ import annotations
 
@@ -30,9 +30,8 @@ def delete(state: Transaction, command: DeleteFile) -> FileInfo:
 
 
 def remove(state: Transaction, name: str | None, file_id: int | None) -> FileInfo:
-    """
-    Delete a file.  By its id this also ends an upload, or purges a file from the trash.  The chunks follow in bounded
-    commands.
+    """Delete a file by name or id.  An id may also be that of an upload, which is aborted, or of a file in the trash,
+    which is purged.  The chunks are removed later, in bounded commands.
     """
     if (name is None) == (file_id is None):
         raise BadRequest("exactly one of name and file id is needed")
@@ -99,7 +98,9 @@ def set_time(state: Transaction, command: SetTrashTime) -> Changed:
 
 
 def purge(state: Transaction, command: PurgeTrash) -> Changed:
-    """Files that were restored meanwhile, or wait for longer, are left alone."""
+    """Purge files from the trash.  Those that were restored meanwhile, or whose time is not over, are left alone,
+    unless ``early`` overrides the time.
+    """
     count = 0
     now_ms = state.head.time_ms
     cut_short = list[int]()
@@ -121,9 +122,8 @@ def purge(state: Transaction, command: PurgeTrash) -> Changed:
 
 
 def restore(state: Transaction, command: RestoreFile) -> FileInfo:
-    """
-    Restore a deleted file, under its former name or another.  A deleted version loses its marker instead of counting
-    twice.
+    """Restore a deleted file, under its former name or another.  For a version that only a delete marker hides, the
+    marker is erased, so that the bytes do not count twice.
     """
     file = state.file(command.file_id)
     if file is None or file.state not in (FileState.TRASHED, FileState.HELD):

@@ -1,4 +1,5 @@
-"""The rules of an upload's life: create, resume, allocate, re-place, abort, expire.
+"""The rules for uploads: create, resume, allocate or replace chunks, abort and expire.  An upload's epoch is the
+fencing token of its writer.
 
 Invariants: a generation is issued once, to one epoch of one chunk; a resume raises the epoch, so what was allocated
 before and is not committed gets a new generation (the model shows why); a committed chunk is never allocated again.
@@ -96,8 +97,9 @@ def new_id(state: Transaction) -> int:
 
 
 def check_new(state: Transaction, part: CreateUpload | NewUpload) -> None:
-    """Whether a file could take its name now.  That is asked so that no byte is sent in vain; the commit decides.
-    Raises FileExists, PreconditionFailed, BadRequest, QuotaExceeded."""
+    """Check that a new file could take its name now, so that no byte is sent in vain.  The commit checks again.  Raises
+    FileExists, PreconditionFailed, BadRequest, QuotaExceeded.
+    """
     is_part = isinstance(part, CreateUpload) and part.part is not None
     if part.replaces == NOTHING and not is_part and state.name(part.name) is not None:
         raise FileExists(f"{quoted(part.name)} exists already", hint="delete it first, or choose another name")
@@ -112,7 +114,7 @@ def check_new(state: Transaction, part: CreateUpload | NewUpload) -> None:
 def enter(
     state: Transaction, file_id: int, shape: CreateUpload | ReservedUpload, part: CreateUpload | NewUpload, wall_ms: int
 ) -> UploadRecord:
-    """A new upload under an id that has no records."""
+    """Store and return the record of a new upload, under an id that has no records yet."""
     head = state.head
     head.uploads += 1
     upload = filled(UploadRecord, part, shape, epoch=1, began_ms=head.time_ms, created_ms=wall_ms)
@@ -122,8 +124,9 @@ def enter(
 
 
 def named_file(state: Transaction, name: str, version: int = 0) -> tuple[int, FileRecord]:
-    """The file that has the name, with its id; of this version unless that is 0.  Raises FileNotFound,
-    PreconditionFailed, BadRequest."""
+    """The id and record of the file that has the name.  Unless ``version`` is 0, it must be that id.  Raises
+    FileNotFound, PreconditionFailed, BadRequest.
+    """
     check_name(name)
     if (found := state.named_file(name)) is None:
         raise FileNotFound(f"there is no file named {quoted(name)}")
@@ -134,8 +137,9 @@ def named_file(state: Transaction, name: str, version: int = 0) -> tuple[int, Fi
 
 
 def check_version(state: Transaction, name: str, replaces: int) -> None:
-    """Whether the name has the file that is to be replaced: asked when the upload begins, so that no byte is sent in
-    vain, and again in the entry that gives it the name.  Raises PreconditionFailed."""
+    """Raises PreconditionFailed unless the name still has the file that ``replaces`` names (compare-and-swap).  This is
+    checked when an upload begins, so that no byte is sent in vain, and again at its commit.
+    """
     if replaces in (NOTHING, ANYTHING, APPEND):
         return
     there = state.name(name)
@@ -148,7 +152,7 @@ def check_version(state: Transaction, name: str, replaces: int) -> None:
 
 
 def open_multipart(state: Transaction, name: str, upload_id: int) -> MultipartRecord:
-    """A multipart upload that is open; it counts as used now.  Raises UploadGone."""
+    """Look up an open multipart upload, and record that it was used now.  Raises UploadGone."""
     record = evolve(known(state.get(schema.MULTIPARTS, upload_id), name), active_ms=state.head.time_ms)
     if not record.is_open:
         raise UploadGone("the multipart upload is completed")
@@ -192,14 +196,16 @@ def granted(file_id: int, upload: UploadRecord, placements: tuple[Placement, ...
 
 
 def gone(state: Transaction, file_id: int) -> UploadGone | FileExists:
-    """Why there is no such upload."""
+    """The error that says why there is no upload with this id: it is finished, or has ended otherwise."""
     if (file := state.file(file_id)) is not None:
         return FileExists(f"the upload of {quoted(file.name)} is finished")
     return UploadGone("the upload was deleted, aborted or has expired", hint="start it again")
 
 
 def writer(state: Transaction, file_id: int, epoch: int) -> UploadRecord:
-    """The upload, for the writer who holds it.  Raises StaleEpoch, UploadGone, FileExists."""
+    """The record of an upload, after checking that ``epoch`` is that of its present writer.  Raises StaleEpoch,
+    UploadGone, FileExists.
+    """
     upload = state.upload(file_id)
     if upload is None or upload.epoch == RECOVERED:
         raise gone(state, file_id)
@@ -225,9 +231,8 @@ def allocate_range(
     proposed: Sequence[Nodes],
     striped: Striped | None = None,
 ) -> tuple[Placement, ...]:
-    """
-    Allocate a placement for each index from ``first`` on, stopping at the end of a file of known size.  What is
-    allocated in this epoch or committed is answered as it is.
+    """Allocate the chunks from index ``first`` on at the proposed nodes, and return their placements.  It stops at the
+    end of a file of known size.  A chunk that is committed, or allocated in this epoch, keeps its placement.
     """
     end = first + len(proposed)
     if upload.size is not None:
@@ -243,7 +248,9 @@ def allocate_range(
 
 
 def _is_void(state: Transaction, upload: UploadRecord, chunk: ChunkRecord) -> bool:
-    """Whether what was allocated is no use any more: to another writer, or at nodes that were removed since."""
+    """Whether a chunk's allocation is useless: it was made for an earlier writer, or too many of its nodes were removed
+    since.
+    """
     return chunk.epoch != upload.epoch or sum(map(state.has_node, chunk.nodes)) < _needed(upload, chunk)
 
 
@@ -261,8 +268,9 @@ def _issue(
     proposed: Nodes,
     scheme: Scheme | None = None,
 ) -> ChunkRecord:
-    """A new generation at ``proposed``, of copies or of the shards of a scheme.  The former targets are remembered,
-    because they may hold bytes."""
+    """Allocate a new generation of a chunk at the ``proposed`` nodes, for copies or for the shards of a scheme.  The
+    former targets are remembered, because they may hold bytes.
+    """
     nodes = tuple(filter(state.has_node, dict.fromkeys(proposed)))
     if scheme is None or len(nodes) != scheme.pieces:
         nodes = nodes[: upload.replication]
@@ -288,7 +296,7 @@ def _issue(
 
 
 def placement(state: Transaction, upload: UploadRecord, index: int, chunk: ChunkRecord) -> Placement:
-    """A chunk as its writer is told of it; the first target forwards to all others."""
+    """Convert a chunk's record to the Placement that its writer gets.  The first target forwards to all others."""
     generation = Generation(chunk.generation)
     if chunk.committed:
         committed = CommittedChunk(index, generation, chunk.length, chunk.sha256)
@@ -302,7 +310,9 @@ def placement(state: Transaction, upload: UploadRecord, index: int, chunk: Chunk
 
 
 def replace(state: Transaction, command: ReplaceChunk) -> Placements:
-    """A generation that was replaced already is answered with its successor."""
+    """Allocate a new generation for a chunk whose write has failed.  If the generation was replaced already, the answer
+    is its successor.
+    """
     upload = writer(state, command.file_id, command.epoch)
     chunk = state.chunk(command.file_id, command.index)
     if chunk is None or command.generation > chunk.generation:

@@ -1,4 +1,4 @@
-"""S3 versions: which version id a file gets, what stays when it loses its name, and delete markers.
+"""S3 versioning: version ids, noncurrent versions, and delete markers (tombstones).
 
 The present file has no row in VERSIONS; older versions and markers do.  If a name has no file, its newest row is a
 marker.  A name has at most one null version.  The marker of the top folder itself has no versions.
@@ -38,8 +38,8 @@ def outlives(state: Transaction, file: FileRecord, coming: Provenance | None = N
 
 
 def _next_id(state: Transaction, name: str, coming: Provenance | None) -> int:
-    """
-    The version id for a name's next version.  While versioning is suspended, what comes next replaces the null version.
+    """The version id for a name's next version.  While versioning is suspended that is 0, and this call drops the null
+    version that it replaces.
     """
     versioning = mode(state, name, coming)
     if versioning is Versioning.SUSPENDED and state.has(NULL_VERSIONS, name):
@@ -48,7 +48,7 @@ def _next_id(state: Transaction, name: str, coming: Provenance | None) -> int:
 
 
 def begin(state: Transaction, file: FileRecord, coming: Provenance | None) -> FileRecord:
-    """The file that gets its name now, with its stamp and its version id."""
+    """The record of a file that is getting its name, with its stamp and its version id set."""
     version_id = _next_id(state, file.name, coming)
     history = evolve(file.past, version_id=version_id) if version_id else file.history
     return evolve(file, since=state.stamp(), history=history)
@@ -80,7 +80,8 @@ def drop(state: Transaction, name: str, version_id: int) -> None:
 
 
 def marker_above(state: Transaction, file_id: int, file: FileRecord) -> int | None:
-    """The version id of the delete marker, if that is all that hides this version."""
+    """The version id of the delete marker directly above this version, if that marker is the latest version; else
+    None."""
     if state.name(file.name) is not None:
         return None
     match [state.get(VERSIONS, *key) for key in state.keys(VERSIONS, 2, file.name + "\0")]:
@@ -90,7 +91,7 @@ def marker_above(state: Transaction, file_id: int, file: FileRecord) -> int | No
 
 
 def newest_file(state: Transaction, name: str) -> tuple[int, FileRecord] | None:
-    """The newest row of a name, with its id, unless that is a marker."""
+    """The id and record of a name's newest noncurrent version.  None if there is none, or it is a delete marker."""
     key = state.first(VERSIONS, name + "\0")
     row = None if key is None else state.get(VERSIONS, *key)
     file = None if row is None else state.file(row.file_id)

@@ -1,4 +1,5 @@
-"""The rules of a mirror of all buckets.  The commands of other mirrors pass through here to mirrors.py.
+"""The rules for whole mirrors, which copy all buckets.  The commands of single-bucket mirrors pass through here to
+mirrors.py.
 
 Each bucket has a Mirror of its own, which follows the rules of mirrors.py.  It is made by the first step in the bucket,
 and ends when a round has finished and the bucket is gone.  The whole mirror's own record takes no snapshot.  It says
@@ -62,7 +63,9 @@ def remove(state: Transaction, command: m.RemoveMirror) -> Mirror:
 
 
 def confirm(state: Transaction, command: m.ConfirmDeletes) -> Mirror:
-    """Returns the mirror with the number of deletes that were confirmed."""
+    """Confirm the deletes that a mirror holds back, in one bucket or in all.  Returns the mirror with the number of
+    deletes that were confirmed.
+    """
     whole = mirrors.named(state, command.name)
     if not whole.is_whole:
         if command.bucket not in (None, whole.folder):
@@ -130,7 +133,9 @@ def _record(state: Transaction, name: str) -> WholeRecord:
 
 
 def _begin_anew(state: Transaction, whole: Mirror) -> Mirror:
-    """A later ``added`` makes the records of all buckets void.  ``doubted`` keeps it, as the admin's consent."""
+    """Reset a whole mirror after a recovery.  Its new ``added`` stamp voids the records of all buckets, and ``doubted``
+    holds the same stamp as the admin's consent.
+    """
     _list_again(state, whole.name)
     new = Mirror(whole.name, ALL_BUCKETS, whole.user, whole.alarm_ms, state.stamp(), position_ms=state.wall_ms())
     return _store(state, evolve(new, confirmed=whole.confirmed, doubted=new.added))
@@ -157,7 +162,7 @@ def _move_whole(state: Transaction, whole: Mirror, command: m.MoveMirror) -> Mir
 
 
 def _list_again(state: Transaction, name: str) -> None:
-    """The target may lack anything, so the users and each bucket get a round."""
+    """Give the users and every bucket a new round, because the mirror's target may lack anything."""
     state.put(WHOLE_MIRRORS, name, evolve(_record(state, name), listed_to=None, is_listed=False))
     mirror_work.add(state, name, ALL_BUCKETS)
 
@@ -177,7 +182,9 @@ def _list_buckets(state: Transaction, name: str) -> None:
 
 
 def _has_copied_all(state: Transaction, whole: Mirror) -> bool:
-    """Whether the first round is over.  If there is much work, only some of it is looked at."""
+    """Whether a whole mirror has copied every bucket at least once.  If many buckets have work, only the first of them
+    are checked.
+    """
     if not _record(state, whole.name).is_listed:
         return False
     for _, folder in state.keys(MIRROR_WORK, NAMES_PER_ENTRY, whole.name, ""):
@@ -197,7 +204,9 @@ def _check_bucket(folder: str) -> None:
 
 
 def _bucket(state: Transaction, whole: Mirror, folder: str) -> Mirror:
-    """The bucket's record.  If it has none that counts, one is stored, and the bucket's feed is turned on."""
+    """The record of one bucket of a whole mirror.  If it has no current one, a new one is stored, and the bucket's
+    change feed is turned on.
+    """
     former = state.get(MIRROR_BUCKETS, whole.name, folder)
     if former is not None and is_current(former, whole):
         return former
