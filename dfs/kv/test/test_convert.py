@@ -97,7 +97,7 @@ class ConversionTests(SynchronousTestCase):
         self.assert_unchanged(disk)
 
     def test_reserve(self) -> None:
-        """The new store has its reserve before it is used.  Without room for that the former stays."""
+        """The new store has its reserve before it is used.  Without space for that the former stays."""
         self.fill(disk := SimulatedDisk())
         self.assertRaises(NotConverted, self.converted, reserve=disk.space(FOLDER).total)
         self.assert_unchanged(disk)

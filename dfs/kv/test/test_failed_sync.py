@@ -69,7 +69,7 @@ class SuspicionTests(SynchronousTestCase):
             self.assertIn(self.read(folder), (b"1", b"2"))
 
     def test_full_disk(self) -> None:
-        """A full disk leaves no such mark: once there is room the node starts again without a reboot (S21)."""
+        """A full disk leaves no such mark: once there is free space the node starts again without a reboot (S21)."""
         for engine in (MEMORY, SEMIDBM):
             folder = self.folder(engine)
             self.failing(folder, "pwrite", DiskFull("data", "no space"))

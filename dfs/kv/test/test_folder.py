@@ -137,7 +137,7 @@ class StoreFolderTests(SynchronousTestCase):
         self.assertEqual(self.content(SEMIDBM), pairs)
 
     def test_nothing_to_convert(self) -> None:
-        """An empty folder and a store of that engine are refused in a sentence."""
+        """An empty folder and a store of that engine are refused with a message."""
         self.assertRaises(StoreError, convert, self.path, SEMIDBM)
         self.fill(SEMIDBM)
         self.assertRaises(StoreError, convert, self.path, SEMIDBM)

@@ -131,7 +131,7 @@ class SqliteStoreTests(StoreContract, SynchronousTestCase):
         self.assertIn(b"locked", subprocess.run(command, capture_output=True, check=False, timeout=60).stderr)
 
     def test_full_disk(self) -> None:
-        """A commit that finds no room ends the store, is not taken for damage, and leaves what was synced."""
+        """A commit that finds no free space ends the store, is not taken for damage, and leaves what was synced."""
         store = self.opened()
         store.apply(Batch({b"a": b"1"}))
         store.sync()

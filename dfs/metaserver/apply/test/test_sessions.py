@@ -113,7 +113,7 @@ class SessionTests(SynchronousTestCase):
         self.assertEqual(len(list(scan_all(self.bench.machine.store, b"T"))), 3)
 
     def test_silent_sessions_are_forgotten(self) -> None:
-        """A session that was silent for a day makes room, two for each new one: the limit is not the rule (S37)."""
+        """A session that was silent for a day is dropped, two for each new one: the limit is not the rule (S37)."""
         bench = self.bench = Bench()
         bench.nodes(3)
         for number in range(5):

@@ -140,7 +140,7 @@ class UploadTests(SynchronousTestCase):
         self.assertEqual(self.bench.machine.head.uploads, 1)
 
     def test_limits_of_shape(self) -> None:
-        """Chunk size, replication and quorum out of bounds are refused with a sentence."""
+        """Chunk size, replication and quorum out of bounds are refused with a message."""
         shapes = [(chunk_size, 3, 2) for chunk_size in (CHUNK + 1, 1 << 10, 128 << 20)]
         shapes += [(CHUNK, replication, quorum) for replication, quorum in ((0, 1), (17, 2), (3, 4), (3, 0))]
         for chunk_size, replication, quorum in shapes:

@@ -1,4 +1,4 @@
-"""Sentences that members must agree on."""
+"""Messages that members must agree on."""
 
 from __future__ import annotations
 
@@ -30,6 +30,6 @@ class QuotingTests(SynchronousTestCase):
         self.assertEqual(quoted(LATER), f"'{LATER}'")
 
     def test_used_by_apply(self) -> None:
-        """No sentence of a command's outcome leaves it to ``repr``."""
+        """No message of a command's outcome leaves it to ``repr``."""
         for module in (files, nodes, rebuilding, uploads):
             self.assertNotIn("!r}", inspect.getsource(module), module.__name__)
