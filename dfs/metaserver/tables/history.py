@@ -250,7 +250,8 @@ def find_version(get: Get, name: str, version_id: int, only_older: bool = False)
     BadRequest.
     """
     check_name(name)
-    if not only_older and (present := _present(get, name)) and present[1].version_id == version_id:
+    present = None if only_older else _present(get, name)
+    if present and present[1].version_id == version_id:
         return present
     null = None if version_id else get(schema.NULL_VERSIONS, name)
     order = null.number if null else version_id
@@ -276,7 +277,9 @@ def describe_version(get: Get, name: str, row: VersionRecord, is_latest: bool) -
 def versions_of(store: IKeyValueStore, name: str, below: int, limit: int) -> Iterator[tuple[m.Version, int]]:
     """Yield the versions of a name whose order is below the stamp ``below``, newest first, each with its order."""
     get = getter(store)
-    if (present := queries.named_file(store, name)) and (file := present[1]).order < below:
+    present = queries.named_file(store, name)
+    if present and present[1].order < below:
+        file = present[1]
         yield m.Version(name, file.past.version_id, True, file.last_change_ms, describe(*present, True)), file.order
     newest = [] if present else [key for key, _ in schema.VERSIONS.page(store, 1, name + "\0")]
     for key, row in schema.VERSIONS.page(store, limit, name + "\0", start=(name, NEVER - below + 1)) if below else ():

@@ -487,7 +487,8 @@ def copies(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | Non
     if record is None or whole is None or not whole.committed:
         return None
     owner: FileRecord | UploadRecord | None = schema.FILES.get(store, file_id) or upload(store, file_id)
-    if owner is None or not (wanted := whole.wants(chunk_of(index), index, owner.replication)):
+    wanted = 0 if owner is None else whole.wants(chunk_of(index), index, owner.replication)
+    if not wanted:
         return None
 
     scheme = whole.scheme

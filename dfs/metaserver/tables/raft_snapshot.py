@@ -118,7 +118,7 @@ class Source:
 
     @property
     def is_too_old(self) -> bool:
-        """See IStoreSnapshot."""
+        """Whether the stream has given up, because too much has changed in the tables since it was opened."""
         return self._snapshot.is_too_old
 
     def close(self) -> None:

@@ -56,8 +56,12 @@ class Table(Generic[Record]):
         key = self.letter
         end = b""
         for part, value in zip(self.parts, values, strict=False):
-            key += end + (value.encode() if part == "n" else value if part == "s" else value.to_bytes(_WIDTHS[part]))
-            end = b"\0" if part == "n" else b""
+            if part == "n":
+                key += end + value.encode()
+                end = b"\0"
+            else:
+                key += end + (value if part == "s" else value.to_bytes(_WIDTHS[part]))
+                end = b""
         return key
 
     def parse(self, key: bytes) -> tuple[Any, ...]:

@@ -55,7 +55,8 @@ def forget(state: Transaction, user: str) -> None:
 
 
 def _group(state: Transaction, name: str) -> Group:
-    if not is_policy_name(name) or (group := state.get(GROUPS, name)) is None:
+    group = state.get(GROUPS, name) if is_policy_name(name) else None
+    if group is None:
         raise FileNotFound(f"there is no group {quoted(name)}", hint="`dfs user group` lists them")
     return group
 

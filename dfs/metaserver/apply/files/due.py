@@ -28,7 +28,8 @@ NAMES_PER_ENTRY = 64  # names that one entry schedules.  Each may cost a seek, d
 def changed(state: Transaction, name: str, file: FileRecord | None) -> None:
     """Update a name's due time after its file, versions, tags or lock have changed.  ``file`` has the name now."""
     folder = top_folder(name)
-    if not folder or (record := state.get(EXPIRY, folder)) is None or not state.has_level(LEVEL_6):
+    record = state.get(EXPIRY, folder) if folder else None
+    if record is None or not state.has_level(LEVEL_6):
         return
     if rules := expiry.rules_for(record.expiry, name):
         due_ms = _file_due_ms(state, rules, file)
@@ -47,11 +48,14 @@ def schedule_names(state: Transaction, command: ScheduleNames) -> Changed:
     prefix = expiry.common_prefix(record.expiry)
     after = record.scheduled.decode()
     after = after if after.startswith(prefix or "") else ""  # some of the rules have ended meanwhile
-    names = [] if prefix is None else state.names(prefix, after, NAMES_PER_ENTRY)
-    versions = (
-        [] if prefix is None else state.keys(VERSIONS, NAMES_PER_ENTRY, prefix, after=(after, NEVER) if after else ())
-    )
-    with_versions = [name for name, _ in versions]
+    names: list[str] = []
+    with_versions: list[str] = []
+    if prefix is not None:
+        names = state.names(prefix, after, NAMES_PER_ENTRY)
+        versions = state.keys(VERSIONS, NAMES_PER_ENTRY, prefix, after=(after, NEVER) if after else ())
+        with_versions = [name for name, _ in versions]
+
+    # Both tables are known only up to the lower of their last names.
     end = min(
         (each[-1].encode() for each in (names, with_versions) if len(each) == NAMES_PER_ENTRY), default=ALL_COUNTED
     )
@@ -94,7 +98,10 @@ def _file_due_ms(state: Transaction, rules: list[ExpiryRule], file: FileRecord |
     """The cluster time at which a file expires by these rules, or NEVER.  Its age is reckoned as in
     dfs.metaserver.tables.clock.file_age_ms.
     """
-    if file is None or not (after_ms := expiry.lifetime_ms(rules, file)):
+    if file is None:
+        return NEVER
+    after_ms = expiry.lifetime_ms(rules, file)
+    if not after_ms:
         return NEVER
     if file.aged_from:
         return max(0, file.aged_from // 1000 + after_ms - (file.past.former_age_ms or 0))

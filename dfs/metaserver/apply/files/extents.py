@@ -128,15 +128,17 @@ def hold(state: Transaction, extents: int, step: int) -> None:
     state.put(schema.EXTENT_LISTS, extents, evolve(record, holders=record.holders + step))
     if not record.holders + step:
         state.put(schema.ENDED_LISTS, extents, MARK)
-    elif step < 0 and record.holders + step == 1 and (row := state.extent(extents, 0)):
-        walks.sharing_changed(state, row.content)
+    elif step < 0 and record.holders + step == 1:
+        if row := state.extent(extents, 0):
+            walks.sharing_changed(state, row.content)
 
 
 def refer(state: Transaction, content: int, step: int) -> None:
     """Change the reference count of content by ``step``.  At zero it is garbage, unless it is a file itself."""
     count = (state.number(schema.REFERENCES, content) or 0) + step
     state.put(schema.REFERENCES, content, NumberRecord(count) if count else None)
-    if not count and (file := state.file(content)) is not None and file.state is FileState.CONTENT:
+    file = None if count else state.file(content)
+    if file is not None and file.state is FileState.CONTENT:
         _mark_garbage(state, content, file)
     elif step < 0:
         walks.sharing_changed(state, content)

@@ -32,7 +32,8 @@ def moved(state: Transaction, file_id: int, former_name: str, file: FileRecord) 
         is_alone = policies.shows_alone(file, file_id, file)
         if record is None and (former == present or (is_alone and former.policy == present.policy)):
             return
-        folders = (target,) if is_alone else policies.joined(record.folders if record else (source,), target)
+        followed = record.folders if record else (source,)
+        folders = (target,) if is_alone else policies.joined(followed, target)
         state.put(FOLLOWED, file_id, FollowedRecord(folders))
     walks.moved(state, file_id)
 
