@@ -84,7 +84,7 @@ def register(state: Transaction, command: RegisterNode) -> NodeRegistered:
     number = state.number(schema.INCARNATIONS, command.incarnation)
     holder = state.number(schema.NODE_NAMES, command.name)
     if holder is not None and holder != number:
-        _take_name(state, command.name, holder)
+        _check_holder_is_dead(state, command.name, holder)
     if number is None:
         return _join(state, command)
     record = state.node(number)
@@ -109,7 +109,7 @@ def register(state: Transaction, command: RegisterNode) -> NodeRegistered:
     return NodeRegistered(number, joined=False, returned=returned)
 
 
-def _take_name(state: Transaction, name: str, holder: int) -> None:
+def _check_holder_is_dead(state: Transaction, name: str, holder: int) -> None:
     """Raises Unavailable unless the node ``holder``, which has this name with another folder, is dead."""
     record = state.node(holder)
     if record is not None and record.standing != Standing.DEAD:

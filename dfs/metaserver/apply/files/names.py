@@ -64,7 +64,7 @@ def link(
         file = provenance.dated(state, file, coming)
 
     if (former := state.named_file(file.name)) is not None:
-        _take_name(state, former[1])
+        _remove_name(state, former[1])
         past.keep(state, *former, versions.outlives(state, former[1], coming), is_restoring)
         if not (coming and coming.import_id):
             file = _changed(state, file, _last_change(state, former[1]) + 1)
@@ -80,7 +80,7 @@ def unlink(state: Transaction, file_id: int, file: FileRecord, coming: Provenanc
     :func:`vacate` does.
     """
     state.effects.append(Effect.OTHER if file.name.endswith("/") else Effect.FILE_DELETED)
-    _take_name(state, file)
+    _remove_name(state, file)
     past.keep(state, file_id, file, versions.outlives(state, file, coming))
     return vacate(state, file.name, file, coming)
 
@@ -91,10 +91,10 @@ def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, 
     """
     is_live = file.state is FileState.LIVE
     if is_live:
-        _take_name(state, file)
+        _remove_name(state, file)
     is_version = versions.outlives(state, file) if is_live else file.past.holder is Holder.VERSION
     stand_in = past.leave_stand_in(state, file_id, file, is_version)
-    new = evolve(locks.without(provenance.without(new)), ends_ms=0, history=_lineage(file, stand_in))
+    new = evolve(locks.without(provenance.without(new)), ends_ms=0, history=_inherited_history(file, stand_in))
     if is_live and state.has_level(LEVEL_6):
         new = evolve(new, history=evolve(new.past, aged_from=file.aged_from, former_age_ms=file.past.former_age_ms))
     if not is_live:
@@ -135,7 +135,7 @@ def erase(state: Transaction, name: str, version_id: int, bypass: bool = False) 
         locks.check(state, file, bypass)
 
     if erased.info is not None and file is not None and file.state is FileState.LIVE:
-        _take_name(state, file)
+        _remove_name(state, file)
         past.keep(state, erased.info.file_id, file, False)
     else:
         versions.drop(state, name, version_id)
@@ -148,7 +148,7 @@ def erase(state: Transaction, name: str, version_id: int, bypass: bool = False) 
             settings.name_left(state, name)
         else:
             file_id, file = newest
-            kept = _lineage(file, past.leave_stand_in(state, file_id, file, False)) or History()
+            kept = _inherited_history(file, past.leave_stand_in(state, file_id, file, False)) or History()
             kept = evolve(kept, version_id=file.past.version_id, deadline_ms=file.past.deadline_ms)
             kept = evolve(kept, has_default_lock=file.past.has_default_lock)
             if not kept.version_id and state.has_level(LEVEL_6):
@@ -170,7 +170,7 @@ def hide(state: Transaction, file_id: int, file: FileRecord, name: str) -> None:
     uploaded as ``name``.
     """
     locks.check(state, file, False)
-    _take_name(state, file)
+    _remove_name(state, file)
     content = evolve(file, name=name, ends_ms=KEPT)
     state.put_file(file_id, content)
     walks.stored(state, file_id, content, has_new_chunks=True)
@@ -211,14 +211,14 @@ def _give_name(
     return file
 
 
-def _take_name(state: Transaction, file: FileRecord) -> None:
+def _remove_name(state: Transaction, file: FileRecord) -> None:
     quota.count(state, file.name, -1, -file.size)
     state.put(NAMES, file.name, None)
     state.head.files -= 1
     state.head.file_bytes -= file.size
 
 
-def _lineage(file: FileRecord, stand_in: int) -> History | None:
+def _inherited_history(file: FileRecord, stand_in: int) -> History | None:
     """The part of a file's History that survives a rename or restore: its origin and its latest stand-in.  None if it
     has neither.
     """
