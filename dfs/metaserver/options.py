@@ -104,13 +104,18 @@ class Options(DaemonOptions):
             raise SettingError(f"--advertise is needed: give the host:port at which the others reach {node}")
         if str(parse_address(advertise)) != peers.get(node, advertise):
             raise SettingError(f"--advertise {advertise} is not the address of {node} in --peers, {peers[node]}")
+
         asked = Times(settings[HEARTBEAT_INTERVAL], settings[SUSPECT_AFTER], settings[DEAD_AFTER])
         times = asked.effective()
         if times != asked:
             _log.info(
                 "because {dead} is {after:g} s, a server reports every {beat:g} s and is suspect after {suspect:g} s",
-                dead=DEAD_AFTER.name, after=times.dead, beat=times.heartbeat, suspect=times.suspect,
-            )  # fmt: skip
+                dead=DEAD_AFTER.name,
+                after=times.dead,
+                beat=times.heartbeat,
+                suspect=times.suspect,
+            )
+
         config = MetaConfig(
             node=node,
             peers=peers,

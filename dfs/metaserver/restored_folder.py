@@ -221,6 +221,7 @@ class RestoredFolder:
         tables = self._tables
         known_below = first_unfinished(store) if tables.state.head.index else 0
         unknown = unknown_ids(tables.state.get(schema.REBUILD))
+
         _forget_uploads(tables)
         if not self._is_of_member:
             _forget_backups(tables)
@@ -230,17 +231,20 @@ class RestoredFolder:
             if not name.startswith("/"):  # a disk that was put back gives its members these names again
                 tables.state.put(schema.MEMBERS, name, None)
         mirrors = tuple(name for (name,) in tables.keys(schema.MIRRORS))
+
         _begin_history(tables.state, held, known_below, unknown, choice is Choice.OF_THE_OWNER, entropy)
         descent = _begin_run(tables.state, known_below or 1, choice, runtime)
         tables.write()
         store.sync()
         head = tables.state.head
+
         alone = Configuration((member,), cluster=self._cluster_id, level=FEATURE_LEVEL)
         start = Write(HardState(head.term), SnapshotMark(head.index, head.term))
         log = f"{self._path}/raft"
         identity = Identity(member, self._cluster_id, entropy(16), b"")
         with closing(open_storage(self._disk, log, identity)) as storage:
             storage.write(evolve(start, reset_configuration=encode_configuration(alone)))
+
         epoch = max(epoch, epoch_of(head.term) + 1)
         epoch = go_on_alone(self._disk, log, member, encode_command(0, draw_skip(entropy, runtime.wall_time())), epoch)
         lineage_file.write_file(self._disk, self._path, descent)
@@ -288,7 +292,8 @@ def _keep_copies(tables: _Tables, replicas: Replicas) -> None:
     counts = Counter(row[:3] for rows in replicas.values() for row in rows if not is_shard(row[1]))
     copies = {file_id: min(count, DEFAULT_COPIES) for (file_id, _, _), count in reversed(counts.most_common())}
     for file_id, count in sorted(copies.items()):
-        if count > 1 and (file := tables.state.file(file_id)) is not None and file.replication < count:
+        file = tables.state.file(file_id) if count > 1 else None
+        if file is not None and file.replication < count:
             tables.state.put_file(file_id, evolve(file, replication=count))
             for _, index in tables.keys(schema.CHUNKS, file_id):
                 _recount(tables.state, file_id, index)
@@ -392,24 +397,32 @@ def _begin_run(state: Transaction, first_id: int, choice: Choice, runtime: Runti
     state.begin(head.index)
     lineage.begin_run(state, lineage.draw(runtime.entropy, head.time_ms, int(1000 * runtime.wall_time()), first_id))
     if choice is not Choice.NONE:
-        head.changes, head.changed_ms = head.changes + 1, head.time_ms
+        head.changes += 1
+        head.changed_ms = head.time_ms
     return lineage.lineage_of(head, lineage.read(state).runs)
 
 
 def _begin_history(
-    state: Transaction, held: Held, known_below: int, unknown: tuple[int, int], keeps_names: bool,
+    state: Transaction,
+    held: Held,
+    known_below: int,
+    unknown: tuple[int, int],
+    keeps_names: bool,
     entropy: Callable[[int], bytes],
-) -> None:  # fmt: skip
+) -> None:
     """Ids go on above all that the backup and the chunk servers know.  SkipIds then leaps once more."""
     head = state.head
-    if is_new := not head.index:
+    is_new = not head.index
+    if is_new:
         founding.begin(state, founding.draw(entropy, protected=True))
         head.index = head.term = 1
+
     issued = head.incarnation << 48 | max(head.file_counter, head.reserved), head.generation
     if is_new and held.file_id:
         issued = 0, 0  # it goes on in the history of the replicas, so that it may delete them
     file_id = max(issued[0], held.file_id) + LEAP
     generation = max(issued[1], held.generation) + LEAP
+
     stamp = 0 if keeps_names or not known_below else max(1, head.stamp)
     state.put(schema.REBUILD, RebuildRecord(file_id, generation, known_below, stamp, True, *unknown))
     head.incarnation, head.file_counter = divmod(file_id, 1 << 48)

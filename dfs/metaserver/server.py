@@ -66,8 +66,10 @@ _log = Logger()
 
 LINGER = 2.0
 """Seconds from hearing that this member was removed until it stops."""
-RECORD_TIMEOUT, LAST_ENTRY = 2.0, 0.2
-"""Seconds for which a leader that stops waits for its last entry, and a follower."""
+RECORD_TIMEOUT = 2.0
+"""Seconds for which a leader that stops waits for its last entry."""
+LAST_ENTRY = 0.2
+"""Seconds for which a follower that stops waits for that entry."""
 
 
 class MetaServer(Service):
@@ -137,6 +139,7 @@ class MetaServer(Service):
         self._machine = machine = await executor.run(open_machine, config, self._disk)
         await executor.run(lineage_file.follow, self._disk, config.folder, machine)
         await self._own_tables.prepare(executor, machine)
+
         self._raft = raft = RaftNode(
             config.raft(),
             self._runtime,
@@ -154,18 +157,26 @@ class MetaServer(Service):
         raft.watch_leadership(self)
         await raft.start()
         assert raft.identity is not None
+
         founding = founding_of(raft.identity.configuration)
         identity = Identity(
-            Role.META, config.node, config.cluster_id, raft.identity.incarnation, services.keys,
-            founding or self._identities.founding, config.versions,
-        )  # fmt: skip
+            Role.META,
+            config.node,
+            config.cluster_id,
+            raft.identity.incarnation,
+            services.keys,
+            founding or self._identities.founding,
+            config.versions,
+        )
         if not (self._identities.admits(config.node, identity.incarnation) and self._identities.founded(founding)):
             raise StorageCorrupt(
                 f"{config.folder}/raft was lost or replaced: it does not belong to the tables beside it"
             )
+
         await self._own_disk.start(self._disk, lambda: max(raft.waited, self._own_tables.waited))
         self._disk_space.start(executor, machine, raft)
         self._own_tables.start(raft, services.database)
+
         counted = CountedService(service, service.metrics.counters)
         self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
         self._factory.secret_of = service.guard.secret
@@ -174,6 +185,7 @@ class MetaServer(Service):
         self._factory.refused_old = partial(service.refusals.refused, ProblemKind.TOO_OLD)
         self.rings.changed = self._factory.close_retired
         self._port = await server_endpoint(self._runtime.reactor, config.listen).listen(self._factory)
+
         service.status.start()
         services.clock.start()
         self._transport.start(raft, services.descent, identity, service, self.cluster_time_ms)
@@ -182,6 +194,7 @@ class MetaServer(Service):
         service.keys.exchange.start()
         upkeep = service.status, services.clock, self._disk_space, self._growth  # none of them finds a failure
         raft.rest_while_quiescent([each.ticker for each in upkeep])
+
         _log.info("{node} listens at {listen}", node=config.node, listen=config.listen)
         self._watching = raft.when_removed().addCallback(self._removed)
         self.ready.callback(None)
@@ -280,6 +293,7 @@ class MetaServer(Service):
         self._disk_space.stop()
         self._own_tables.stop()
         await self._own_disk.stop()
+
         if self._port is not None:
             await _when(self._port.stopListening())
         if self._factory is not None:
@@ -289,6 +303,7 @@ class MetaServer(Service):
             self._service.services.clock.stop()
             self._service.keys.exchange.stop()
         self._end_leadership()
+
         if self._raft is not None:
             try:
                 await self._raft.stop()
@@ -378,6 +393,7 @@ class MetaServer(Service):
             return
         self._failed = True
         self._own_tables.stop()
+
         message = fatal_message(self.config.node, self.config.folder, failure)
         if not is_foreseen(failure):
             _log.failure("{node} failed", failure, node=self.config.node)
@@ -386,14 +402,17 @@ class MetaServer(Service):
         if self._factory is not None:
             self._factory.stop()
         self._transport.stop()
+
         if self.ready.called and not failure.check(Removed, OtherFolder):  # the others know of these two
             stop_message = fatal_message(self.config.node, self.config.folder, failure, "has stopped")
             report = ReportStop(
                 stop_message.encode(errors="backslashreplace")[:MAX_MESSAGE_TEXT].decode(errors="ignore")
             )
             self._stop_report = Deferred.fromCoroutine(self._peers.ask_all(report, Done))
+
         if self._machine is not None and failure.check(StoreCorrupt):  # what an opening finds, the next one finds again
-            self.is_damaged, self.hangs = True, bool(failure.check(TablesHang))
+            self.is_damaged = True
+            self.hangs = bool(failure.check(TablesHang))
             noting = Deferred.fromCoroutine(self._note_damage(failure))
             self._noting = noting.addBoth(lambda _: self._on_fatal(message))
         else:

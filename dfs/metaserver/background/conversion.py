@@ -97,6 +97,7 @@ async def round(leader: Leader) -> bool:
         state.round(services.seconds(), set(filter(leader.is_alive, services.roster.numbers())))
     state.restore_again_if_due(services.seconds())
     state.begin_review_if_due(services.seconds())
+
     has_files = state.review or state.new_files or state.moved or state.converted
     if not (has_files or state.waiting or state.doubtful or state.urgent) or not leader.has_inventories():
         return False
@@ -144,14 +145,18 @@ async def _review(leader: Leader) -> bool:
     """Run one step of the review of files.  Returns whether the next step should follow at once."""
     state = leader.conversions
     services = leader.services
-    if (review := state.review) is None or (state.is_crowded and not state.is_tracing):
+    review = state.review
+    if review is None or (state.is_crowded and not state.is_tracing):
         return False
+
     began = services.seconds()
     examine = _trace if review.check is Check.SHARING else _check
     file_ids = await services.database.read_stale(walks.marked, review.check, review.after, FILES_PER_STEP)
     await _together(leader, (examine(leader, each) for each in file_ids))
-    review.seconds += (seconds := services.seconds() - began)
+    seconds = services.seconds() - began
+    review.seconds += seconds
     state.has_marks |= bool(file_ids)
+
     if len(file_ids) == FILES_PER_STEP:
         review.after = file_ids[-1]
     elif review.check is Check.SHARING:
@@ -203,7 +208,10 @@ async def _check(leader: Leader, file_id: int, is_moved: bool = False) -> Mark |
         is_done = await follow_and_recount(leader, found)
         _queue(leader, found, is_moved)
         at = found.next
-        mark = 0 if found.due or not is_done else found.mark if mark is None else mark
+        if found.due or not is_done:
+            mark = 0  # work is left, so the mark stays
+        elif mark is None:
+            mark = found.mark
     return Mark(Check.SCHEME, file_id, mark) if mark else None
 
 
@@ -248,18 +256,23 @@ def _begin(leader: Leader) -> None:
     state = leader.conversions
     views = leader.views()
     is_short = sum(view.free for view in views) < SHORT_OF_SPACE * sum(view.total for view in views)
-    share = len(views) / (CLIENT_SLOWDOWN if any(view.clients for view in views) and not is_short else 1)
-    budget = share * BYTES_PER_NODE - sum(state.running.values())
-    budget = min(budget, median_low(view.free for view in views) - sum(state.running.values())) if views else 0
+    yields_to_clients = any(view.clients for view in views) and not is_short
+    share = len(views) / (CLIENT_SLOWDOWN if yields_to_clients else 1)
+    budget = 0.0  # the bytes that may still be begun
+    if views:
+        allowed = min(share * BYTES_PER_NODE, median_low(view.free for view in views))
+        budget = allowed - sum(state.running.values())
     if budget <= 0 and state.running:
         return
+
     is_repairing = leader.repair_planner.is_short()
     for _ in range(min(MAX_CONVERTING_CHUNKS, int(share * CHUNKS_PER_NODE)) - len(state.running)):
         if (key := state.take(is_repairing)) is None:
             break
         length = state.running[key]
         Deferred.fromCoroutine(_convert(leader, key))  # type: ignore[unused-awaitable]  # it raises nothing
-        if (budget := budget - length) <= 0:
+        budget -= length
+        if budget <= 0:
             break
 
 
@@ -278,11 +291,14 @@ async def _convert(leader: Leader, key: Key) -> None:
         _log.failure("the conversion of chunk {key} failed", key=key)
         state.failed(key, state.running[key], "a conversion failed; the leader's log says how")
     del state.running[key]
-    if chunk is not None and chunk.goal.scheme != chunk.scheme:  # the goal changed, and a review may have passed it by
+    if chunk is None:
+        return
+
+    if chunk.goal.scheme != chunk.scheme:  # the goal changed, and a review may have passed it by
         state.offer(key, chunk.chunk.length)
-    elif chunk is not None and work.has_converted and conversion.has_leftovers(chunk, leader.may_delete):
+    elif work.has_converted and conversion.has_leftovers(chunk, leader.may_delete):
         state.offer(key)  # a copy for the former scheme has arrived after the switch
-    elif chunk is not None and work.has_switched:
+    elif work.has_switched:
         state.was_converted(key)
 
 
@@ -317,6 +333,7 @@ class Conversion:
                 chunk = await self._read()
             if chunk is None:
                 return
+
             if found := conversion.substitute(chunk, _nodes(self._leader).views):
                 await self._adopt(chunk, *found)
                 return
@@ -324,9 +341,14 @@ class Conversion:
                 if conversion.has_leftovers(chunk, self._leader.may_delete):
                     await self._switch(chunk, Policy(chunk.scheme, chunk.scheme.pieces))
                 return
-            if (self._state.is_tracing or not chunk.is_traced) and chunk.goal.scheme.parity < chunk.scheme.parity:
+
+            is_sharing_unknown = self._state.is_tracing or not chunk.is_traced
+            lowers_safety = chunk.goal.scheme.parity < chunk.scheme.parity
+            if is_sharing_unknown and lowers_safety:
                 raise Blocked("")  # a file of a safer folder may yet be found to show it
-            if not conversion.present(chunk, chunk.goal, _nodes(self._leader))[1]:
+
+            _, missing = conversion.present(chunk, chunk.goal, _nodes(self._leader))
+            if not missing:
                 await self._switch(chunk, chunk.goal)
                 return
             failure = await self._write(chunk) if tries_left else ""
@@ -353,10 +375,12 @@ class Conversion:
         sources = conversion.sources(chunk, nodes.views)
         if not conversion.is_readable(chunk, nodes.views):
             raise Blocked("a chunk cannot be read; `dfs fsck` names it")
+
         writer = self._writer = self._least_busy([node for _, node in sources], lambda node: node in self._avoid)
         length = piece_length(targets[0].index, chunk.chunk.length)
         leader.services.roster.promise(tuple(each.node for each in targets), length)
         await self._wait_for_rate(writer, targets, length)
+
         self._state.writing[chunk.file_id] += 1
         try:
             if not (await self._database.propose(BeginPieces(*self._key, tuple(targets)), Changed)).count:
@@ -367,6 +391,7 @@ class Conversion:
             result = await self._recode(writer, chunk, recode)
         finally:
             self._state.writing -= Counter([chunk.file_id])
+
         failed = result.recoded.failed if result and result.recoded else ()
         self._avoid.update(each.node for each in failed if each.index in {target.index for target in targets})
         return self._failure(writer, result)
@@ -377,6 +402,8 @@ class Conversion:
         pieces, missing = conversion.present(chunk, goal, _nodes(leader))
         if missing:
             raise Blocked("former pieces of a chunk are kept until all its disks work again")
+
+        # The proof should not depend on the node that wrote the pieces.
         old = {node for _, node in conversion.sources(chunk, _nodes(leader).views)}
         candidates = {piece.node for piece in pieces} - {self._writer} or old - {self._writer} or {self._writer}
         prover = self._least_busy(sorted(candidates), old.__contains__)
@@ -387,6 +414,7 @@ class Conversion:
             if result and result.code == ReplicaCorrupt.code and result.recoded == Recoded():
                 await self._discard(chunk, goal.scheme, failure)
             raise Blocked(failure)
+
         fast_hashes = result.recoded.fast_hashes if result and result.recoded else ()
         command = SwitchScheme(*self._key, goal.scheme, goal.per_machine, tuple(pieces), fast_hashes)
         if not (await self._database.propose(command, Changed)).count:
@@ -433,6 +461,7 @@ class Conversion:
         chunk = await self._read()
         if chunk is None or chunk.scheme != scheme:
             return
+
         file_id = FileId(chunk.file_id)
         generation = Generation(chunk.chunk.generation)
         survivors = tuple(Survivor(NodeNumber(piece.node), piece.number) for piece in proven)
@@ -443,6 +472,7 @@ class Conversion:
             proof = generation, survivors, leader.term, record.evidence
             removal = leader.grants.removal(Removal(RemovalKind.RECODED, *replica, *proof, 0, bytes(32)))
             orders.append(self._order(node, make_job(0, JobKind.TRIM, file_id, index, generation, removal=removal)))
+
         results: list[Any] = await DeferredList(orders)
         gone = [each for each, (_, result) in zip(going, results, strict=True) if result and not result.code]
         if gone:
@@ -494,4 +524,6 @@ class Conversion:
 
     def _failure(self, node: int, result: JobResult | None) -> str:
         name = self._leader.services.roster.name(node)
-        return f"{name} did not finish a job" if result is None else f"{name}: {result.message}" if result.code else ""
+        if result is None:
+            return f"{name} did not finish a job"
+        return f"{name}: {result.message}" if result.code else ""

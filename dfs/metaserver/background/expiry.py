@@ -42,6 +42,7 @@ async def expire_files(leader: Leader) -> bool:
     is_scheduling = False
     for folder in folders:
         is_scheduling |= await _maintain_folder(leader, folder)
+
     names = await services.database.read_stale(expiry.due_names, leader.now_ms())
     by_folder = defaultdict(list)
     for name in names:
@@ -50,7 +51,9 @@ async def expire_files(leader: Leader) -> bool:
         looks = await _expire(leader, folder, own)
         command = PostponeNames(tuple(DueName(each.name, each.index or 0, each.due_ms) for each in looks))
         await services.database.propose(command, Changed)
-    if has_more := is_scheduling or len(names) == expiry.PAGE_ROWS:
+
+    has_more = is_scheduling or len(names) == expiry.PAGE_ROWS
+    if has_more:
         await deferLater(services.runtime.reactor, max(PAGE_PAUSE, min(1.0, services.seconds() - began)))
     return has_more
 

@@ -39,19 +39,21 @@ async def round(leader: Leader) -> bool:
         numbers = services.roster.numbers()
         has_all_inventories = bool(numbers) and all(map(leader.inventories.may_delete, numbers))
         collector.receive(reply, services.seconds(), has_all_inventories)
+
     collector.forget_gone(numbers)
     reachable = set(filter(leader.may_delete, numbers))
     for order in collector.plan(services.seconds(), reachable, held=leader.conversions.writing):
         _order(leader, order)
-    without_inventory = {leader.state(number) for number in set(numbers) - reachable} & {
-        NodeState.ALIVE,
-        NodeState.SUSPECT,
-    }
-    if collector.has_missed() or NodeState.ALIVE in without_inventory:
+
+    # Records stay while a running node cannot be given orders: its inventory may show a copy made just before a crash.
+    unreachable_states = {leader.state(number) for number in set(numbers) - reachable}
+    keeps_records = bool(unreachable_states & {NodeState.ALIVE, NodeState.SUSPECT})
+    if collector.has_missed() or NodeState.ALIVE in unreachable_states:
         await _expect_space(leader)
-    collector.keep_records(bool(without_inventory))  # an inventory may show a copy that was made just before a crash
-    if not collector.busy() or not leader.active or without_inventory:
+    collector.keep_records(keeps_records)
+    if not collector.busy() or not leader.active or keeps_records:
         return False
+
     commands = collector.commands(MAX_PROPOSALS, held=leader.repair_planner.files())
     proposals = [Deferred.fromCoroutine(_propose(leader, command)) for command in commands]
     for _, result in await DeferredList(proposals, consumeErrors=True):
@@ -62,7 +64,8 @@ async def round(leader: Leader) -> bool:
 
 async def _expect_space(leader: Leader) -> None:
     """Garbage that could not be deleted yet soon will be, so a writer on full disks waits for it."""
-    if (head := await leader.head.read_stale()) is not None and head.garbage:
+    head = await leader.head.read_stale()
+    if head is not None and head.garbage:
         leader.returning.expect(leader.services.seconds())
 
 

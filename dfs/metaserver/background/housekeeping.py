@@ -61,8 +61,9 @@ async def close_ranges(leader: Leader) -> bool:
     if head is None or not head.reserved:
         return False
     command = leader.reserved_ids.next_to_close(head.time_ms)
-    if command is None and (first := await services.database.read_stale(queries.expired_range, head.time_ms)):
-        command = CloseRange(first, None)
+    if command is None:  # a former leader may have left a range
+        first = await services.database.read_stale(queries.expired_range, head.time_ms)
+        command = CloseRange(first, None) if first else None
     if command is None or not leader.active:
         return False
     if (await services.database.propose(command, Changed)).count:
@@ -79,18 +80,23 @@ async def purge_trash(leader: Leader) -> bool:
     head = await leader.head.read_stale()
     if head is None or not leader.active:
         return False
+
     keep_ms = int(services.config.keep_deleted * 1000)
     if head.keep_ms != keep_ms:
         await services.database.propose(SetTrashTime(keep_ms), Changed)
+
     lists = await leader.ended_lists.read_stale()
     for extents in lists:
         await services.database.propose(EndExtents(extents), Changed)
+
     limit = trash.limit(leader, head)
     if not head.waiting + head.stand_ins or not leader.active:
         return bool(lists)
+
     files = await services.database.read_stale(queries.next_in_trash, MAX_ENDED)
     due = tuple(file_id for file_id, file in files if file.ends_ms <= head.time_ms)
-    surplus = files[len(due) : max(0, head.waiting + head.stand_ins - limit.files)] if limit else []
+    over_limit = max(0, head.waiting + head.stand_ins - limit.files) if limit else 0
+    surplus = files[len(due) : over_limit]
     early = tuple(file_id for file_id, file in surplus if file.ends_ms - head.keep_ms + SPARED_MS <= head.time_ms)
     if limit and early:
         await trash.end_early(leader, early, limit.cause)

@@ -23,6 +23,7 @@ async def round(leader: Leader) -> bool:
     balance_setting = await leader.events_and_balance.read_stale()
     is_balancing = balance_setting.balancing == Balancing.ON and leader.trims.busy() < MAX_UNTRIMMED
     planner.rebalance(leader.balance(balance_setting.threshold) if is_balancing else None, services.seconds())
+
     more = False
     for number in services.roster.numbers():
         if not leader.active:

@@ -33,6 +33,7 @@ async def round(leader: Leader) -> bool:
     planner = leader.repair_planner
     if not leader.has_inventories():
         return False
+
     began = services.seconds()
     request = planner.request()
     if request is not None:
@@ -43,6 +44,7 @@ async def round(leader: Leader) -> bool:
             return False
         began = services.seconds()
         planner.receive(reply, began)
+
     now = services.seconds()
     until = max(began + SLICE_SECONDS, now + MIN_PLAN_SECONDS)
     copies = planner.plan(now, lambda: services.seconds() >= until)
@@ -77,6 +79,7 @@ def _order(leader: Leader, copy: Copy) -> None:
     if target is None:
         leader.repair_planner.result(copy.job, False, now)
         return
+
     kind = JobKind.RESTORE if copy.is_restore else JobKind.COPY
     where = chunk.file_id, chunk.index, chunk.generation
     grant = leader.grants.sign(GrantKind.COPY, *where, spread=Spread((target,), 1))

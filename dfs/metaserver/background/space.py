@@ -30,6 +30,7 @@ async def round(leader: Leader) -> bool:
     now = leader.services.seconds()
     if leader.is_freeing_space():
         returning.expect(now)
+
     head = await leader.head.read_stale()
     services = leader.services
     margins = Margins(services.roster, leader.views(), head)
@@ -37,13 +38,20 @@ async def round(leader: Leader) -> bool:
     if head is None or not head.waiting + head.stand_ins or not (margins.is_any_short or need.disks):
         returning.trash_waits_since = None
         return False
+
     copies = (await services.database.read_stale(space.scheme_for, "")).written_copies
-    urgent = max(margins.for_writer(need), margins.for_healing() if leader.repair_planner.lacks_free_space() else 0)
-    if not (missing := max(urgent, margins.for_uploads(copies, leader.write_quorum(copies)))):
+    for_healing = margins.for_healing() if leader.repair_planner.lacks_free_space() else 0
+    urgent = max(margins.for_writer(need), for_healing)
+    missing = max(urgent, margins.for_uploads(copies, leader.write_quorum(copies)))
+    if not missing:
         returning.trash_waits_since = None
         return False
-    since = returning.trash_waits_since = returning.trash_waits_since or now
-    timeout = FULL_WAIT_TIMEOUT if urgent or not margins.has_free_space(copies) else TIGHT_WAIT_TIMEOUT
+
+    # Space that is on its way back comes first, for a limited time.
+    since = returning.trash_waits_since or now
+    returning.trash_waits_since = since
+    is_full = urgent or not margins.has_free_space(copies)
+    timeout = FULL_WAIT_TIMEOUT if is_full else TIGHT_WAIT_TIMEOUT
     if returning.is_expected(now) and now - since < timeout:
         return False
     await _end_early(leader, missing)
@@ -61,6 +69,7 @@ async def _end_early(leader: Leader, missing: int) -> None:
                 missing -= 0 if file.past.is_stand_in else file.size * file.replication
         if not ended or not leader.active:
             break
+
         count += await trash.end_early(leader, tuple(ended), TrashCause.DISKS)
         now = leader.services.seconds()
         leader.returning.trash_ended = now

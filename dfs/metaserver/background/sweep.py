@@ -27,11 +27,16 @@ async def round(leader: Leader) -> bool:
     knows_free_space = _knows_free_space(views)
     sweeps.is_held = trims.busy() > trimmer.MAX_WAITING // 2 or not knows_free_space
     sweeps.begin_surplus_if_due(services.seconds())
+
     if sweeps.walk is None:
         sweeps.walk = sweeps.kept = await services.database.read_stale(schema.WALKS.get, Walker.SWEEP) or WalkRecord()
         sweeps.kept_at = sweeps.new_at = services.seconds()
         sweeps.go_on_with(sweeps.walk)
-    walk = _advanced(leader, await _begun(leader, sweeps.walk, views) if knows_free_space else sweeps.walk)
+
+    walk = sweeps.walk
+    if knows_free_space:
+        walk = await _begun(leader, walk, views)
+    walk = _advanced(leader, walk)
     sweeps.walk = walk
     if walk != sweeps.kept:
         await services.database.propose(KeepPlace(Walker.SWEEP, walk), Changed)

@@ -33,10 +33,13 @@ async def round(leader: Leader) -> bool:
     applied = services.database.applied
     if applied == leader.followed:
         return False
-    was_current, leader.is_current = leader.is_current, False  # if this round fails the next one loads everything
+
+    was_current = leader.is_current
+    leader.is_current = False  # if this round fails the next one loads everything
     events, overflowed = await services.database.read_stale(lambda _: services.machine.take_events())
     if not leader.active:
         return False
+
     if overflowed or not was_current:
         await load(leader)
         leader.conversions.events_missed()

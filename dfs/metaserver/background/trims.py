@@ -28,6 +28,7 @@ async def round(leader: Leader) -> bool:
         await _read_stale(leader)
     if not leader.active:
         return False
+
     for verify in trims.verifications():
         _verify(leader, verify)
     if retiring := trims.retirements():
@@ -36,6 +37,7 @@ async def round(leader: Leader) -> bool:
         trims.retired(retiring, retired.taken, retired.index)
         if not leader.active:
             return False
+
     for order in trims.orders():
         _trim(leader, order)
     while trimmed := trims.reports():
@@ -73,9 +75,7 @@ async def _read_stale(leader: Leader) -> None:
 def _verify(leader: Leader, verify: Verify) -> None:
     """The committed checksum goes with it: a replica that is whole but has other bytes does not pass."""
     chunk = verify.copies
-    job = make_job(
-        verify.job, JobKind.VERIFY, chunk.file_id, chunk.index, chunk.generation, sha256=chunk.sha256
-    )  # fmt: skip
+    job = make_job(verify.job, JobKind.VERIFY, chunk.file_id, chunk.index, chunk.generation, sha256=chunk.sha256)
     leader.jobs.put(verify.node, job, leader.services.seconds() + STEP_TIMEOUT)
 
 

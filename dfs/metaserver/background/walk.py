@@ -32,9 +32,13 @@ async def round(leader: Leader) -> bool:
         if kept.due_ms <= leader.now_ms() and not leader.walk_rest.left(services.seconds()):
             await _keep(leader, WalkRecord(kept.asked, leader.now_ms() + ROUTINE_MS, Stage.TRACING, is_routine=True))
         return False
+
     began = services.seconds()
-    if (walk := state.walk) is None or (walk.asked, walk.stage) != (kept.asked, kept.stage):
-        walk = state.walk = Walk(kept.asked, kept.stage, schema.place_of(kept.at) if kept.at else (0, 0), began)
+    walk = state.walk
+    if walk is None or (walk.asked, walk.stage) != (kept.asked, kept.stage):
+        start = schema.place_of(kept.at) if kept.at else (0, 0)
+        walk = state.walk = Walk(kept.asked, kept.stage, start, began)
+
     for _ in range(MAX_PAGES):
         page_began = services.seconds()
         has_more = await _read_page(leader, walk, kept.folder)
@@ -47,6 +51,7 @@ async def round(leader: Leader) -> bool:
             return True
         if services.seconds() - began >= SLICE_SECONDS:
             break
+
     if services.seconds() - walk.kept >= KEEP_EVERY:
         walk.kept = services.seconds()
         await _keep(leader, evolve(kept, at=schema.place(*walk.at)))
@@ -59,11 +64,13 @@ async def _read_page(leader: Leader, walk: Walk, folder: str) -> bool:
     the tables.
     """
     database = leader.services.database
-    traced, walk.traced = walk.traced, {}  # after a failure the page is read again, with all its rows
+    traced = walk.traced
+    walk.traced = {}  # after a failure the page is read again, with all its rows
     if walk.stage is Stage.TRACING:
         found = await database.read_stale(conversions.trace, walk.at, False, traced)
     else:
         found = await database.read_stale(conversions.walk, walk.at, False, folder)
+
     is_done = await follow_and_recount(leader, found)
     files = {due.key[0] for due in found.due} | (set() if is_done else found.lowered)
     if files:

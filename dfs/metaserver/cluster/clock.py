@@ -130,7 +130,8 @@ class Timekeeper:
         with suppress(DFSError, CancelledError):  # its own count serves until the next try
             page = await self._peers.ask(raft.leader, ListNodes(0, 1), NodePage)
             if self._raft().term == raft.term:
-                self._synced_term, self._synced_at = raft.term, self._seconds()
+                self._synced_term = raft.term
+                self._synced_at = self._seconds()
                 self._clock.synchronize(page.cluster_time_ms, raft.term, self._synced_at)
 
     def _should_ask(self, raft: RaftStatus) -> bool:
@@ -140,6 +141,7 @@ class Timekeeper:
     def _tick(self, _ticks: int) -> None:
         raft = self._raft()
         self.now_ms()
-        self._clock.tick(self._seconds(), raft.leader is not None and not (raft.leader == raft.node and self.is_held()))
+        is_held_here = raft.leader == raft.node and self.is_held()
+        self._clock.tick(self._seconds(), runs=raft.leader is not None and not is_held_here)
         if self._should_ask(raft) and (self._asking is None or self._asking.called):
             self._asking = Deferred.fromCoroutine(self.follow())

@@ -120,13 +120,15 @@ class DiskSpace:
             return
         if not self._is_running:
             return
+
         own = space.writable + self._held + self._raft.reserved + self._machine.reserved
         part = self._watermarks(space.total, self.tables).member
-        is_bare = (
-            space.writable + self._held < LOG_WATERMARK + LOG_SEGMENT
-        )  # a small disk, whose reserve lasts only seconds
-        self.is_short = is_bare or self._raft.is_full or own < (part if self.is_short else part * 3 // 4)
+        # On a small disk the reserve lasts only seconds.
+        is_bare = space.writable + self._held < LOG_WATERMARK + LOG_SEGMENT
+        needed = part if self.is_short else part * 3 // 4  # hysteresis
+        self.is_short = is_bare or self._raft.is_full or own < needed
         self.is_tight = self.is_short or own < part * 5 // 4
+
         if self.is_short:
             self.ticker.rest(1)  # also on an idle cluster, because refused uploads wait for the space to return
             message = f"{self.node} is short of space: the disk of {self._folder} is nearly full"
@@ -138,7 +140,8 @@ class DiskSpace:
         """Returns the space of the disk, and how much the log should reserve now, or 0.  Blocks."""
         before = self._space
         space = self._disk.space(self._folder)
-        self._space, watermarks = space, self._watermarks(space.total, self.tables)
+        self._space = space
+        watermarks = self._watermarks(space.total, self.tables)
         if for_tables := to_reserve(watermarks, space, self._machine.reserved, watermarks.tables_reserve):
             self._machine.store.reserve(for_tables)
             space = self._disk.space(self._folder)
@@ -225,7 +228,8 @@ class ClusterDiskSpace:
         self._answers = {member: found for member, found in self._answers.items() if member in self._voters}
         short = [member for member, found in self._answers.items() if found and found.is_short]
         short += [self._own.node] if self._own.is_short else []
-        self.short, self._is_any_short = sorted(short) if self._leaves_no_majority(len(short)) else [], bool(short)
+        self.short = sorted(short) if self._leaves_no_majority(len(short)) else []
+        self._is_any_short = bool(short)
 
     def is_tight(self) -> bool:
         """Whether the tables should stop growing, for the sake of a member that the majority needs."""

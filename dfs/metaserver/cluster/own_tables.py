@@ -37,15 +37,15 @@ from dfs.runtime.rest import rest_after
 _log = Logger()
 
 INTERVAL = 1.0
-STALL_CPU, HANG_CPU = 3.0, 20.0
-"""Seconds of the processor in one call."""
+STALL_CPU = 3.0  # seconds of the processor in one call
+HANG_CPU = 20.0  # the same
 STALL_TICKS = 30
 HANG_TICKS = 600
 
 FIRST_SCRUB_DELAY = 60.0
 """Seconds after a start in which the scrub leaves the disk to the requests."""
-MIN_SLICE_RECORDS, MAX_SLICE_RECORDS = 16, 1000
-"""Records of a slice."""
+MIN_SLICE_RECORDS = 16
+MAX_SLICE_RECORDS = 1000
 SLICE_TIME = 0.05
 """Seconds that a request should wait for a slice at most.  The scrub rests at least as long after each."""
 REST_FACTOR = 3
@@ -109,7 +109,9 @@ class OwnTables:
         return bool(self._disk.exists(f"{folder}/{ASIDE}"))
 
     def start(self, raft: RaftNode, database: Database) -> None:
-        self._raft, self._database, self._logged = raft, database, raft.status().last_index
+        self._raft = raft
+        self._database = database
+        self._logged = raft.status().last_index
         self._saved_at = self._runtime.reactor.seconds()
         self._scrub_from = self._saved_at + min(FIRST_SCRUB_DELAY, self._config.scrub_period or FIRST_SCRUB_DELAY)
         self._update_alarm()
@@ -156,10 +158,12 @@ class OwnTables:
         else:
             self._ticks += 1
             self._sound_ticks += 1
+
         disk = self._own_disk.info
         is_disk_sound = disk is None or disk.state is DiskState.SOUND
         if not is_disk_sound:
             self._sound_ticks = 0
+
         cpu -= self._cpu_before
         if cpu >= HANG_CPU or self._sound_ticks >= HANG_TICKS:
             how = f"has used the processor for {cpu:.0f} s" if cpu >= HANG_CPU else f"has waited for {self._ticks} s"
@@ -199,15 +203,16 @@ class OwnTables:
                 return
             if not self._ticker.running:
                 return
+
             took = clock.seconds() - begun
             self._worked += took
             longest = 0.0 if self._has_aside else self._limit / MIN_RATE - took  # an alarm waits for that pass
             for_clients = min(self._database.rest_after(took), longest)
-            self._limit = (
-                max(MIN_SLICE_RECORDS, self._limit // 2)
-                if took > SLICE_TIME
-                else min(MAX_SLICE_RECORDS, 2 * self._limit)
-            )
+            if took > SLICE_TIME:
+                self._limit = max(MIN_SLICE_RECORDS, self._limit // 2)
+            else:
+                self._limit = min(MAX_SLICE_RECORDS, 2 * self._limit)
+
             rest = min(max(SLICE_TIME, REST_FACTOR * took, for_clients), SAVE_INTERVAL)
             rested: Deferred[None] = Deferred()
             self._resting = clock.callLater(rest, rested.callback, None)

@@ -129,7 +129,8 @@ class StoreGrowth:
         return self._machine.convert_next()
 
     def _put_off(self, count: int, error: NotConverted) -> None:
-        self._rest, node = RETRY_TICKS, self._config.node
+        self._rest = RETRY_TICKS
+        node = self._config.node
         message = f"{node} cannot move its metadata out of the store semidbm, which needs RAM for each file: {error}"
         if count > OVERDUE_FACTOR * self._config.convert_above:
             self._alarms.set(ProblemKind.METADATA_STORE, node, message)

@@ -63,12 +63,19 @@ class Balance:
         loads = [load for load in loads if load.total > 0]
         self.threshold = threshold
         self.fills = fills(loads)
+
+        # By how many per mille of its space each node is above the mean.
         totals = {load.number: load.total for load in loads}
         apart = {fill.number: (fill.surplus - fill.lack) * 1000 // totals[fill.number] for fill in self.fills}
         self.overfull = {number: distance for number, distance in apart.items() if distance > threshold}
         self.underfull = frozenset(number for number, distance in apart.items() if distance < 0)
         self.left_bytes = sum(fill.surplus for fill in self.fills if fill.number in self.overfull)
-        if not self.overfull and (empty := [fill for fill in self.fills if -apart[fill.number] > threshold + 1]):
+        if self.overfull:
+            return
+
+        # A new disk hardly lowers the mean, so all nodes above the mean give to those far below it.
+        empty = [fill for fill in self.fills if -apart[fill.number] > threshold + 1]
+        if empty:
             self.overfull = {fill.number: apart[fill.number] for fill in self.fills if fill.surplus}
             self.underfull = frozenset(fill.number for fill in empty)
             self.left_bytes = sum(fill.lack for fill in empty)

@@ -67,14 +67,17 @@ class CopyChoice:
         stay = staying(chunk.nodes, living)
         self._others = chunk.others
         self._excluded = idle.excluded(chunk.length, chunk.nodes + chunk.retired + self._others)
+        # A missing piece may share a node with a surplus shard, if there is no other place.
         if urgency <= Need.LEAVING and not idle.has_place(chunk.length, chunk.nodes + chunk.retired + self._others):
             self._excluded = idle.excluded(chunk.length, occupied(chunk, living))
+
         self._goes: int | None = None  # the node whose replica is badly placed
         if urgency == Need.RACK:
             self._goes = max(stay, key=lambda node: (self._closeness(node, stay), node))
         elif urgency == Need.BALANCE and balance is not None:
             self._goes = balance.source(chunk)
             self._excluded = (living.keys() - balance.underfull).union(self._excluded)
+
         self._near = [living[node].rack for node in stay if node != self._goes]
         if chunk.coded is not None:
             self._near = [living[node].rack for node in staying(self._others, living)]
@@ -158,8 +161,10 @@ def urgency_of(chunk: ChunkCopies, views: Mapping[int, NodeView], racks: placeme
     live = live_copies(chunk, views)
     stay = staying(chunk.nodes, views)
     parity = chunk.scheme.parity
-    if live <= parity or not stay:
-        return live if live <= parity else Need.LEAVING
+    if live <= parity:
+        return live
+    if not stay:
+        return Need.LEAVING
     return shard_need(stay[0], chunk.others, parity, views, racks) if len(stay) == 1 else Need.NOTHING
 
 

@@ -140,6 +140,7 @@ class Collector:
         while self._waiting and len(self._work) < MAX_FILES:
             file_id, _ = self._waiting.popitem(last=False)
             self._work.setdefault(file_id, _Work())
+
         unread = ((file_id, work.first) for file_id, work in self._work.items() if not work.is_read)
         pages = tuple(islice(unread, MAX_READ))
         after = self._sweep if len(self._waiting) < MAX_WAITING - MAX_FILES else None
@@ -158,6 +159,7 @@ class Collector:
             self._sweep = reply.files[-1] if len(reply.files) == MAX_FILES else None
             if self._sweep is None:
                 self._swept = now
+
         for page in reply.pages:
             work = self._work.get(page.file_id)
             if work is None or work.is_read:
@@ -185,9 +187,11 @@ class Collector:
         if self._reachable is not None and any(node not in self._reachable for node in reachable):
             self._missed = True
         self._reachable = reachable
+
         for order, deadline in list(self._orders.values()):
             if deadline <= now:
                 self.result(order.job, False)
+
         orders: list[Delete] = []
         for file_id, work in list(self._work.items()):
             kept: list[tuple[int, int]] = []
@@ -241,7 +245,8 @@ class Collector:
         for file_id, work in self._work.items():
             if len(found) >= limit:
                 break
-            if file_id in held or ((work.to_order or work.ordered) and len(work.freed) < MAX_COMMITS):
+            waits_for_nodes = (work.to_order or work.ordered) and len(work.freed) < MAX_COMMITS
+            if file_id in held or waits_for_nodes:
                 continue
             if work.is_read and work.is_empty:
                 work.is_empty = False
@@ -278,7 +283,9 @@ class Collector:
 
     def _advance(self, file_id: int, work: _Work) -> None:
         """The page is done: the next one, or done with the file for now."""
-        if not work.is_read or work.to_order or work.ordered or work.freed or work.proposed or work.is_empty:
+        has_open_orders = work.to_order or work.ordered
+        has_open_commands = work.freed or work.proposed or work.is_empty
+        if not work.is_read or has_open_orders or has_open_commands:
             return
         if work.after is None:
             del self._work[file_id]

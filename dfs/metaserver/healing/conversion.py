@@ -77,10 +77,13 @@ def targets(
     frees_space = goal.scheme.overhead < chunk.scheme.overhead
     with_space = [node for node in nodes.views if node not in avoid and nodes.has_free_space(node, length, frees_space)]
     pool = NodePool(nodes.views[node] for node in with_space)
+
     for index in missing:
         piece = chunk.by_index.get(index)
-        barred = {node for node in with_space if not nodes.fits(node, taken, goal) or (piece and node in piece.retired)}
-        tried = [node for node in piece.record.tried if node in with_space and node not in barred] if piece else []
+        deleting = piece.retired if piece else {}
+        barred = {node for node in with_space if not nodes.fits(node, taken, goal) or node in deleting}
+        tried_before = piece.record.tried if piece else ()
+        tried = [node for node in tried_before if node in with_space and node not in barred]
         drawn = tried[-1:] or pool.draw(1, barred, draw, [nodes.views[node].rack for node in taken])
         if not drawn:
             return None
@@ -109,16 +112,19 @@ def substitute(chunk: Pieces, views: Mapping[int, NodeView]) -> tuple[Scheme, li
     """For a chunk that cannot be read: another scheme of which enough pieces are recorded, and those pieces."""
     if is_readable(chunk, views):
         return None
-    forms: dict[int, list[PlacedPiece]] = {}
+
+    forms: dict[int, list[PlacedPiece]] = {}  # the readable pieces, by the number of data pieces of their scheme
     for index, piece in chunk.by_index.items():
         if position_of(index) < data_of(index) + min(data_of(index), MAX_PARITY):
             for _, node in by_health(((index, node) for node in piece.numbers), views)[:1]:
                 forms.setdefault(data_of(index), []).append(PlacedPiece(index, node, piece.numbers[node]))
+
     data = max(forms, key=lambda data: len(forms[data]) - data, default=0)
     if not data or len(forms[data]) < data:
         return None
     if data == 1:
         return Scheme.copies(1), forms[data]
+
     # An index does not say how many parity shards there were, and the last ones may be lost.
     likely = chunk.goal.scheme.parity if chunk.goal.scheme.data == data else min(2, len(views) - data)
     return Scheme(data, max(1, likely, position_of(forms[data][-1].index) + 1 - data)), forms[data]

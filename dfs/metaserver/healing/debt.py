@@ -139,10 +139,10 @@ def debt_of(tallies: Iterable[Tally], unplaceable: int, scanning: bool) -> Debt:
     """The sums of all of them."""
     chunks = size = single = lost = 0
     for tally in tallies:
-        chunks = chunks + tally.chunks
-        size = size + tally.bytes
-        single = single + tally.single
-        lost = lost + tally.lost
+        chunks += tally.chunks
+        size += tally.bytes
+        single += tally.single
+        lost += tally.lost
     return Debt(chunks, size, single, lost, unplaceable, scanning)
 
 

@@ -89,6 +89,7 @@ class IdleNodes:
         if view is None:
             self.nodes.discard(number)
             return
+
         targets = self.targets[view.state is NodeState.SUSPECT]
         if is_idle:
             self.nodes.add(number)

@@ -57,11 +57,13 @@ def compare(
     pairs = store.scan(start, prefix + inventory.upto + b"\x00", MAX_COMPARED + 1)
     end = pairs[MAX_COMPARED - 1][0][-12:] if len(pairs) > MAX_COMPARED else inventory.upto
     recorded = {schema.place_of(key): schema.REPLICAS.codec.decode(value).number for key, value in pairs[:MAX_COMPARED]}
+
     held: dict[tuple[int, int], list[HeldReplica]] = {}
     for replica in inventory.replicas:
         where = schema.place(replica.file_id, replica.index)
         if begin < where <= end:
             held.setdefault((replica.file_id, replica.index), []).append(replica)
+
     missing = tuple(
         Lost(file_id, index, number)
         for (file_id, index), number in recorded.items()
@@ -69,6 +71,7 @@ def compare(
     )
     for each in missing:  # an older replica may be there in its place
         del recorded[each.file_id, each.index]
+
     head = queries.head(store)
     issued = Generation(head.generation if head is not None else 0)
     found, unknown = _found(store, inventory.node, recorded, held, issued, is_forked)
@@ -111,29 +114,41 @@ def _found(
     state = Transaction.for_reading(store)
     runs = cache(partial(lineage.read, state))
     rebuild = cache(partial(state.get, schema.REBUILD))
+
+    def is_of_forgotten_file(commit: ChunkCommit) -> bool:
+        """Whether the replica's file has ended, and this lineage has issued its id after the last recovery (S85)."""
+        if not has_ended(state, commit) or not lineage.has_issued(state.head, runs(), commit.file_id):
+            return False
+        last = rebuild()
+        return last is None or commit.file_id > last.file_id
+
     for (file_id, index), replicas in held.items():
         chunk = queries.chunk(store, file_id, index)
         if chunk is None:
             for each in replicas:
                 kind = None if chunk_of(index) else unused(state, file_id, each.generation)
                 commit = _as_commit(node, each)
-                is_forgotten = has_ended(state, commit) and lineage.has_issued(state.head, runs(), file_id)
-                is_forgotten = is_forgotten and ((last := rebuild()) is None or file_id > last.file_id)
-                if ((kind is Unused.ABANDONED or is_forgotten) and not is_forked) or unrecorded_shard(state, commit):
+                is_garbage = is_of_forgotten_file(commit) or kind is Unused.ABANDONED
+                if (is_garbage and not is_forked) or unrecorded_shard(state, commit):
                     found.append(commit)
                 elif kind is None and not (is_shard(index) and _is_a_writers(store, each)):
                     unknown += 1
             continue
-        ended = queries.upload(store, file_id) is None and queries.in_force(store, file_id, index) is None
+
+        is_ended = queries.upload(store, file_id) is None and queries.in_force(store, file_id, index) is None
         for each in replicas:
-            same = chunk.committed and (each.generation, each.sha256) == (chunk.generation, chunk.sha256)
-            same |= is_shard(index) and not chunk.committed and each.generation == chunk.generation  # not reported yet
-            if each.generation >> HISTORY_SHIFT != issued >> HISTORY_SHIFT and not same:
+            is_committed = chunk.committed and (each.generation, each.sha256) == (chunk.generation, chunk.sha256)
+            is_unreported_shard = is_shard(index) and not chunk.committed and each.generation == chunk.generation
+            matches_record = is_committed or is_unreported_shard
+            is_of_other_history = each.generation >> HISTORY_SHIFT != issued >> HISTORY_SHIFT
+            if is_of_other_history and not matches_record:
                 unknown += 1
                 continue
-            newer = each.number > recorded.get((file_id, index), 0)
-            unlisted = ended and node not in chunk.nodes + chunk.tried
-            if (same and newer and not ended) or unlisted:
+
+            is_newer = each.number > recorded.get((file_id, index), 0)
+            is_unrecorded_replica = matches_record and is_newer and not is_ended
+            is_unrecorded_garbage = is_ended and node not in chunk.nodes + chunk.tried
+            if is_unrecorded_replica or is_unrecorded_garbage:
                 found.append(_as_commit(node, each))
     return tuple(found), unknown
 

@@ -152,6 +152,7 @@ class Planner:
         self._nodes[view.number] = view
         self._idle.changed(view.number, view)
         self._needs.changed(former, view)
+
         was_dead = former is not None and former.state is NodeState.DEAD
         was_leaving = former is not None and former.state in LEAVING
         if was_dead and view.state is not NodeState.DEAD:
@@ -161,7 +162,11 @@ class Planner:
         if view.state is NodeState.DEAD and not was_dead:
             self._scans.begin(view.number)
             self._node_died(view.number)
-        (self.drains.begin if view.state is NodeState.DRAINING else self.drains.end)(view.number)
+
+        if view.state is NodeState.DRAINING:
+            self.drains.begin(view.number)
+        else:
+            self.drains.end(view.number)
         if view.state in LEAVING and not was_leaving:
             self._scans.begin(view.number)
         if former is not None and (former.rack != view.rack or may_have_surplus(former, view)):
@@ -216,6 +221,7 @@ class Planner:
         self._streams.end(copy, now if succeeded else None)
         key = (copy.chunk.file_id, copy.chunk.index)
         self._reread_siblings(copy.chunk)
+
         if succeeded:
             self._retries.forgive(key)
             self.links.succeeded(copy.source, copy.target)
@@ -237,10 +243,12 @@ class Planner:
             return self._request
         for scan in self._unplaceable.begin(self._now, self._open_scans):
             self._open_scans.setdefault(scan, b"")
+
         chunks = tuple(islice(self._to_read, PAGE))
         for key in chunks:
             del self._to_read[key]
         chunks += tuple(self._unplaceable.due(PAGE - len(chunks)))
+
         if self._scan_again and not self._open_scans:
             self._scan_again = False
             self.start(tuple(self._nodes.values()))
@@ -254,20 +262,28 @@ class Planner:
         request = reply.request
         scan = reply.request.scan
         is_current = self._scans.turned(request, reply.after if scan not in SWEEPS else None)
-        is_counted = scan is not None and scan not in SWEEPS and is_current and request.again is None
-        if scan is not None and is_counted and not request.after:
-            self._unplaceable.scan_began(scan)
+        is_last_page = reply.after is None
+        # Only the first pass of a scan counts chunks.  A sweep or a repeated scan would count them twice.
+        is_counted = scan not in SWEEPS and is_current and request.again is None
+        counted_scan = scan if is_counted else None
+
+        if counted_scan is not None and not request.after:
+            self._unplaceable.scan_began(counted_scan)
         if scan in SWEEPS and is_current:
             self.sweeps.read(reply, now)
-            if reply.after is None and scan == SWEEP:
+            if is_last_page and scan == SWEEP:
                 self._unplaceable.recount()
+
         for key, copies in reply.found:
             self._classify(key, copies, now, request if key in reply.listed else None)
-        if scan is not None and is_counted and reply.after is None:
-            self._unplaceable.scan_ended(scan)
-        if scan is not None and is_counted and scan in self.drains:
+
+        if counted_scan is None:
+            return
+        if is_last_page:
+            self._unplaceable.scan_ended(counted_scan)
+        if counted_scan in self.drains:
             left = left_behind(reply, self._nodes)
-            self.drains.scanned(scan, reply.at, request.after == b"", left, reply.after is None, now)
+            self.drains.scanned(counted_scan, reply.at, request.after == b"", left, is_last_page, now)
 
     def _classify(self, key: Key, copies: ChunkCopies | None, now: float, scan: Request | None = None) -> None:
         """Put a chunk where it belongs, after a look at it.
@@ -282,19 +298,22 @@ class Planner:
             self._retries.forgive(key)
             self._unplaceable.forgive(key)
             return
+
         holders = counting(copies.nodes, self._nodes)
         live = live_copies(copies, self._nodes)
-        crowd = -holders[0] if urgency == 1 and holders else urgency
+        # A last copy waits in the queue of its node, which is named by the negative node number.
+        queue = -holders[0] if urgency == 1 and holders else urgency
         if scan is not None and not holders:  # the other lost shards of its chunk have become more urgent
             self._reread_siblings(copies)
         if scan is not None and scan.again is not None and not is_known:
-            self._scans.found((crowd, urgency), copies, live)
+            self._scans.found((queue, urgency), copies, live)
+
         if reason := self._needs.obstacle(copies, live, urgency):
             self._put_unplaceable(copies, reason, now, scan)
         elif self._retries.holds(key, live):
             return
-        elif crowd < 0 and self._backlog.free_slots(crowd)[0] <= 0:
-            self._scans.missed(BacklogEntry(copies, live, urgency), self._nodes, crowd)
+        elif queue < 0 and self._backlog.free_slots(queue)[0] <= 0:
+            self._scans.missed(BacklogEntry(copies, live, urgency), self._nodes, queue)
         else:
             missed = self._backlog.put(key, copies, live, urgency)
             if missed is not None:
@@ -322,7 +341,9 @@ class Planner:
         key = (copies.file_id, copies.index)
         live = live_copies(copies, self._nodes)
         at = self._scans.home(copies, self._nodes)
-        met_by = None if scan is None else scan.scan if scan.again is None else SWEEP
+        met_by = None
+        if scan is not None:
+            met_by = scan.scan if scan.again is None else SWEEP  # a repeated scan counts nothing, like a sweep
         self._unplaceable.put(key, copies, live, reason, at, met_by, now)
         if self._unplaceable.is_news(key):
             self.on_unplaceable(copies, reason)
@@ -336,10 +357,12 @@ class Planner:
             self.result(job, False, now)
         for key in self._retries.due(now):
             self._to_read[key] = None
+
         for node in self.drains.due(now, not (self._backlog or self._pending or self._retries.times)):
             self._open_scans.setdefault(node, b"")
         if not self._open_scans and len(self._backlog) <= self._max_backlog // 2:
             self._open_scans.update(self.sweeps.due(now))
+
         if now >= self._next_recount:
             if self._next_recount and len(self._unplaceable):
                 self._unplaceable.recount()
@@ -352,6 +375,7 @@ class Planner:
         self._streams.yield_to_clients(not self._backlog.has_last_copies, idle.living)
         idle.refresh(now)
         self.has_more = False
+
         upto = self._scans.again()  # not all chunks of this urgency are in memory yet: nothing less urgent goes first
         for key, chunk, counted in self._backlog.candidates(idle.nodes, self._draw, MAX_CANDIDATES, upto):
             if is_over():
@@ -369,6 +393,8 @@ class Planner:
             else:
                 copies.append(copy)
                 idle.refresh(now)
+
+        # If only chunks on busy nodes are in memory, they make way for those that a scan has yet to bring.
         goes_on = bool(copies) or upto is None or not idle.nodes or self.has_more
         if self._attempts.is_over(now, goes_on) and upto is not None:
             for waits in self._backlog.stuck(idle.nodes, upto, MAX_CANDIDATES):
@@ -385,13 +411,16 @@ class Planner:
         restored = choice.restorable() if may_restore else None
         if restored is not None:
             return self._begin_copy(key, Copy(self._next_job, restored, restored, chunk, urgency), now)
+
         target, reason = choice.choose(self._draw)
+
         if reason:
             self._forget(key)
             if urgency <= Need.LEAVING:
                 self._put_unplaceable(chunk, reason, now)
         if target is None:
             return None
+
         source = choice.source(target, self._streams, self.links, now)
         if source is None:
             return None
@@ -472,10 +501,15 @@ class Planner:
         if key in self._retries.times:
             failed = (f"{self._retries.failures.get(key, 0)} attempts in a row have failed",)
             return HealingState(Healing.BACKING_OFF, failed, self._retries.times[key] - now)
+
         is_waiting = key in self._backlog
         is_due = key in self._to_read
         held = self._unplaceable.held.get(key)
-        reason = held.reason if held else "" if chunk is None or is_waiting or is_due else self._needs.reason(chunk)
+        reason = ""
+        if held:
+            reason = held.reason
+        elif chunk is not None and not is_waiting and not is_due:
+            reason = self._needs.reason(chunk)
         if reason:
             return HealingState(Healing.ASIDE, (reason,), self._unplaceable.next() - now)
         if is_waiting:

@@ -183,7 +183,10 @@ class Scans:
         """Whether a queue should be refilled.  That starts when it is half empty, and goes on while a page fits."""
         least = min(PAGE, capacity // 2) if queue in self._filling else capacity // 2
         should_refill = free_slots > 0 and free_slots >= least
-        (self._filling.add if should_refill else self._filling.discard)(queue)
+        if should_refill:
+            self._filling.add(queue)
+        else:
+            self._filling.discard(queue)
         return should_refill
 
     def turned(self, request: Request, after: bytes | None) -> bool:

@@ -75,7 +75,9 @@ class Sweeps:
         if SURPLUS in self.after:
             self._surplus_at = now
         elif self.has_missed_surplus or (self.has_met_surplus and now >= self._surplus_at + RESWEEP_INTERVAL):
-            self.after[SURPLUS], self._surplus_at, self._is_for_missed = b"", now, self.has_missed_surplus
+            self.after[SURPLUS] = b""
+            self._surplus_at = now
+            self._is_for_missed = self.has_missed_surplus
             self.has_missed_surplus = self.has_met_surplus = False
 
     def go_on_with(self, walk: WalkRecord) -> None:
@@ -110,23 +112,36 @@ def begin_if_due(
     nodes = _checksums([f"{view.number} {view.rack}" for view in staying])
     with_space = _checksums([rack for rack in racks if usable.has(rack)])
     is_routine_due = walk.due_ms <= now_ms and not must_rest
+
+    # A sweep that is due starts at the first chunk, at those that a rack has missed, or at the new ones.
     start = None
     owed = known.owed_from
-    if not set(nodes) <= set(known.nodes) or (walk.stage is Stage.RESTING and is_routine_due):
+    is_resting = walk.stage is Stage.RESTING
+    has_new_node = not set(nodes) <= set(known.nodes)
+    has_regained_rack = not set(with_space) <= set(known.racks)
+    if has_new_node or (is_resting and is_routine_due):
         start = b""
-    elif owed is not None and not set(with_space) <= set(known.racks):
+    elif owed is not None and has_regained_rack:
         start = owed
-    elif wants_new and len(racks) > 1 and walk.stage is Stage.RESTING:
+    elif wants_new and len(racks) > 1 and is_resting:
         start = known.new_from
+
     if start is not None:
         at = min(start, walk.at) if walk.stage is Stage.WALKING else start
         due_ms = now_ms + ROUTINE_MS if is_routine_due else walk.due_ms
         walk = evolve(walk, stage=Stage.WALKING, at=at, due_ms=due_ms)
+
+    # What is stored or swept while a rack takes no chunks is owed another sweep.
     if len(racks) < 2 or all(map(usable.has, racks)):
         owed = None
     else:
-        places = [known.new_from, *([walk.at] if walk.stage is Stage.WALKING else [])]
-        owed = min(places if owed is None else [*places, owed])
+        places = [known.new_from]
+        if walk.stage is Stage.WALKING:
+            places.append(walk.at)
+        if owed is not None:
+            places.append(owed)
+        owed = min(places)
+
     new_from = known.new_from if start is None else just_before((first_unfinished, 0))
     return evolve(walk, sweep=SweepRecord(nodes, with_space, new_from, owed)), start is not None
 

@@ -77,16 +77,21 @@ def answer(store: IKeyValueStore, request: Request) -> Reply:
         page = queries.retired_page(store, request.after, PAGE)
         keys += [key for _, key, record in page if not record.gone_ms]
     rows = tuple(_row(store, key) for key in dict.fromkeys(keys))
-    others = {row.key for row in rows if row.copies is None and queries.in_force(store, *row.key) is not None}
-    living = others | {row.key for row in rows if row.copies is not None}
-    replaced = tuple((node, key) for node, key, record in page if key in others and not record.gone_ms)
+
+    # A piece without a record whose chunk is in force was retired by a change of scheme.
+    recoded = {row.key for row in rows if row.copies is None and queries.in_force(store, *row.key) is not None}
+    living = recoded | {row.key for row in rows if row.copies is not None}
+    replaced = tuple((node, key) for node, key, record in page if key in recoded and not record.gone_ms)
+
     head = queries.head(store)
     now_ms = head.time_ms if head is not None else 0
-    orphans = tuple(
-        Trimmed(node, *key, record.number)
-        for node, key, record in page
-        if (now_ms - record.gone_ms >= KEEP_MS if record.gone_ms else key not in living)
-    )
+
+    def is_orphan(key: Key, record: RetiredRecord) -> bool:
+        if record.gone_ms:
+            return now_ms - record.gone_ms >= KEEP_MS
+        return key not in living
+
+    orphans = tuple(Trimmed(node, *key, record.number) for node, key, record in page if is_orphan(key, record))
     after = queries.retired_place(page[-1][0], page[-1][1]) if len(page) == PAGE else None
     return Reply(request, rows, orphans, after, replaced)
 
@@ -200,6 +205,7 @@ class Trimmer:
             self._waiting = OrderedDict(self._postponed)
             self._postponed = {}
             self._next_retry = now + RETRY_SECONDS
+
         free_slots = MAX_WORK - len(self._work)
         keys = [self._waiting.popitem(last=False)[0] for _ in range(min(free_slots, len(self._waiting)))]
         self._reading = len(keys)
@@ -216,6 +222,7 @@ class Trimmer:
             if reply.after is None:
                 self._next_scan = now + SCAN_SECONDS
             self._trimmed += reply.orphans
+
         views = dict(views)
         for each in self._work.values():
             _count_as_gone(views, each)
@@ -336,7 +343,8 @@ def _count_as_gone(views: dict[int, NodeView], trim: Trim) -> None:
     Subtract a planned trim from its node's view.  Otherwise the fullest node would lose all replicas of a batch, and a
     rebalance would move them back and forth.
     """
-    if not trim.evidence and (view := views.get(trim.goes)) is not None:
+    view = views.get(trim.goes)
+    if view is not None and not trim.evidence:
         views[trim.goes] = evolve(view, held=max(0, view.held - trim.copies.length))
 
 
@@ -346,9 +354,12 @@ def _new(
     """A chunk with more sound replicas than wanted."""
     parity = copies.scheme.parity if copies.coded else 0
     found = surplus(copies.nodes, copies.wanted, views, copies.others, parity)
-    if found is None or not may_delete(found[0]) or found[0] not in row.numbers:
+    if found is None:
         return None
+
     goes, others = found
+    if not may_delete(goes) or goes not in row.numbers:
+        return None
     survivors = _survivors(row, others)
     return Trim(copies, goes, row.numbers[goes], survivors, 0, now + STEP_TIMEOUT)
 
@@ -360,8 +371,10 @@ def _again(
     others = [node for node in staying(copies.nodes, views) if views[node].state is NodeState.ALIVE]
     if len(others) < copies.wanted:
         return None  # the planner has it served again
+
     for node, record in row.retired.items():
-        if not record.gone_ms and node in views and views[node].state is not NodeState.DEAD and may_delete(node):
+        is_reachable = node in views and views[node].state is not NodeState.DEAD
+        if not record.gone_ms and is_reachable and may_delete(node):
             survivors = _survivors(row, others)
             return Trim(copies, node, record.number, survivors, record.evidence, now + STEP_TIMEOUT)
     return None

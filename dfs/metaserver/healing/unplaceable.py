@@ -165,10 +165,14 @@ class Unplaceable:
             is_examining = bool(self.held) and next(iter(self.held.values())).round < self._round
             if is_examining or any(scan in scans for scan in self._scanning):
                 return []
-            self._ended, self._took, self._began = now, now - self._began, None
+            self._ended = now
+            self._took = now - self._began
+            self._began = None
+
         due = self._ended + WOKEN_REST_FACTOR * self._took if self._may_help else self.next()
         if now < due or not (self.held or self._sums):
             return []
+
         self._scanning = [scan for scan, each in self._sums.items() if each.is_due or self._has_returned]
         self._may_help = self._has_returned = False
         self._began = now

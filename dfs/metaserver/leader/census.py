@@ -84,7 +84,9 @@ class CensusTaker:
         if self._kept is None:
             rows = await self._services.database.read_stale(schema.WALKS.page, len(Walker))
             self._kept = self._kept or {Walker(walker): row for walker, row in rows if row.census}
-        if (last := self._running or self._finished) is None or last.places != places:
+
+        last = self._running or self._finished
+        if last is None or last.places != places:
             self._resume(places, self._kept)
         now = self._services.seconds()
         last = self._running or self._finished
@@ -100,13 +102,15 @@ class CensusTaker:
         counts = {}
         zero = now - self._now_ms() / 1000
         for walker, walk in kept.items():
-            if (sums := walk.census) is not None and sums.places == digest(sorted(places.items())):
+            sums = walk.census
+            if sums is not None and sums.places == digest(sorted(places.items())):
                 after = walk.at if walker is Walker.CENSUS else None
                 began = zero + sums.began_ms / 1000
                 counts[walker] = _Count(places, sums.changes, began, after, steps=2, resumed=now, tally=Tally.of(sums))
                 self._rest.until = max(self._rest.until, zero + sums.rests_until_ms / 1000)
         if counts:
-            self._running, self._finished = counts.get(Walker.CENSUS), counts.get(Walker.LAST_CENSUS, self._finished)
+            self._running = counts.get(Walker.CENSUS)
+            self._finished = counts.get(Walker.LAST_CENSUS, self._finished)
 
     async def _keep(self, count: _Count) -> None:
         """Record a long count now and then, and at its end.  The end of any count outdates what was recorded."""
@@ -161,30 +165,40 @@ class CensusTaker:
         began = self._services.seconds()
         if count is None:
             return False
+
         gives_way = database.is_busy() and count.steps > 0 and began >= count.hurries_until
         if gives_way and began < count.rests_until:
             return False
+
         for _ in range(min(PAGES, PAGES_WHILE_BUSY) if gives_way else PAGES):
             page, count.after = await database.read_stale(count_page, count.after, count.places)
             count.tally.add(page)
             if count is not self._running:
                 break
             if count.after is None:
-                now = self._services.seconds()
-                if count.steps:
-                    worked = max(0.0, now - (count.resumed or count.began) - count.rested)
-                    self._rest.add(worked, now)
-                self._running = None
-                self._finished = count
+                self._finish(count)
                 break
         count.steps += 1
-        if gives_way and self._finished is not None and self._finished.places == count.places:
+
+        only_renews = self._finished is not None and self._finished.places == count.places
+        if gives_way and only_renews:
             now = self._services.seconds()
             rest = database.rest_after(now - began)
-            count.rests_until, count.rested = now + rest, count.rested + rest
+            count.rests_until = now + rest
+            count.rested += rest
+
         if count is self._running or count is self._finished:
             await self._keep(count)
         return self._running is not None and self._services.seconds() < self._running.hurries_until
+
+    def _finish(self, count: _Count) -> None:
+        """Make a count the latest result.  One of several steps is followed by a rest."""
+        now = self._services.seconds()
+        if count.steps:
+            worked = max(0.0, now - (count.resumed or count.began) - count.rested)
+            self._rest.add(worked, now)
+        self._running = None
+        self._finished = count
 
     def result(self, places: Mapping[int, FailureDomains]) -> Census | None:
         """The last count, if it was made with these disks."""

@@ -178,7 +178,10 @@ class Conversions:
 
     def policy_changed(self) -> None:
         """What waited may have another goal now."""
-        self.has_policies, self.review, self.last_review, self._rest = True, Review(), Review(), MIN_REVIEW_PAUSE
+        self.has_policies = True
+        self.review = Review()
+        self.last_review = Review()
+        self._rest = MIN_REVIEW_PAUSE
         self.waiting.clear()
         self.exposed.clear()
 

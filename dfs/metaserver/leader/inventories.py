@@ -126,6 +126,7 @@ class InventoryTurns:
             turn.cut = False
             turn.heard = now
             return True
+
         if self._all_are_due:
             if now < self._quiet_at or self._turns:
                 return False  # an inventory that is under way was begun before the last file was recorded
@@ -133,12 +134,16 @@ class InventoryTurns:
             self._due.clear()
             self._agreed.clear()
             self._seen.clear()
+
         if node in self._turns or now < self._due.get(node, 0.0) or len(self._turns) >= MAX_CONCURRENT:
             return False
         if node in self._seen and now < self._rests_until.get(node, 0.0):
             return False
-        if (agreed := self._agreed.get(node)) is not None and agreed[0] == number and now < agreed[1]:
-            return False
+        if node in self._agreed:
+            agreed_number, spared_until = self._agreed[node]
+            if agreed_number == number and now < spared_until:
+                return False  # the node has changed nothing since it agreed with the record
+
         self._agreed.pop(node, None)
         self._turns[node] = Turn(now, number=number)
         self._due[node] = now + INTERVAL

@@ -112,6 +112,7 @@ class Leader:
         self.is_backing_up = False
         self.followed = 0
         self.is_current = True
+
         config = services.config
         roster = services.roster
         random = services.runtime.random.random
@@ -124,6 +125,7 @@ class Leader:
         self.jobs = Jobs(self._job_expired)
         self.activity = Activity()
         self.inventories = InventoryTurns()
+
         self.rate_limit = RateLimit(config.node_move_rate, config.move_rate)
         streams = first_streams(config.repair_streams)
         first = first_job(term, JobKind.COPY)
@@ -136,6 +138,7 @@ class Leader:
         self.conversions = Conversions(first_job(term, JobKind.COPY) + (1 << 29))
         self.probe_numbers = itertools.count(first_job(term, JobKind.COPY) + (3 << 28))
         self.removals = Removals()
+
         self.census = CensusTaker(services, self.now_ms, lambda: not self.disk_space.is_read_only)
         self.space_samples: deque[SpaceSample] = deque(maxlen=SPACE_HOURS)
         self.machine_reports: dict[str, tuple[float, ReportDisks]] = {}
@@ -144,6 +147,7 @@ class Leader:
         self.last_inherited_id = last_id(services.machine.head)
         self.repair_planner.on_surplus = self.trims.offer
         self.repair_planner.on_unplaceable = self._unplaceable
+
         self.kept_walk = Cached(services.database, walks.read_conversions_walk)
         self.walk_rest = Rest()
         self.first_unfinished = Cached(services.database, walks.first_unfinished)
@@ -155,6 +159,7 @@ class Leader:
         self.half_moved = Cached(services.database, import_notes.half_moved)
         self.head = PresentHead(services)
         self.events_and_balance = Cached(services.database, eventlog.events_and_balance)
+
         database = services.database
         peers = services.peers
         members = services.members
@@ -164,6 +169,7 @@ class Leader:
         database.check_space = self.disk_space.check
         services.clock.is_held = lambda: space.is_read_only  # it outlives the leader, so it must not hold `self`
         self.state_check = StateCheck(config.node, services.machine, database, peers, members, services.alarms)
+
         self.periodic: dict[PeriodicJob, Periodic] = {}
         self.pace = Pace(services.seconds)
         database.on_proposal = self.pace.note_activity
@@ -197,7 +203,8 @@ class Leader:
         evidence = evolve(evidence, lineage=evidence.lineage.tail())
         if not self.feature_level.has(TALLY_LEVEL):
             evidence = evidence.without_tallies()
-        if with_evidence(forks := machine.lineage_record.forks, machine.lineage, evidence) != forks:
+        forks = machine.lineage_record.forks
+        if with_evidence(forks, machine.lineage, evidence) != forks:
             await self.services.database.propose(ReportWitness(evidence), Changed)
             self.check()
             self.wake(PeriodicJob.FORKS)
@@ -348,6 +355,7 @@ class Leader:
         self.services.roster.changed.add(number)
         for each in (number, *self.services.roster.machine_peers(number)):  # whose place it may have changed
             self.repair_planner.node(self.view(each))
+
         if state is not former:
             self.pace.note_activity()
             self.conversions.nodes_changed()

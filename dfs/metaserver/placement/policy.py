@@ -110,7 +110,10 @@ class NodePool:
         there.drop(view.number)
         here.put(view.number, view.rack, view.weight)
         self._racks[view.number] = view.rack
-        (self._slow.add if view.is_slow else self._slow.discard)(view.number)
+        if view.is_slow:
+            self._slow.add(view.number)
+        else:
+            self._slow.discard(view.number)
 
     def drop(self, number: int) -> None:
         """Remove a node that has no room left."""
@@ -138,6 +141,7 @@ class NodePool:
         slow = (*slow, *self._slow)
         while len(chosen) < count:
             taken = (*exclude, *chosen)
+            # Slow nodes are passed over, unless that would bring the replicas closer together.
             if slow and self._alive.least(used, (*taken, *slow)) == self._alive.least(used, taken):
                 taken = (*taken, *slow)
             found = self._alive.draw(used, taken, draw) or self._suspect.draw(used, (*exclude, *chosen), draw)

@@ -86,15 +86,18 @@ class ChunkServerRequests:
         check_admitted(services, request)
         if request.position is not None:  # before it gets any order
             await leader.note_evidence(Fork(request.position, request.name))
+
         is_first = services.config.fast_shards and not services.roster.numbers()
         if is_first and await services.database.read_stale(_is_unused):
             await leader.feature_level.pin(FAST_SHARDS)
+
         known = await services.database.read_stale(_known, request.incarnation)
         leader.check()
         if known is None:
             self._refuse_removed(leader, request)
         else:
             self._refuse_clone(leader, known, request)
+
         highest = known.record.highest if known is not None and request.number < known.record.highest else 0
         if known is None or known.record.rack != request.rack:
             _check_rack(request)
@@ -102,6 +105,7 @@ class ChunkServerRequests:
         if known is None or not _is_recorded(known.record, request):
             number = await self._record(leader, request)
         check_admitted(services, request)  # again: the promise may have been made meanwhile
+
         self._registered(leader, number, request)
         if highest:  # also for a process that is not new: its machine may have been put back with its memory
             leader.inventories.wanted(number)
@@ -129,6 +133,7 @@ class ChunkServerRequests:
         is_same_process = leader.liveness.boot(number) == request.boot
         if not has_moved or is_same_process or leader.state(number) is not NodeState.ALIVE:
             return
+
         since = leader.liveness.claim(number, request.boot, services.seconds())
         former = known.record.address
         entry = services.roster.entry(number)
@@ -232,6 +237,7 @@ class ChunkServerRequests:
                 return self._answer(leader, register=True)
             leader.check()
             leader.liveness.known(node, False, services.seconds())
+
         services.roster.beat(beat, services.seconds())
         leader.node_changed(node)
         await job_results.record(leader, beat)

@@ -79,6 +79,7 @@ class DamageRequests:
             what=_WORDS[report.kind],
             offset=report.offset,
         )
+
         if found.recorded is not None:
             lost = Lost(report.file_id, report.index, found.recorded)
             await self._database.propose(RemoveReplicas(report.node, report.number, (lost,)), Changed)
@@ -201,19 +202,26 @@ def _verdict_on(
 ) -> QuarantineVerdict:
     if not may_delete(issued, aside.generation):
         return QuarantineVerdict.KEEP
+
+    may_go = aside.expired and node in proven
     if queries.garbage(store, aside.file_id) is not None:
-        ends = aside.expired and node in proven
-        return QuarantineVerdict.DELETE if ends else QuarantineVerdict.KEEP
+        return QuarantineVerdict.DELETE if may_go else QuarantineVerdict.KEEP
+
+    # A trimmed replica is not on the record, so no order to delete it follows when its file ends.
     copies = queries.in_force(store, aside.file_id, aside.index)
     if copies is None and aside.was_trimmed and not queries.is_known(store, aside.file_id):
-        return QuarantineVerdict.DELETE if aside.expired and node in proven else QuarantineVerdict.KEEP
+        return QuarantineVerdict.DELETE if may_go else QuarantineVerdict.KEEP
     if copies is None or aside.generation > copies.generation:
         return QuarantineVerdict.KEEP
-    others = [other for other in copies.nodes if other != node]
-    if _is_wanted(aside, copies) and node not in copies.nodes and sum(n in alive for n in others) < copies.wanted:
+
+    alive_elsewhere = sum(other in alive for other in copies.nodes if other != node)
+    is_needed_here = node not in copies.nodes and alive_elsewhere < copies.wanted
+    if is_needed_here and _is_wanted(aside, copies):
         return QuarantineVerdict.ADMIT
+
+    # The reporting node counts as a survivor only with another piece of the chunk.
     counted = [each for each in proven if each != node or copies.index != aside.index or each in copies.others]
-    if aside.expired and node in proven and copies.is_whole_on(counted):
+    if may_go and copies.is_whole_on(counted):
         return QuarantineVerdict.DELETE
     return QuarantineVerdict.KEEP
 

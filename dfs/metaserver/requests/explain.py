@@ -62,6 +62,7 @@ class ExplainRequests:
         leader.check()
         if chunk is None or is_shard(request.index):
             raise FileNotFound(f"{info.name!r} has no chunk {request.index}", hint="`dfs stat` lists its chunks")
+
         views = {view.number: view for view in leader.views()}
         name = services.roster.name
         whole = chunk.coded.record if chunk.coded else chunk
@@ -117,9 +118,12 @@ def node_verdicts(chunk: ChunkCopies, views: Mapping[int, NodeView], name: Calla
     near = [views[node].rack for node in staying(chunk.others or chunk.nodes, views)]
     holders = {node: index for index, each in chunk.siblings.items() for node in each.nodes}
     holders |= dict.fromkeys(chunk.nodes, chunk.index)
+
+    # The least closeness that any possible target has.
     free = [view for number, view in views.items() if number not in holders and _obstacle(view, chunk) is None]
     alive = [view for view in free if view.state is NodeState.ALIVE] or free  # as in placement
     best = min((closeness(view.rack, near) for view in alive), default=())
+
     ranked: list[tuple[int, str, Verdict]] = []
     for number, view in views.items():
         if number in holders:

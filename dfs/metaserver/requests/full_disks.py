@@ -54,8 +54,12 @@ async def check_members(leader: Leader) -> None:
 
 async def explained(leader: Leader, replication: int, length: int, granted: m.UploadsGranted) -> m.UploadsGranted:
     """Improve the refusals of a batch that found too few targets, if full disks are the reason."""
-    if len(granted.targets) >= granted.quorum or (error := await refusal(leader, replication, length)) is None:
+    if len(granted.targets) >= granted.quorum:
         return granted
+    error = await refusal(leader, replication, length)
+    if error is None:
+        return granted
+
     better = m.Refusal(error.code, error.message, error.hint)
     outcomes = (
         evolve(each, refusal=better) if each.refusal and each.refusal.code == Unavailable.code else each
@@ -79,7 +83,10 @@ async def _full(leader: Leader, message: str, need: Need) -> DFSError:
     """
     if leader.disk_space.is_read_only or leader.is_forked:  # nothing can be freed
         return ClusterFull(message)
-    if will_yield := Margins(leader.services.roster, leader.views(), await leader.head.read_stale()).for_writer(need):
+
+    margins = Margins(leader.services.roster, leader.views(), await leader.head.read_stale())
+    will_yield = margins.for_writer(need)
+    if will_yield:
         leader.returning.need(need, leader.services.seconds())
     if will_yield or await _is_returning(leader):
         is_erasing = will_yield or leader.garbage.busy()  # otherwise chunks move, or a disk has not reported yet
@@ -170,6 +177,7 @@ class SpaceRequests:
         copies = request.replication
         if not 1 <= copies <= MAX_REPLICATION:
             raise BadRequest(f"replication {copies} is not from 1 to {MAX_REPLICATION}")
+
         services = leader.services
         scheme = await leader.services.database.read_stale(space.scheme_for, request.name)
         roster = services.roster
@@ -206,7 +214,7 @@ class SpaceRequests:
                     leader.wake(PeriodicJob.MULTIPART_UPLOADS)
                 else:
                     await propose(ExpireUpload(each.id, each.epoch), Changed)
-                count = count + 1
-                length = length + each.bytes
+                count += 1
+                length += each.bytes
                 leader.returning.expect(leader.services.seconds())
         return m.UploadsEnded(count, length, False)

@@ -43,6 +43,7 @@ async def record(leader: Leader, beat: Heartbeat) -> None:
     if copied:
         await _copied(leader, beat.node, copied)
         leader.check()
+
     for result in beat.results:
         match result.kind:
             case JobKind.DELETE:
@@ -53,6 +54,7 @@ async def record(leader: Leader, beat: Heartbeat) -> None:
                 leader.check()
             case JobKind.TRIM:
                 _trimmed(leader, beat.node, result)
+
     if recoded := [result for result in beat.results if result.kind is JobKind.RECODE]:
         await _recoded(leader, recoded)
     for result in beat.results:

@@ -136,12 +136,16 @@ class MemberRequests:
         for name in sorted(configuration.members):
             progress = known.get(name)
             here = name == status.node and status.role == "leader"
+            if progress is not None:
+                match = progress.match
+            else:
+                match = status.last_index if here else 0
             found.append(
                 MemberInfo(
                     name,
                     self._services.members.get(name, configuration.contact(name)),
                     voter=name in configuration.voters,
-                    match=progress.match if progress is not None else status.last_index if here else 0,
+                    match=match,
                     alive=here or (progress is not None and progress.alive),
                     caught_up=here or (progress is not None and progress.caught_up),
                 )

@@ -91,7 +91,10 @@ class MetricsRequests:
             for each in replaced or silent[: len(known) // MAX_GATEWAYS]:
                 del self._gateways[each.name]
         self._gateways[report.name] = self._services.seconds(), report
-        (self._beside_disks.add if self._has_disks(report.name) else self._beside_disks.discard)(report.name)
+        if self._has_disks(report.name):
+            self._beside_disks.add(report.name)
+        else:
+            self._beside_disks.discard(report.name)
         self.gateways()  # for the alarms of this report, since the next one may be seconds away
         return Done()
 
@@ -119,6 +122,7 @@ class MetricsRequests:
             GatewayInfo(name, report.url, now - heard >= GATEWAY_SILENCE, report.local_url, report.platform)
             for name, (heard, report) in sorted(self._gateways.items())
         )
+
         alarms = {
             each.name: f"the gateway {each.name} has stopped without notice, so S3 and the console may be"
             f" down at {each.url}"
@@ -126,6 +130,7 @@ class MetricsRequests:
             if each.is_silent
         }
         self._services.alarms.replace(ProblemKind.GATEWAY, alarms)
+
         outages = {
             outage.provider: f"nobody can sign in with '{outage.provider}' at the gateway {name}: {outage.reason}"
             for name, (heard, report) in self._gateways.items()
@@ -133,8 +138,10 @@ class MetricsRequests:
             if now - heard < GATEWAY_SILENCE
         }
         self._services.alarms.replace(ProblemKind.PROVIDER, outages)
+
         reports = [self._gateways[each.name][1] for each in found if not each.is_silent]
         self._services.alarms.replace(ProblemKind.UNKNOWN_PROXY, _proxy_alarms(reports))
+
         waits = {
             report.name: f"uploads wait for memory at the gateway {report.name}: {report.uploads.reason}"
             for report in reports

@@ -38,7 +38,10 @@ def _beyond_chain(store: IKeyValueStore, file_ids: list[int]) -> dict[int, int]:
     found: dict[int, int] = {}
     for file_id in file_ids:
         file = FILES.get(store, file_id)
-        if file and file.state is FileState.TRASHED and (older := _stand_ins(store, file.past.stand_in, MAX_CHAIN)[1]):
+        if not file or file.state is not FileState.TRASHED:
+            continue
+        _, older = _stand_ins(store, file.past.stand_in, MAX_CHAIN)
+        if older:
             found[file_id] = older
     return found
 

@@ -35,6 +35,7 @@ class RightsRequests:
             return m.Decision(False, error.message.removeprefix("permission denied: "))
         if principal.admin:
             return m.Decision(True, f"{principal.name} is an admin")
+
         actions = request.actions & ALL_ACTIONS
         services = self._services
         asked: list[Need] = each_of(actions, request.name)
@@ -42,6 +43,7 @@ class RightsRequests:
             asked = [(actions & LISTINGS, Listing(request.name, request.delimiter))]
         elif actions == m.Action.LISTEN:
             asked = [(FEED, Listing(request.name))]
+
         principal = principal.in_request(request.facts, services.wall_ms())
         outcome = await decide(services, principal, asked, request.facts, is_direct=False, is_public=True)
         need = outcome.lacking or (outcome.needs or [(actions, request.name)])[0]

@@ -101,6 +101,7 @@ class ShortCircuitRequests:
             raise BadRequest(f"a batch must have a chunk of its size for each file, and at most {MAX_MEDIUM} bytes")
         for chunk in request.chunks:
             _check(chunk, scheme)
+
         batch = await self._reserved.grant(leader, request)
         ids = [0] * len(sizes)
         chunks = []
@@ -111,11 +112,13 @@ class ShortCircuitRequests:
             if upload.size:
                 ref = ChunkRef(FileId(reserved.file_id), 0, generation)
                 chunks.append((ref, request.chunks[at], Description(label, True, 0)))
+
         copies: Sequence[m.ChunkCommit] = ()
         shards: Sequence[m.CodedCommit] = ()
         if chunks and batch.scheme == scheme:
             copies, shards = await self._store(request.memory, batch.targets, scheme, chunks, is_batch=True)
             leader.check()
+
         files = tuple([each for each, _ in batch.files.values()])
         services = self._services
         command = CreateStoredFiles(request.operation, services.wall_ms(), tuple(ids), files, (*copies,), (*shards,))
@@ -138,9 +141,11 @@ class ShortCircuitRequests:
         _check(request.chunk, chunk.scheme)
         if not 0 < request.chunk.length <= upload.chunk_size:
             raise BadRequest(f"a chunk of this file has 1 to {upload.chunk_size} bytes")
+
         targets = [target for node in chunk.nodes if (target := roster.target(node))]
         if len(targets) < max(len(chunk.nodes), leader.write_quorum(upload.replication)):
             return NOT_STORED
+
         name = note_for(peer, upload) + label_name(upload.name, upload.part)
         said = Description(Label(name, upload.size, upload.chunk_size, upload.replication), request.last, 0)
         copies, shards = await self._store(request.memory, targets, chunk.scheme, [(ref, request.chunk, said)], False)
@@ -159,8 +164,10 @@ class ShortCircuitRequests:
         ]
         if len(servers) < len(targets) or (scheme and scheme.pieces != len(targets)):
             return (), ()
+
         by_server = zip(*[_replicas(*chunk, scheme, len(targets)) for chunk in chunks], strict=True)
         puts = [server.store(memory, replicas, is_batch) for server, replicas in zip(servers, by_server, strict=True)]
+
         ended: Deferred[None] = Deferred()
         outcome: list[Sequence[Sequence[int]] | Failure] = []
         timer = self._reactor.callLater(DISK_TIMEOUT if is_batch else 2 * DISK_TIMEOUT, ended.callback, None)
@@ -175,9 +182,11 @@ class ShortCircuitRequests:
 
         gatherResults(puts, consumeErrors=True).addBoth(go_on)  # type: ignore[unused-awaitable]
         await ended
-        if not outcome or isinstance(numbers := outcome[0], Failure):
+        numbers = outcome[0] if outcome else None
+        if numbers is None or isinstance(numbers, Failure):
             _log.debug("a put is left to the sockets: {why}", why=outcome or "a disk is slow")
             return (), ()
+
         copies = []
         shards = []
         for (ref, chunk, _), *own in zip(chunks, *numbers, strict=True):

@@ -41,7 +41,8 @@ class SignOnRequests:
         provider = request.registration.provider
         secret = request.registration.secret
         kept = 0
-        if (known := (await self._accounts()).providers().get(provider.name)) and not request.revoke:
+        known = (await self._accounts()).providers().get(provider.name)
+        if known and not request.revoke:
             former, key = known
             is_same = (former.issuer, former.client_id) == (provider.issuer, provider.client_id)
             is_same &= former.name_claim == provider.name_claim  # or a former name may now be another person's
@@ -84,7 +85,10 @@ class SignOnRequests:
         if not all(name.startswith(f"{provider.name}:") for name in (person.name, person.unique_name)):
             raise BadRequest("the name of a person must begin with that of the provider")
         wish = request.wish or m.KeyWish(provider.lifetime_ms)
-        reach = Reach.FILES if request.wish else Reach.ADMIN if user.admin else Reach.SIGN_IN
+        if request.wish:
+            reach = Reach.FILES
+        else:
+            reach = Reach.ADMIN if user.admin else Reach.SIGN_IN
         key = self._new(parent.info.number, person.name, wish, provider.lifetime_ms)
         return self._issue(evolve(key, reach=reach, person=person))
 

@@ -88,6 +88,7 @@ async def _count(leader: Leader) -> SpaceUse:
     head = await leader.head.read_stale()
     if head is None:
         return SpaceUse()
+
     versions = snapshots = uploads = idle = 0
     trash = head.waiting_bytes  # of it, what nothing else would go on holding
     drop = locked_drop = 0, Remedy.DROP_HISTORY, ""
@@ -95,20 +96,23 @@ async def _count(leader: Leader) -> SpaceUse:
     while folder is not None:
         pasts, folder = await leader.services.database.read_stale(space.folder_pasts, folder)
         for past in pasts:
-            versions = versions + past.usage.version_bytes
-            snapshots = snapshots + past.usage.held_bytes
+            versions += past.usage.version_bytes
+            snapshots += past.usage.held_bytes
             trash -= past.usage.trashed_bytes if past.outlives_trash else 0
             drop = max(drop, _drop(past), key=lambda each: each[0])
             locked_drop = max(locked_drop, _drop(past, with_locked=True), key=lambda each: each[0])
     async for each in unfinished(leader):
-        uploads = uploads + each.bytes
-        idle = idle + each.bytes * each.is_idle
+        uploads += each.bytes
+        if each.is_idle:
+            idle += each.bytes
+
     use = SpaceUse(head.file_bytes, head.waiting_bytes, versions, snapshots, uploads)
     least = (use.files + use.trash + versions + snapshots + uploads) // MIN_GAIN_DIVISOR
     # Of steps that free the same, the one that gives up the least comes first.
     steps = (least, Remedy.DELETE_FILES, ""), (trash, Remedy.EMPTY_TRASH, ""), (trash + idle, Remedy.END_UPLOADS, "")
     frees, remedy, place = max((*steps, drop), key=lambda each: each[0])
-    if may_be_locked := remedy is Remedy.DELETE_FILES and locked_drop[0] > least:
+    may_be_locked = remedy is Remedy.DELETE_FILES and locked_drop[0] > least
+    if may_be_locked:
         frees, remedy, place = locked_drop
     if remedy is Remedy.DELETE_FILES:
         return use

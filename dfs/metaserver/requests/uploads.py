@@ -72,6 +72,7 @@ class UploadRequests:
         if request.part is not None and not request.part.number:
             await self._database.read(multipart.check_recipe, request.name, request.part)
             leader.check()
+
         quorum = leader.write_quorum(request.replication)
         count = _wanted(request.count, request.size, request.chunk_size)
         command = filled(commands.CreateUpload, request, quorum=quorum, wall_ms=self._services.wall_ms(), placements=())
@@ -195,6 +196,7 @@ class UploadRequests:
         quorum = leader.write_quorum(request.replication)
         nodes = reservation.chunk(0, request.replication, length) if length else ()
         command = filled(commands.CreateUploads, request, quorum=quorum, wall_ms=self._services.wall_ms(), nodes=nodes)
+
         taken: tuple[Placement, ...] = ()
         try:
             granted = await self._database.propose(command, UploadsGranted)
@@ -251,9 +253,13 @@ class UploadRequests:
         return policy if policy is not None and policy.scheme == offered else None
 
     async def _placed(
-        self, leader: Leader, reservation: Reservation, command: commands.Command, answer: type[Placed],
+        self,
+        leader: Leader,
+        reservation: Reservation,
+        command: commands.Command,
+        answer: type[Placed],
         upload: UploadRecord | m.CreateUpload | None,
-    ) -> Placed:  # fmt: skip
+    ) -> Placed:
         """The answer of a command that carries placements; nodes that it did not take are given back."""
         taken: tuple[m.Placement, ...] = ()
         try:

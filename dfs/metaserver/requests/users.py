@@ -38,7 +38,8 @@ SIGNING_DAYS = range(-7, 2)
 def _check_statements(request: object) -> None:
     """This is no rule of the state machine, since Python's versions may read an address or a time differently."""
     settings = getattr(request, "settings", None)
-    if policy := settings.own_policy if settings else getattr(request, "policy", None):
+    policy = settings.own_policy if settings else getattr(request, "policy", None)
+    if policy:
         check_limits(policy.statements)
 
 
@@ -77,7 +78,8 @@ class UserRequests:
             if len(each.keys) > FORMER_MAX_KEYS and peer.level < LEVEL_6:
                 raise VersionMismatch(f"{each.user.name} has more keys than this client can show", hint="upgrade it")
             groups = tuple(group.name for group in accounts.groups_of(each.user.name))
-            if (count := count + len(each.keys) + len(groups) // 4) > MAX_ACCOUNTS * FORMER_MAX_KEYS:
+            count += len(each.keys) + len(groups) // 4
+            if count > MAX_ACCOUNTS * FORMER_MAX_KEYS:
                 break
             page.append(m.Account(each.user, tuple(key.info for key in each.keys), each.terms, groups))
         return m.AccountPage(tuple(page))
