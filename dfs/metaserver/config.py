@@ -24,8 +24,9 @@ OpenTables = Callable[[IDisk, str, str], IStoreFolder]
 
 
 def open_tables(disk: IDisk, folder: str, engine: str) -> IStoreFolder:
-    """The tables in ``folder`` by one of dfs.kv's engines; also ``memory``, which keeps them through any IDisk.  They
-    are made before the log beside them."""
+    """Open the tables in ``folder`` with one of dfs.kv's engines, or with ``memory``, which stores them through any
+    IDisk.  The tables are created before the log beside them.
+    """
     log = f"{folder.rpartition('/')[0]}/raft/{IDENTITY_NAME}"
     tables: IStoreFolder = StoreFolder(disk, folder, engine, memory_share(CACHE, 32), log)
     return tables
@@ -33,7 +34,7 @@ def open_tables(disk: IDisk, folder: str, engine: str) -> IStoreFolder:
 
 @frozen
 class MetaConfig:
-    """One metadata server.  Times are seconds.
+    """The settings of one metadata server.  Times are seconds.
 
     :ivar node: its name; one of ``peers`` unless it joins.
     :ivar peers: every founder's name and advertised address, itself included; the same on each of them.  One that joins
@@ -100,16 +101,16 @@ class MetaConfig:
 
     @property
     def cluster_id(self) -> bytes:
-        """16 bytes that the key decides."""
+        """The cluster's id: 16 bytes derived from its key."""
         return cluster_id_of(self.cluster_key)
 
     @property
     def address(self) -> str:
-        """Where others reach us."""
+        """The address at which others reach this server."""
         return self.advertise or self.peers[self.node]
 
     def raft(self) -> NodeConfig:
-        """Raft's share of the settings."""
+        """The part of these settings that configures the Raft node."""
         shape: dict[str, Any] = {"segment_length": self.segment_length} if self.segment_length else {}
         return NodeConfig(
             node=self.node,

@@ -1,4 +1,5 @@
-"""What becomes of damaged tables (doc/adr/damaged-tables.md).  The log and the vote are never touched.
+"""Replaces a member's damaged tables at its next start (doc/adr/damaged-tables.md).  The log and the vote are never
+touched.
 
 A server that finds damage leaves the file DAMAGED among its tables, and ends.  The next start sets them aside and
 begins with empty ones, which Raft fills from the log or from the leader.  The scrub removes the former tables once it
@@ -46,7 +47,7 @@ class TablesLost(StoreCorrupt):
 
 
 class TablesHang(StoreCorrupt):
-    """A call into the store does not return.  Only the end of the process ends its thread."""
+    """Raised when a call into the store does not return.  Only the end of the process ends its thread."""
 
 
 def note_damage(disk: IDisk, folder: str, verdict: str = "") -> None:
@@ -69,7 +70,7 @@ def is_marked(disk: IDisk, folder: str) -> bool:
 
 
 def was_damaged(disk: IDisk, folder: str) -> bool:
-    """Whether a member has found damage, and has no proven tables since."""
+    """Whether a member has found its tables damaged, and has not verified new ones since."""
     return is_marked(disk, folder) or bool(disk.exists(f"{folder}/{ASIDE}"))
 
 
@@ -122,8 +123,9 @@ def _set_aside(disk: IDisk, folder: str) -> None:
 
 
 def take_tables(disk: IDisk, folder: str, draft: str) -> None:
-    """Move the tables in ``draft`` to a stopped member that lacks its own, and remove that folder.  After a crash the
-    member has these tables, or still none.  Raises DiskError."""
+    """Move the tables in ``draft`` to a stopped member that lacks its own, and remove ``draft``.  After a crash the
+    member has these tables, or still none.  Raises DiskError.
+    """
     lock = disk.lock(f"{folder}/LOCK")
     try:
         if is_marked(disk, folder) and not disk.exists(f"{folder}/{ASIDE}"):
@@ -157,8 +159,9 @@ def _open(config: MetaConfig, disk: IDisk) -> MetadataMachine:
 
 
 def _check_reach(disk: IDisk, folder: str, applied: int) -> None:
-    """Raises StoreCorrupt if the tables end before the log begins, unless they are empty in the place of damaged ones.
-    An engine takes a file that was emptied, cut or removed for an earlier state."""
+    """Raise StoreCorrupt if the tables end before the log begins, unless they are the empty replacement of damaged
+    ones.  An engine takes a file that was emptied, cut or removed for an earlier state.
+    """
     base = known_base(disk, f"{folder}/raft")
     if applied < base and (applied or not disk.exists(f"{folder}/{ASIDE}")):
         raise StoreCorrupt(f"{folder}/tables is missing or cut short: it has {applied} of at least {base} log entries")

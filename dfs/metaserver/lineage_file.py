@@ -1,4 +1,4 @@
-"""The lineage of a member that does not run, without opening its tables.
+"""Reads the lineage of a stopped member, without opening its tables.
 
 Each sync of the tables leaves their lineage in the file `lineage`, and the log has the entries that came after it.
 Everything here blocks.
@@ -33,7 +33,9 @@ KIND = 5
 
 @frozen
 class MemberLineage:
-    """:ivar committed: up to the last entry that it knows to be committed.  It may lack the two seconds before a crash.
+    """The lineage of a stopped member, as its lineage file and its log show it.
+
+    :ivar committed: up to the last entry that it knows to be committed.  It may lack the two seconds before a crash.
     :ivar logged: up to the end of its log.  No majority lacks an acknowledged change there.
     :ivar end: of its log; None if that was not read, or is empty.
     :ivar is_damaged: its log cannot be read, and may have had more.
@@ -47,11 +49,13 @@ class MemberLineage:
     is_removed: bool = False
 
     def acknowledged(self, served: Lineage) -> Lineage:
-        """What a leader with this lineage must contain, or else the history has forked.
+        """The part of this member's lineage that a leader with the lineage ``served`` must contain, or else the history
+        has forked.
 
         The end of the log counts if a recovery has gone on without it, from a member that may lack that end.  Within
         one epoch it is most likely a proposal that Raft has dropped.  So it is if the other one of two voters has gone
-        on in the same run, because nothing is committed without that one."""
+        on in the same run, because nothing is committed without that one.
+        """
         if self.end is None or self.end.epoch == epoch_of(served.term):
             return self.committed
         is_of_a_pair = len(self.end.configuration.voters) == 2
@@ -63,7 +67,7 @@ NOTHING = MemberLineage(Lineage(), Lineage())
 
 
 def read_file(disk: IDisk, folder: str) -> Lineage | None:
-    """None if it is missing or damaged.  This writes nothing."""
+    """Read a member's lineage file, or return None if it is missing or damaged.  This writes nothing."""
     with suppress(Malformed):
         if payload := peek(disk, f"{folder}/{NAME}", KIND):
             return LINEAGE_CODEC.decode(payload)
@@ -71,7 +75,9 @@ def read_file(disk: IDisk, folder: str) -> Lineage | None:
 
 
 def write_file(disk: IDisk, folder: str, lineage: Lineage) -> None:
-    """Tables that are filled anew do not set it back.  After a failure it is old, and :func:`read_member` sees that."""
+    """Save a lineage in a member's file, unless that has a later one, as it does while the tables are refilled.  After
+    a failure the file is old, and :func:`read_member` sees that.
+    """
     path = f"{folder}/{NAME}"
     payload = LINEAGE_CODEC.encode(lineage.tail())
     former = read_file(disk, folder)
@@ -89,7 +95,7 @@ def write_file(disk: IDisk, folder: str, lineage: Lineage) -> None:
 
 
 def follow(disk: IDisk, folder: str, machine: MetadataMachine) -> None:
-    """Give a member that starts the tallies that it has saved, and keep its file up to date from now on."""
+    """Load the saved tallies into a member that is starting, and keep its lineage file up to date from now on."""
     if saved := read_file(disk, folder):
         machine.resume_tallies(saved.tallies)
     machine.synced = partial(write_file, disk, folder)
@@ -102,9 +108,11 @@ def has_log_or_tables(disk: IDisk, folder: str) -> bool:
 
 
 def read_member(disk: IDisk, folder: str) -> MemberLineage | None:
-    """None if it cannot be known, as in a folder that a release before 0.5.0 has left.
+    """Read a stopped member's lineage from its file and its log.  Returns None if it cannot be known, as in a folder
+    that a release before 0.5.0 has left.
 
-    A log that is damaged is of no use to anybody, so the file alone counts then."""
+    A log that is damaged is of no use to anybody, so the file alone counts then.
+    """
     lineage = read_file(disk, folder)
     try:
         if lineage is None and not has_log_or_tables(disk, folder):
@@ -129,7 +137,7 @@ def read_member(disk: IDisk, folder: str) -> MemberLineage | None:
 
 
 def _after(lineage: Lineage, entry: Entry) -> Lineage:
-    """What MetadataMachine makes of the entry."""
+    """The lineage after one more log entry, as MetadataMachine would compute it."""
     if entry.kind is EntryKind.CONFIGURATION:
         return lineage
     time_ms = 0

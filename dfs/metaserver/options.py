@@ -42,15 +42,18 @@ _log = Logger()
 
 @frozen
 class Times:
-    """Seconds between reports of a chunk server, and of its silence until it is suspect and dead."""
+    """The timeouts of the failure detector, in seconds: between heartbeats, and of silence until a chunk server is
+    suspect and dead.
+    """
 
     heartbeat: float
     suspect: float
     dead: float
 
     def effective(self) -> Times:
-        """Adjusted, so that it is enough to set one of them: suspect comes before dead, at least three reports are due
-        before a server counts as dead, and two before it is suspect."""
+        """These times, adjusted to fit each other, so that it is enough to set one.  Suspect comes before dead, and at
+        least two heartbeats are due before a server is suspect, and three before it is dead.
+        """
         suspect = self.suspect if self.suspect < self.dead else self.dead / 2
         return evolve(self, heartbeat=min(self.heartbeat, suspect / 2, self.dead / 3), suspect=suspect)
 
@@ -140,7 +143,9 @@ class Options(DaemonOptions):
 
 
 def parse_peers(text: str, founding: bool = True) -> dict[str, str]:
-    """``name=host:port,...`` as addresses by name; ``founding``: these are all members.  Raises SettingError."""
+    """Parse ``name=host:port,...`` into addresses by name.  With ``founding`` these must be all members.  Raises
+    SettingError.
+    """
     peers: dict[str, str] = {}
     for part in filter(None, (part.strip() for part in text.split(","))):
         name, equals, address = part.partition("=")
@@ -159,7 +164,7 @@ def parse_peers(text: str, founding: bool = True) -> dict[str, str]:
 
 
 def read_key(disk: IDisk, path: str) -> bytes:
-    """The cluster's key.  Raises SettingError."""
+    """Read the cluster's key from its file.  Raises SettingError."""
     try:
         return read_key_file(disk, path)
     except DFSError as error:

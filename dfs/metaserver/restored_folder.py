@@ -1,4 +1,5 @@
-"""The folder of a recovery's member, made from another member, from a backup or from nothing (doc/adr/lineage.md).
+"""Builds the data folder of the one member with which a recovery goes on: from another member, from a backup, or from
+nothing (doc/adr/lineage.md).
 
 The chunk servers may know more than that base.  So its tables lose all that the lost history may have overtaken:
 
@@ -75,7 +76,8 @@ FORGOTTEN: tuple[Table[Any], ...] = (schema.NODE_ADMIN, schema.LABELS, schema.RE
 
 @frozen
 class Held:
-    """What the chunk servers say: their founding, and the highest file id and generation of their replicas.
+    """What the chunk servers report for a recovery: their founding id, and the highest file id and generation of their
+    replicas.
 
     :ivar incarnations: of those that have answered.
     """
@@ -91,8 +93,9 @@ Replicas = Mapping[bytes, Sequence[tuple[int, int, int, int, int]]]
 
 
 class Choice(enum.Enum):
-    """Whether a recovery goes on without a member's folder that has more changes.  That is a change itself, so that
-    the other side is never taken for being ahead."""
+    """Whether and why a recovery goes on without a member's folder that has more changes.  That counts as a change
+    itself, so that the other branch is never taken for being ahead.
+    """
 
     NONE = "there is no such folder"
     FORCED = "such a folder cannot be used"
@@ -101,7 +104,9 @@ class Choice(enum.Enum):
 
 @frozen
 class Restored:
-    """:ivar known_below: the tables know all about the files with lower ids, but for those from the first of
+    """The outcome of a restore: its new epoch and lineage, which files the tables know, and what was switched off.
+
+    :ivar known_below: the tables know all about the files with lower ids, but for those from the first of
         ``unknown`` on and below the second.
     :ivar last_id: files with higher ids were stored after the restore.
     :ivar multiparts: how many open ones no longer end by themselves.
@@ -134,7 +139,9 @@ def newest_file_id(disk: IDisk, folder: str, open_tables: OpenTables) -> int:
 
 
 class RestoredFolder:
-    """Whatever lies at ``path`` is replaced.  Raises DiskError, StoreError, RaftError."""
+    """Builds a member's data folder at ``path`` for a recovery, and replaces whatever lies there.  Raises DiskError,
+    StoreError, RaftError.
+    """
 
     def __init__(self, disk: IDisk, path: str, cluster_id: bytes, open_tables: OpenTables, engine: str) -> None:
         self._disk = disk
@@ -152,11 +159,11 @@ class RestoredFolder:
 
     @property
     def mark(self) -> SnapshotMark:
-        """The last entry that the backup covers."""
+        """The index and term of the last log entry that the loaded tables cover."""
         return self._machine.applied()
 
     def chunk_servers(self) -> dict[str, str]:
-        """The addresses that the backup has, by name."""
+        """The addresses of the chunk servers in the loaded tables, by name."""
         return {node.name: node.address for _, node in schema.NODES.page(self._machine.store, NODE_LEAP)}
 
     def copy_member(self, disk: IDisk, folder: str) -> None:
@@ -193,18 +200,19 @@ class RestoredFolder:
 
     @property
     def wall_ms(self) -> int:
-        """The time of the last entry, or 0 if the tables do not know it."""
+        """The wall time of the last entry, or 0 if the tables do not know it."""
         head = self._machine.head
         return head.wall_offset_ms and head.wall_offset_ms + head.time_ms
 
     @cached_property
     def _tables(self) -> _Tables:
-        """Use it only once the base is loaded."""
+        """The loaded tables, for changing them.  Use this only once the backup or member is loaded."""
         return _Tables(self._machine.store, self._machine.head)
 
     def compare(self, after: bytes, upto: bytes, replicas: Replicas) -> None:
-        """Correct the base by the replicas that the chunk servers have above one position and up to another.  Call it
-        for all positions before :meth:`finish`."""
+        """Correct the loaded tables by the replicas that the chunk servers hold after the position ``after`` and up to
+        ``upto``.  Call it for all positions before :meth:`finish`.
+        """
         tables = self._tables
         _keep_copies(tables, replicas)
         if not self._is_of_member:
@@ -215,7 +223,7 @@ class RestoredFolder:
         tables.write()
 
     def finish(self, member: str, held: Held, epoch: int, choice: Choice, runtime: Runtime) -> Restored:
-        """Make the folder that of the only voter.  All of it is durable when this returns."""
+        """Turn the folder into that of the cluster's only voter.  All of it is durable when this returns."""
         store = self._machine.store
         entropy = runtime.entropy
         tables = self._tables
@@ -256,7 +264,7 @@ class RestoredFolder:
 
 
 class _Tables:
-    """Changes a store as `apply` would, with its hash, a page at a time."""
+    """Changes a store outside of Raft, a page at a time, and keeps its state hash right as `apply` would."""
 
     def __init__(self, store: IKeyValueStore, head: Head) -> None:
         self.store = store
@@ -269,7 +277,7 @@ class _Tables:
         return (table.parse(key) for key, _ in self.rows(begin, prefix_end(begin)))
 
     def rows(self, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
-        """The same for the keys and values of a range, as they were last written."""
+        """Yield the keys and values of a range, as they were last written.  Changes are written after each page."""
         while pairs := self.store.scan(start, end, PAGE):
             yield from pairs
             self.write()
@@ -314,7 +322,9 @@ def _forget_chunks(tables: _Tables, file_id: int) -> None:
 
 
 def _forget_uploads(tables: _Tables) -> None:
-    """Their bytes stay on the chunk servers, where the rebuild finds those that have become files."""
+    """Forget all open uploads.  Their bytes stay on the chunk servers, where the rebuild finds those that have become
+    files.
+    """
     for (file_id,) in tables.keys(schema.UPLOADS):
         _forget_chunks(tables, file_id)
         tables.state.put(schema.UPLOADS, file_id, None)
@@ -351,7 +361,8 @@ def _forget_replicas(
 
 
 def _forget_nodes(tables: _Tables, answering: Container[bytes]) -> None:
-    """Forget the chunk servers that do not answer; one that returns registers anew.  The others are simply alive."""
+    """Forget the chunk servers that do not answer; one that returns registers anew.  The others are recorded as
+    alive."""
     for (number,) in tables.keys(schema.NODES):
         node = tables.state.node(number)
         assert node is not None
@@ -371,7 +382,10 @@ def _forget_nodes(tables: _Tables, answering: Container[bytes]) -> None:
 
 
 def _stop_ends(tables: _Tables) -> tuple[int, tuple[str, ...]]:
-    """A file may have been restored since, an upload completed, a rule removed.  See Restored for the result."""
+    """Stop all automatic deletion: of the trash, of open multipart uploads, and by expiry rules.  In the lost history a
+    file may have been restored, an upload completed, or a rule removed.  Returns ``multiparts`` and ``expiring`` of
+    Restored.
+    """
     for _, file_id in tables.keys(schema.WAITING):
         past.spare_in_trash(tables.state, file_id)
     multiparts = 0
@@ -390,7 +404,9 @@ def _stop_ends(tables: _Tables) -> tuple[int, tuple[str, ...]]:
 
 
 def _begin_run(state: Transaction, first_id: int, choice: Choice, runtime: Runtime) -> Lineage:
-    """The only member is of this release, whatever made the tables."""
+    """Begin the recovery's run in the lineage, and pin this release's feature level.  The only member is of this
+    release, whatever made the tables.
+    """
     head = state.head
     for level in (OLDEST_LEVEL, LEVEL):  # a learner of the previous release sees no pin above its own level
         state.put(schema.MEMBERS, schema.pin_of(level), MemberRecord(UNDERSTOOD))
@@ -410,7 +426,7 @@ def _begin_history(
     keeps_names: bool,
     entropy: Callable[[int], bytes],
 ) -> None:
-    """Ids go on above all that the backup and the chunk servers know.  SkipIds then leaps once more."""
+    """Move the counters of ids above all that the backup and the chunk servers know.  SkipIds then leaps once more."""
     head = state.head
     is_new = not head.index
     if is_new:

@@ -2,7 +2,7 @@
 
 Start: lock the folder, open the tables on their executor, start Raft on the same executor, dial the other members,
 listen.  Stop: the reverse.  Whatever breaks a promise (a failed sync, corruption, a broken invariant) ends the server
-for good: it answers nothing more, and ``on_fatal`` is called with a sentence that tells the operator what to do.
+for good: it answers nothing more, and ``on_fatal`` is called with a message that tells the operator what to do.
 """
 
 from __future__ import annotations
@@ -73,7 +73,9 @@ LAST_ENTRY = 0.2
 
 
 class MetaServer(Service):
-    """:param on_fatal: called once with a sentence when the server cannot start or go on; the process should end.
+    """One metadata server, as a Twisted service that starts and stops all its parts in order.
+
+    :param on_fatal: called once with a message when the server cannot start or go on; the process should end.
 
     :ivar ready: fires once it serves; fails with what the start failed with.
     :ivar is_damaged: it has ended because of its tables, which another start replaces.
@@ -247,7 +249,9 @@ class MetaServer(Service):
         self._transport.members_moved(addresses)
 
     def stopService(self) -> Deferred[None]:
-        """Orderly: hand leadership over, answer nothing new, close what is open.  Fires when everything is closed."""
+        """Stop in order: hand leadership over, answer nothing new, and close what is open.  Fires when everything is
+        closed.
+        """
         Service.stopService(self)
         return Deferred.fromCoroutine(self._stop())
 
@@ -259,8 +263,9 @@ class MetaServer(Service):
         await self._close()
 
     async def _record_time(self) -> None:
-        """The whole cluster may be stopping, and its idle time is only in memory.  So a leader records it, and a
-        follower stays a moment to get that entry."""
+        """Save the cluster time before this server stops.  The whole cluster may be stopping, and its idle time is only
+        in memory.  So a leader records it, and a follower stays a moment to get that entry.
+        """
         service = self._service
         reactor = self._runtime.reactor
         if service is None or self.stopped or self._failed or service.services.clock.unrecorded_ms() < MAX_LAG_MS:
@@ -274,7 +279,9 @@ class MetaServer(Service):
             _log.info("cluster time could not be recorded: {error}", error=error)
 
     async def _hand_over(self) -> None:
-        """A planned stop costs no election time-out: who has caught up furthest leads before we fall silent."""
+        """Transfer the leadership to the member that has caught up furthest, so that a planned stop costs no election
+        timeout.
+        """
         raft = self._raft
         if raft is None or self._failed or raft.status().role != "leader" or len(raft.status().members) < 2:
             return
@@ -350,7 +357,9 @@ class MetaServer(Service):
         return 1 if self._service is None else self._service.services.clock.now_ms()
 
     def _removed(self, _: object) -> None:
-        """See RaftNode.when_removed.  For a moment it still shows clients the way to the others."""
+        """Stop the server soon, because it was removed from the cluster.  For LINGER seconds it still points clients to
+        the other members.
+        """
         self._runtime.reactor.callLater(LINGER, self._end_removed)
 
     def _end_removed(self) -> None:
@@ -388,7 +397,9 @@ class MetaServer(Service):
         self._fatal(failure)
 
     def _fatal(self, failure: Failure) -> None:
-        """The end, told once: nothing is served after this."""
+        """Stop serving because of a fatal error, and report it once: to the log, to the other members, and to
+        ``on_fatal``.
+        """
         if self._failed:
             return
         self._failed = True
@@ -419,14 +430,16 @@ class MetaServer(Service):
             self._on_fatal(message)
 
     async def _note_damage(self, failure: Failure) -> None:
-        """Tables that are still empty must not take the place of those that were set aside.  A hang is final, because
-        nothing would watch the start that reads the tables again."""
+        """Mark the tables as damaged for the next start.  Tables that are still empty are not marked, or they would
+        replace those that were set aside.  A hang is marked as final, because nothing would watch the start that reads
+        the tables again.
+        """
         if self._raft is None or not self._raft.status().lacks_tables:
             verdict = failure.getErrorMessage() if self.hangs else ""
             await self._runtime.threads.run(note_damage, self._disk, self.config.folder, verdict)
 
 
 async def _when(result: Any) -> None:
-    """Await a Deferred, or nothing where there is none."""
+    """Await ``result`` if it is a Deferred."""
     if isinstance(result, Deferred):
         await result

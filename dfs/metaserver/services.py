@@ -1,4 +1,4 @@
-"""What the parts of a metadata server are given: made once by dfs.metaserver.server, and never changed."""
+"""The shared objects that the parts of a metadata server are given. dfs.metaserver.server makes them once."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What can keep a metadata server from starting or going on, as one sentence that says what to do.
+"""Checks a metadata server's data folder, and words each fatal error as one message that says what to do.
 
 The data folder is opened once and closed again before twistd forks, while the user can still be told: a folder of
 another server or cluster, damage, a second process, a store of another engine.  The same code opens it for good a
@@ -32,11 +32,11 @@ from dfs.runtime.local_cluster import disk_of
 
 
 class Removed(Exception):
-    """This member was taken out of the cluster."""
+    """Stops a member that was removed from the cluster."""
 
 
 class OtherFolder(Exception):
-    """The other members know this one with another folder."""
+    """Stops a member that the others know by another data folder."""
 
 
 class FolderGone(Exception):
@@ -102,8 +102,9 @@ def fatal_message(node: str, folder: str, failure: Failure, happens: str = "stop
 
 
 def lock_folder(disk: IDisk, folder: str) -> IDiskLock:
-    """Make the data folder if it is new, and keep other processes off.  On a full disk, make room for the start.
-    Blocks; raises DiskError."""
+    """Create the data folder if it is new, and lock it against other processes.  On a full disk, release the ballast
+    for the start.  Blocks; raises DiskError.
+    """
     make_folder_for_reserves(disk, folder)
     lock = disk.lock(f"{folder}/LOCK")
     try:
@@ -115,7 +116,7 @@ def lock_folder(disk: IDisk, folder: str) -> IDiskLock:
 
 
 def check_folder(config: MetaConfig, disk: IDisk) -> None:
-    """Raise SettingError with a sentence where the server could not open its folder.  Blocks."""
+    """Raise SettingError with advice if the server could not open its data folder.  Blocks."""
     try:
         _check_foreign(disk, config.folder)
         lock = lock_folder(disk, config.folder)

@@ -27,7 +27,9 @@ def makeService(options: Options) -> IService:
     folder = os.getcwd()
 
     def end(message: str) -> None:
-        """The sentence is in the log."""
+        """End the process after a fatal error, or restart it to replace damaged tables.  The message is already in the
+        log.
+        """
         if server.is_damaged and server.running:
             restart_process(reactor, folder, options.parent.get("pidfile") if options.parent else None)
         else:
@@ -39,7 +41,7 @@ def makeService(options: Options) -> IService:
 
 
 def build(options: Options, runtime: Runtime, end: Callable[[str], None], files: OpenFiles | None = None) -> MetaServer:
-    """The server, for twistd and for `dfs serve`.  It calls ``end`` with a sentence when it cannot go on."""
+    """Build the server, for twistd and for `dfs serve`.  It calls ``end`` with a message when it cannot go on."""
     server = MetaServer(options["meta_config"], runtime, RealDisk(files), end)
     server.ready.addErrback(_already_logged)  # type: ignore[unused-awaitable]
     return server

@@ -3,7 +3,7 @@
 ::
 
     leadership.py          begins and ends a leadership; the table of jobs
-    forks.py               a leader begins its run, and tells of forks
+    forks.py               a leader begins its run, and reports forks of the history
     table_changes.py       the leader follows its own tables
     failure_detector.py    silent chunk servers are recorded as dead
     repair.py              chunks that lack replicas are copied; so are those of drains and of rebalancing
@@ -13,8 +13,8 @@
     trims.py               surplus and outdated replicas are removed
     garbage.py             what deleted files left behind is removed
     space.py               the trash yields when the disks run short
-    folders.py             usage is counted, folders are renamed, their history is tended
-    expiry.py              old files, versions and multipart uploads expire
+    folders.py             usage is counted, folders are renamed, their history expires
+    expiry.py              lifecycle rules: old files, versions and multipart uploads expire
     node_admin.py          drains, removals and maintenance end; rebalancing
     user_keys.py           users' keys expire, and are sealed again after a rotation
     warnings.py            alarms about healing

@@ -1,4 +1,4 @@
-"""A leader records cluster time, tells the tables the wall time, and reports a clock that is plainly wrong."""
+"""The leader's jobs on time: it records cluster time and the wall time in the tables, and reports a wrong clock."""
 
 from __future__ import annotations
 
@@ -17,8 +17,9 @@ MAX_UNRECORDED_MS = MAX_IDLE_MS - 600_000
 
 
 async def advance_time(leader: Leader) -> bool:
-    """An idle cluster records its time now and then, so that a power cut loses little of it.  It does so right after a
-    probe, which has woken the disk anyway."""
+    """Record the cluster time now and then on an idle cluster, so that a power cut loses little of it.  This happens
+    right after a disk probe, which has woken the disk anyway.
+    """
     services = leader.services
     lag_ms = services.clock.unrecorded_ms()
     if lag_ms >= MAX_UNRECORDED_MS or (lag_ms >= IDLE_LAG_MS and services.own_disk.was_just_probed):
@@ -27,7 +28,7 @@ async def advance_time(leader: Leader) -> bool:
 
 
 async def set_clock(leader: Leader) -> bool:
-    """Tell the tables the wall time, when it is more than MAX_DRIFT_MS from what they reckon."""
+    """Record the wall time in the tables, if the time that they compute is off by more than MAX_DRIFT_MS."""
     head = await leader.head.read_stale()
     command = SetClock(leader.services.wall_ms())
     if head is not None and leader.active:
@@ -39,6 +40,7 @@ async def set_clock(leader: Leader) -> bool:
 
 
 async def check_clock(leader: Leader) -> bool:
+    """Raise or clear the alarm about a wall clock that is plainly wrong."""
     services = leader.services
     clocks = await services.database.read_stale(clock.read)
     head = await leader.head.read_stale()

@@ -1,6 +1,7 @@
-"""Stored files follow the policy of their folder: they are coded, recoded, or get another number of copies.
+"""Converts stored files to the redundancy policy of their folder: erasure coding, another code, or another number of
+copies.
 
-Files that may differ are marked in the tables (dfs.metaserver.apply.walks).  New and moved ones are looked at soon, and
+Files that may differ are marked in the tables (dfs.metaserver.apply.walks).  New and moved ones are examined soon, and
 a review of the marks finds the others.  Each chunk that differs goes through these steps, of which any may be the last
 (dfs.metaserver.apply.chunks.shards):
 
@@ -79,16 +80,16 @@ CLIENT_SLOWDOWN = 4  # by so much less is under way while clients are at work, u
 SHORT_OF_SPACE = 0.1
 JOB_TIMEOUT = 180.0
 MAX_WRITE_TRIES = 3  # to write the pieces of a chunk, before it is left to a later review
-FILES_PER_STEP = 64  # of one queue that are looked at together
+FILES_PER_STEP = 64  # of one queue that are examined together
 SLICE_SECONDS = 0.05  # seconds: after a page of the review that took longer, the tables serve others for a while
 
 
 class Blocked(Exception):
-    """A chunk cannot be converted now.  The sentence says why."""
+    """Raised when a chunk cannot be converted now.  The message says why."""
 
 
 async def round(leader: Leader) -> bool:
-    """See dfs.metaserver.background.leadership."""
+    """Find chunks that differ from their policy, and start their conversions.  Returns whether more work is waiting."""
     state = leader.conversions
     services = leader.services
     if state.has_policies is None:
@@ -109,6 +110,7 @@ async def round(leader: Leader) -> bool:
 
 
 async def _settle_doubts(leader: Leader) -> None:
+    """Read the chunks that may be unreadable or have spare pieces, and queue those that need work."""
     state = leader.conversions
     views = _nodes(leader).views if state.doubtful else {}
     for _ in range(min(FILES_PER_STEP, len(state.doubtful))):
@@ -122,7 +124,7 @@ async def _settle_doubts(leader: Leader) -> None:
 
 
 async def _find(leader: Leader) -> bool:
-    """Look at the files that are due in the queues, and at a page of the review.  Returns whether to go on at once."""
+    """Examine the queued files that are due, and one page of the review.  Returns whether to go on at once."""
     state = leader.conversions
     now = leader.services.seconds()
     moved = list(islice(state.moved, FILES_PER_STEP))
@@ -168,7 +170,9 @@ async def _review(leader: Leader) -> bool:
 
 
 async def _together(leader: Leader, checks: Iterable[Coroutine[Any, Any, Mark | None]]) -> None:
-    """Look at files at once, so that their commands share syncs of the log.  Then end the marks that are settled."""
+    """Examine several files concurrently, so that their commands share syncs of the log.  Then unmark the files that
+    need no more work.
+    """
     leader.conversions.is_examining = True
     try:
         marks = await gatherResults([Deferred.fromCoroutine(each) for each in checks], consumeErrors=True)
@@ -181,7 +185,9 @@ async def _together(leader: Leader, checks: Iterable[Coroutine[Any, Any, Mark | 
 
 
 async def _trace(leader: Leader, file_id: int) -> Mark | None:
-    """Make the bytes that a file shows follow its folder.  Returns its mark as it was before."""
+    """Apply the policy of a file's folder to the bytes that the file shares with others.  Returns the file's mark as it
+    was before, for the caller to remove.
+    """
     marks: list[int] = []
     at: Key | None = (file_id, 0)
     while at is not None:
@@ -193,14 +199,16 @@ async def _trace(leader: Leader, file_id: int) -> Mark | None:
 
 
 async def _check_new(leader: Leader, file_id: int, is_moved: bool) -> Mark | None:
-    """A short-lived file is left to the next review."""
+    """Check a new or moved file like :func:`_check`.  A short-lived file is left to the next review."""
     if await leader.services.database.read_stale(conversions.is_short_lived, file_id):
         return None
     return await _check(leader, file_id, is_moved)
 
 
 async def _check(leader: Leader, file_id: int, is_moved: bool = False) -> Mark | None:
-    """Queue the chunks of a file that differ.  Returns its mark as it was before, if nothing is left to do."""
+    """Queue the chunks of a file that differ from its policy.  If nothing is left to do, returns the file's mark as it
+    was before, for the caller to remove.
+    """
     mark: int | None = None
     at: Key | None = (file_id, 0)
     while at is not None:
@@ -216,7 +224,9 @@ async def _check(leader: Leader, file_id: int, is_moved: bool = False) -> Mark |
 
 
 async def follow_and_recount(leader: Leader, found: Walked) -> bool:
-    """Record who shows shared bytes, and give files their number of copies.  Returns whether none had to wait."""
+    """Record which folders share bytes, and give files the number of copies of their policy.  Returns False if some
+    file has to wait, because its copies may not be reduced before all sharing is known.
+    """
     state = leader.conversions
     propose = leader.services.database.propose
     for file_id, first_row in found.shared:
@@ -238,6 +248,7 @@ async def follow_and_recount(leader: Leader, found: Walked) -> bool:
 
 
 def _queue(leader: Leader, found: Walked, is_moved: bool) -> None:
+    """Queue the chunks that a page of a walk has found, or note why they cannot be converted now."""
     state = leader.conversions
     nodes = _nodes(leader) if found.due else Nodes({}, {})
     blocked = {goal for goal in {due.goal for due in found.due} if not nodes.can_hold(goal)}
@@ -253,6 +264,7 @@ def _queue(leader: Leader, found: Walked, is_moved: bool) -> None:
 
 
 def _begin(leader: Leader) -> None:
+    """Start the conversions of waiting chunks, as far as the limits on chunks and bytes allow."""
     state = leader.conversions
     views = leader.views()
     is_short = sum(view.free for view in views) < SHORT_OF_SPACE * sum(view.total for view in views)
@@ -277,6 +289,7 @@ def _begin(leader: Leader) -> None:
 
 
 async def _convert(leader: Leader, key: Key) -> None:
+    """Convert one chunk, note the outcome, and queue it again if more is left to do."""
     state = leader.conversions
     chunk = None
     work = Conversion(leader, key)
@@ -364,7 +377,7 @@ class Conversion:
         return chunk
 
     async def _write(self, chunk: Pieces) -> str:
-        """Have the missing pieces written.  Returns why that failed, or ""."""
+        """Order a chunk server to write the missing pieces.  Returns why that failed, or "" on success."""
         leader = self._leader
         nodes = _nodes(self._leader)
         targets = conversion.targets(chunk, chunk.goal, nodes, self._avoid, leader.services.runtime.random.random)
@@ -397,7 +410,7 @@ class Conversion:
         return self._failure(writer, result)
 
     async def _switch(self, chunk: Pieces, goal: Policy) -> None:
-        """Prove the pieces of a scheme, put it into force, and remove all others."""
+        """Verify the pieces of a scheme, make it the chunk's scheme, and remove all other pieces."""
         leader = self._leader
         pieces, missing = conversion.present(chunk, goal, _nodes(leader))
         if missing:
@@ -426,7 +439,7 @@ class Conversion:
         await self._remove_retired(goal.scheme, pieces)
 
     async def _restore(self, chunk: Pieces) -> bool:
-        """Have the retired pieces of an unreadable chunk served again.  Returns whether there were any."""
+        """Order the nodes to serve the retired pieces of an unreadable chunk again.  Returns whether there were any."""
         orders = []
         for index, node in conversion.restorable(chunk, _nodes(self._leader).views):
             piece = chunk.by_index[index].record
@@ -437,7 +450,9 @@ class Conversion:
         return bool(orders)
 
     async def _adopt(self, chunk: Pieces, scheme: Scheme, pieces: Sequence[PlacedPiece]) -> None:
-        """Prove pieces that are not a whole scheme, and put it into force.  A later review finds what is left to do."""
+        """Rescue an unreadable chunk: verify enough pieces of another scheme, and make that the chunk's scheme.  A
+        later review finds the pieces that are still missing.
+        """
         prover = self._least_busy([piece.node for piece in pieces], lambda _: False)
         result = await self._recode(prover, chunk, Recode(self._to_read(chunk, [(p.index, p.node) for p in pieces])))
         if failure := self._failure(prover, result):
@@ -486,7 +501,9 @@ class Conversion:
         return min(nodes, key=lambda node: (not is_sound(node), is_last(node), self._state.busy[node]))
 
     async def _wait_for_rate(self, writer: int, targets: Sequence[PlacedPiece], length: int) -> None:
-        """Conversions share DFS_MOVE_RATE and DFS_NODE_MOVE_RATE with repair."""
+        """Wait until the rate limit allows the write.  Conversions share DFS_MOVE_RATE and DFS_NODE_MOVE_RATE with
+        repair.
+        """
         leader = self._leader
         limit = self._leader.rate_limit
         seconds = self._leader.services.seconds
@@ -497,7 +514,9 @@ class Conversion:
             limit.began(writer, target.node, length, seconds())
 
     def _to_write(self, chunk: Pieces, target: PlacedPiece, sha256: bytes | None) -> PieceOrder:
-        """A shard that the scheme in force shares with the goal counts before the proof, so its put reads it back."""
+        """Build the order to write one piece.  A shard that the present scheme shares with the goal counts before the
+        verification, so its node reads it back after writing.
+        """
         evidence = 0 if target.index in chunk.scheme.indexes(chunk.index) else PROOF_FOLLOWS
         place = chunk.file_id, chunk.chunk.generation, target.index, target.node
         return self._leader.piece_to_write(*place, sha256, evidence)

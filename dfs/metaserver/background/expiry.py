@@ -1,4 +1,5 @@
-"""A leader ends the files, versions and multipart uploads that the rules of their folder call too old.
+"""Lifecycle expiry: the leader deletes the files, versions and multipart uploads that their folder's rules call too
+old.
 
 It reads only the names that are due (dfs.metaserver.apply.files.due), and the folders that are
 (dfs.metaserver.leader.agenda).  Ages count in cluster time (dfs.metaserver.tables.clock).
@@ -48,8 +49,8 @@ async def expire_files(leader: Leader) -> bool:
     for name in names:
         by_folder[top_folder(name)].append(name)
     for folder, own in by_folder.items():
-        looks = await _expire(leader, folder, own)
-        command = PostponeNames(tuple(DueName(each.name, each.index or 0, each.due_ms) for each in looks))
+        scans = await _expire(leader, folder, own)
+        command = PostponeNames(tuple(DueName(each.name, each.index or 0, each.due_ms) for each in scans))
         await services.database.propose(command, Changed)
 
     has_more = is_scheduling or len(names) == expiry.PAGE_ROWS
@@ -59,7 +60,9 @@ async def expire_files(leader: Leader) -> bool:
 
 
 async def _maintain_folder(leader: Leader, folder: str) -> bool:
-    """Do what is due for a folder as a whole.  Returns whether some of its names lacked their due times."""
+    """Expire a folder's multipart uploads if that is due, and give its names their due times.  Returns whether some
+    names still lacked those.
+    """
     database = leader.services.database
     record = await database.read_stale(schema.EXPIRY.get, folder)
     if record is None:
@@ -73,28 +76,30 @@ async def _maintain_folder(leader: Leader, folder: str) -> bool:
 
 
 async def _expire(leader: Leader, folder: str, names: list[str]) -> list[VersionScan]:
-    """End what is too old of these names.  The files go first, because they may leave versions behind."""
+    """Delete the expired files and versions of these names.  The files go first, because they may leave versions
+    behind.
+    """
     services = leader.services
     database = leader.services.database
     now_ms = leader.now_ms()
     rules = await database.read_stale(expiry.get_expiry, folder)
     if files := await database.read_stale(expiry.expired_files, rules, names, now_ms):
         await database.propose(ExpireFiles(folder, services.wall_ms(), files), Changed)
-    looks = [VersionScan(name) for name in names]
-    while not all(look.is_over for look in looks):
-        await database.read_stale(expiry.read_versions, rules, looks, now_ms)
-        await _erase(leader, folder, rules, looks)
-    return looks
+    scans = [VersionScan(name) for name in names]
+    while not all(scan.is_over for scan in scans):
+        await database.read_stale(expiry.read_versions, rules, scans, now_ms)
+        await _erase(leader, folder, rules, scans)
+    return scans
 
 
-async def _erase(leader: Leader, folder: str, rules: Expiry, looks: list[VersionScan]) -> None:
+async def _erase(leader: Leader, folder: str, rules: Expiry, scans: list[VersionScan]) -> None:
     old = [
         OldVersion(each.name, each.version_id, each.changed_ms, rules.rules.index(rule) if rule else None)
-        for look in looks
-        for each, rule in look.old
+        for scan in scans
+        for each, rule in scan.old
     ]
-    for look in looks:
-        look.old = []
+    for scan in scans:
+        scan.old = []
     for first in range(0, len(old), MAX_TOGETHER):
         command = ExpireVersions(folder, rules, tuple(old[first : first + MAX_TOGETHER]))
         await leader.services.database.propose(command, Changed)
@@ -113,7 +118,7 @@ async def _expire_uploads(leader: Leader, folder: str, record: ExpiryRecord) -> 
 
 
 async def _abort_uploads(leader: Leader, rule: ExpiryRule, now_ms: int) -> None:
-    """Multipart uploads that were begun too long ago, whether they are still used or not."""
+    """Abort the multipart uploads that began too long ago for this rule, whether they are still used or not."""
     database = leader.services.database
     after = ("", 0)
     while uploads := (await database.read_stale(multipart.list_uploads, ListMultiparts(rule.prefix, *after))).uploads:

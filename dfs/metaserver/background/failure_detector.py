@@ -20,6 +20,7 @@ IDLE_INTERVAL = 1.0  # of an idle leader, while no node can become suspect in be
 
 
 async def round(leader: Leader) -> bool:
+    """Record each chunk server as dead that has been silent for too long, unless it is in maintenance."""
     services = leader.services
     liveness = leader.liveness
     stood_still = liveness.begin_check(services.seconds())

@@ -1,4 +1,4 @@
-"""Alarms about those who follow a feed and fall behind: mirrors, and the targets of bucket notifications.
+"""Raises alarms when a reader of a change feed falls behind: a mirror, or a target of bucket notifications.
 
 A mirror's name often tells its folder, so only those who may list that are shown its alarms.
 """

@@ -1,4 +1,4 @@
-"""A leader's work on whole folders, in bounded log entries: usage, renames and history."""
+"""The leader's jobs on whole folders, each in bounded log entries: counting usage, renames, and expiry of history."""
 
 from __future__ import annotations
 
@@ -26,8 +26,9 @@ async def count_names(leader: Leader) -> bool:
 
 
 async def copy_files(leader: Leader) -> bool:
-    """The names that older releases have stored get the copy that listings read.  After each step it rests as long as
-    the step took, so that cold tables have time for other requests."""
+    """Migrate names that older releases have stored: add the copy of the file's record that listings read.  After each
+    step the job rests as long as the step took, so that cold tables have time for other requests.
+    """
     services = leader.services
     if await services.database.read_stale(folders.is_copied):
         return False
@@ -46,8 +47,9 @@ async def continue_renames(leader: Leader) -> bool:
 
 
 async def maintain_history(leader: Leader) -> bool:
-    """One step for each folder whose window has moved on, whose snapshots are due or dropped, whose feed is long, or
-    whose removal can no longer be undone."""
+    """Run one step of upkeep for each folder that is due: its undo window has moved on, its snapshots are due or
+    dropped, its feed is long, or its removal can no longer be undone.
+    """
     due = await leader.agenda.due_for_history()
     for folder in due:
         if (await leader.services.database.propose(TendHistory(folder), Changed)).count:

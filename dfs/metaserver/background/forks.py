@@ -1,4 +1,8 @@
-"""A leader begins its run, opens a fork for each member that has parted with changes, and tells the owner of forks."""
+"""Detects forks of the cluster's history (split brain), and reports them to the owner.
+
+A leader begins its run, which is its stretch of the lineage.  It opens a fork for each member that has diverged with
+changes of its own, and raises an alarm while a fork is open.
+"""
 
 from __future__ import annotations
 
@@ -26,10 +30,11 @@ EFFECT_WORDS = {
 
 
 async def begin_run(leader: Leader) -> None:
-    """Begin a run, unless this process has begun the latest one.
+    """Begin a new run in the lineage, unless this process has begun the latest one.
 
     Only one process ever makes changes in a run, and a process does not forget what it has applied.  So no run holds
-    two histories, even if members that were put back elect this leader."""
+    two histories, even if members that were put back elect this leader.
+    """
     services = leader.services
     if services.descent.owns_last_run:
         return
@@ -41,7 +46,9 @@ async def begin_run(leader: Leader) -> None:
 
 
 def _first_id(store: IKeyValueStore) -> int:
-    """Tables that have issued no id may be those of a rebuild, and then the other side has ids of any size."""
+    """The file id below which all files were committed or ended before a new run.  It is 1 if the tables have issued no
+    id: they may come from a rebuild, and then the other branch has ids of any size.
+    """
     head = queries.head(store)
     if head is None or not head.file_counter:
         return 1
@@ -55,6 +62,7 @@ def _first_id(store: IKeyValueStore) -> int:
 
 
 async def round(leader: Leader) -> bool:
+    """Open a fork for each member that has diverged, and keep the alarm about forks up to date."""
     services = leader.services
     await begin_run(leader)
     for name, theirs in list(services.descent.parted.items()):
@@ -69,7 +77,7 @@ async def round(leader: Leader) -> bool:
 
 
 def fork_message(served: Lineage, fork: Fork) -> str:
-    """When the sides parted, and what each has."""
+    """The alarm for a fork: when the two branches diverged, and what was done on each."""
     parted = parting(served, fork.lineage)
     source = fork.where or "A machine's memory"
     if not fork.lineage.has_runs:  # each of its entries counts as a change
@@ -86,7 +94,7 @@ def fork_message(served: Lineage, fork: Fork) -> str:
 
 
 def _own_changes(branch: Lineage, other: Lineage, shared: int) -> str:
-    """What a side has done since the parting.  Changes that no tally covers are only counted."""
+    """Describe what a branch has done since it diverged.  Changes that no tally covers are only counted."""
     own = branch.changes - shared
     if own < 1:
         return "nothing"

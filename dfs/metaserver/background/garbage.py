@@ -1,11 +1,11 @@
-"""Garbage collection: orders to delete what ended files left behind, then the commands that take it off the record.
+"""Garbage collection: orders chunk servers to delete the replicas of deleted files, then removes their records.
 
 dfs.metaserver.healing.collector decides.  In every order the grant is the evidence: it names the file, the log index of
 the entry that ended it, and the last generation that it can have, so bytes of another history under the same file id
 are never meant.  Nothing but garbage is ever ordered to be deleted.
 
 An upload that began before this leadership and never became a file is *in doubt*.  The tables may have been put back to
-before its commit, and no witness may have shown that yet.  Its bytes go to the quarantine first.
+before its commit, and no fork evidence may have shown that yet.  Its bytes go to the quarantine first.
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ MAX_PROPOSALS = 256
 
 
 async def round(leader: Leader) -> bool:
+    """Read the next garbage, order its deletion, and propose to forget what is gone.  Returns whether more is
+    waiting."""
     services = leader.services
     collector = leader.garbage
     request = collector.request(services.seconds())
@@ -63,7 +65,9 @@ async def round(leader: Leader) -> bool:
 
 
 async def _expect_space(leader: Leader) -> None:
-    """Garbage that could not be deleted yet soon will be, so a writer on full disks waits for it."""
+    """Note that space will return if garbage is left that could not be deleted yet.  A writer on full disks then waits
+    for it.
+    """
     head = await leader.head.read_stale()
     if head is not None and head.garbage:
         leader.returning.expect(leader.services.seconds())

@@ -55,7 +55,7 @@ async def end_multiparts(leader: Leader) -> bool:
 
 
 async def close_ranges(leader: Leader) -> bool:
-    """Ranges of reserved ids end; inventories then find what interrupted writers left."""
+    """Close a range of reserved file ids whose time is over.  Inventories then find what interrupted writers left."""
     services = leader.services
     head = await leader.head.read_stale()
     if head is None or not head.reserved:
@@ -112,7 +112,9 @@ async def agree_on_level(leader: Leader) -> bool:
 
 
 async def watch_disk_space(leader: Leader) -> bool:
-    """Cluster time stands still while the metadata is read-only.  So the wall time is told before the next change."""
+    """Poll the free space of the metadata members, and allow changes again once there is enough.  Cluster time stands
+    still while the metadata is read-only, so the wall time is recorded before the next change.
+    """
     space = leader.disk_space
     space.poll()
     if space.is_read_only and not space.is_exhausted():
@@ -131,14 +133,14 @@ async def set_pace(leader: Leader) -> bool:
 
 
 async def record_events(leader: Leader) -> bool:
-    """What healing did since the last round goes into the replicated log of events."""
+    """Write what healing did since the last round to the replicated event log."""
     for event in leader.activity.take():
         await leader.services.database.propose(event, Changed)
     return False
 
 
 async def record_space(leader: Leader) -> bool:
-    """Samples of the used space are written only right after another entry, so that they wake no disk."""
+    """Store a waiting sample of the used space, but only right after another log entry, so that it wakes no disk."""
     if not leader.space_samples or leader.services.clock.unrecorded_ms() > JUST_WRITTEN_MS:
         return False
     await leader.services.database.propose(RecordSpace(leader.space_samples[0]), Done)

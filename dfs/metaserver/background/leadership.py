@@ -1,7 +1,7 @@
 """The life of one leadership: load what the leader needs, then run its periodic jobs until leadership is lost.
 
 It begins when Raft says that this server leads *and has applied the no-op of its own term*.  Nothing of it
-outlives the term: the next leader knows only the tables, gives each node and each upload a full time-out, and
+outlives the term: the next leader knows only the tables, gives each node and each upload a full timeout, and
 finds what lacks copies by scanning.
 
 All jobs run while a fork is open.  What they would erase is refused where their commands and orders pass, in
@@ -165,11 +165,13 @@ class Leadership:
         self._loading: Deferred[None] | None = None
 
     def start(self) -> None:
-        """Load, then serve and do the periodic jobs."""
+        """Load the leader's state, then serve requests and run the periodic jobs."""
         self._loading = Deferred.fromCoroutine(self._load_until_done()).addErrback(self._not_loaded)
 
     def stop(self) -> None:
-        """Leadership is lost: nothing is decided, ordered or answered in its name after this."""
+        """End the leadership: stop its jobs and clear their alarms.  Nothing is decided, ordered or answered in its
+        name after this.
+        """
         self.leader.active = self.leader.loaded = False
         for job in self.leader.periodic.values():
             job.stop()
@@ -181,7 +183,7 @@ class Leadership:
             self._loading.cancel()
 
     async def _load_until_done(self) -> None:
-        """A failed try is followed by another: a leader that leads and never serves would stop the cluster."""
+        """Load the leader's state, and retry after each failure: a leader that never serves would stop the cluster."""
         leader = self.leader
         while leader.active and not leader.loaded:
             try:

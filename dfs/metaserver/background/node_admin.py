@@ -1,5 +1,5 @@
-"""What operators asked for is carried out step by step: maintenance ends, drains end, nodes are removed, nodes are
-balanced.
+"""Carries out what operators asked for, step by step: it ends maintenance and drains, removes (decommissions) nodes,
+and drives rebalancing.
 
 Every step is one bounded command, checked again when it is applied; a round that finds nothing due reads nothing.
 """
@@ -35,13 +35,17 @@ async def round(leader: Leader) -> bool:
 
 
 def _has_all_inventories(leader: Leader) -> bool:
-    """A drain counts on the replicas of the others, and a folder that was put back lacks some of them (S85)."""
+    """Whether every live node has sent its inventory.  A drain counts on the replicas of the other nodes, and a folder
+    that was restored from an old copy lacks some of them (S85).
+    """
     numbers = leader.services.roster.numbers()
     return all(leader.inventories.may_delete(each) or leader.state(each) is not NodeState.ALIVE for each in numbers)
 
 
 async def _advance_node(leader: Leader, number: int) -> bool:
-    """Whether there is more to do at once."""
+    """End a node's maintenance if its time is over, and advance its removal.  Returns whether there is more to do at
+    once.
+    """
     entry = leader.services.roster.entry(number)
     if entry is None:
         return False
@@ -61,7 +65,9 @@ async def _advance_node(leader: Leader, number: int) -> bool:
 
 
 async def _remove(leader: Leader, number: int, incarnation: bytes, inspection: Inspection | None) -> bool:
-    """Take a page of what is recorded at the node off the record, and with the last of it the node itself."""
+    """Forget one page of a node's replica records, or the node itself once none is left.  Returns whether there is more
+    to do at once.
+    """
     database = leader.services.database
     removals = leader.removals
     after = removals.next(number, leader.services.seconds())

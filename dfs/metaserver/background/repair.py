@@ -1,4 +1,4 @@
-"""Re-replication: copies of chunks that lack replicas, for drains and for the balance, too.
+"""Re-replication: orders copies of the chunks that lack replicas, and the copies for drains and rebalancing.
 
 dfs.metaserver.healing.planner decides; here it is given pages of the tables, and its copies become jobs.  A job rides
 on a heartbeat answer to its source, which sends the replica to the target.  The checksum in the job is the committed
@@ -23,12 +23,12 @@ from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.values import REPLACES_LOST, GrantKind
 
-SLICE_SECONDS = 0.003  # seconds for which one round judges and plans: meanwhile the reactor does nothing else
-MIN_PLAN_SECONDS = 0.001  # of them for planning, however long it took to judge what was read
+SLICE_SECONDS = 0.003  # seconds for which one round classifies and plans: meanwhile the reactor does nothing else
+MIN_PLAN_SECONDS = 0.001  # of them for planning, however long it took to classify what was read
 
 
 async def round(leader: Leader) -> bool:
-    """See dfs.metaserver.background.leadership: read a page, then order what can be ordered."""
+    """Read a page for the planner, then order the copies that it plans.  Returns whether more work is waiting."""
     services = leader.services
     planner = leader.repair_planner
     if not leader.has_inventories():
@@ -38,7 +38,7 @@ async def round(leader: Leader) -> bool:
     request = planner.request()
     if request is not None:
         reply = await services.database.read_stale(answer, request)
-        # A page is judged by what the planner knows of the nodes: a drain is finished as of that entry.
+        # A page is evaluated by what the planner knows of the nodes: a drain is finished as of that entry.
         reply = evolve(reply, at=min(reply.at, leader.followed))
         if not leader.active:
             return False
@@ -57,7 +57,9 @@ async def round(leader: Leader) -> bool:
 
 
 async def _note_targets(leader: Leader, copies: list[Copy]) -> None:
-    """The jobs do not wait for this.  If leadership ends before it is recorded, the next leader takes inventories."""
+    """Record the targets of new copies in the tables.  The copies do not wait for this.  If leadership ends before it
+    is recorded, the next leader's inventories find them.
+    """
     targets = [CopyTarget(each.target, each.chunk.file_id, each.chunk.index) for each in copies if not each.is_restore]
     for first in range(0, len(targets), MAX_MOVES):
         command = BeginCopies(tuple(targets[first : first + MAX_MOVES]))
@@ -92,7 +94,7 @@ def _order(leader: Leader, copy: Copy) -> None:
 
 
 def _rebuild(leader: Leader, copy: Copy) -> Job:
-    """The job that makes a lost shard from the others.  It must come out with the hash that is recorded."""
+    """Build the job that reconstructs a lost shard from the others.  The result must have the recorded hash."""
     shard = copy.chunk
     siblings = copy.chunk.siblings
     assert shard.coded is not None

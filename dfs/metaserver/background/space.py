@@ -1,7 +1,7 @@
-"""The trash yields when the disks run short: as many deleted files end early as it takes, the oldest first.
+"""Empties the trash early when the disks run short of space: as many deleted files as it takes, the oldest first.
 
 It yields last.  Space that is on its way back anyway, from the quarantine or from files that ended, comes first.  And
-one short disk among many roomy ones costs no deleted file, because uploads do not need that disk.  Nor does a
+one short disk among many with free space costs no deleted file, because uploads do not need that disk.  Nor does a
 disk that the whole trash could not help.
 """
 
@@ -22,10 +22,11 @@ FULL_WAIT_TIMEOUT = 20.0
 """Seconds for which the trash waits for other space, which may never stop trickling back, while uploads are refused.
 Writers wait longer than that."""
 TIGHT_WAIT_TIMEOUT = 600.0
-"""The same while uploads still have room."""
+"""The same while uploads still fit."""
 
 
 async def round(leader: Leader) -> bool:
+    """Work out how much space is missing, and purge that much of the trash unless other space is about to return."""
     returning = leader.returning
     now = leader.services.seconds()
     if leader.is_freeing_space():
@@ -59,6 +60,7 @@ async def round(leader: Leader) -> bool:
 
 
 async def _end_early(leader: Leader, missing: int) -> None:
+    """Purge the oldest deleted files until about ``missing`` bytes are freed."""
     database = leader.services.database
     count = 0
     while missing > 0 and leader.active:

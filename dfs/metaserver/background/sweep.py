@@ -1,4 +1,6 @@
-"""Begins the planner's sweeps when they are due (dfs.metaserver.healing.sweeps), and keeps the place."""
+"""Starts the planner's sweeps when they are due (dfs.metaserver.healing.sweeps), and records their position in the
+tables.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +47,7 @@ async def round(leader: Leader) -> bool:
 
 
 def _knows_free_space(views: tuple[NodeView, ...]) -> bool:
-    """Whether every live node has reported its space.  Until then a new leader cannot judge placements."""
+    """Whether every live node has reported its free space.  Until then a new leader cannot evaluate placements."""
     return all(view.total for view in views if view.state is NodeState.ALIVE)
 
 
@@ -67,6 +69,7 @@ def _advanced(leader: Leader, walk: WalkRecord) -> WalkRecord:
 
 
 async def _begun(leader: Leader, walk: WalkRecord, views: tuple[NodeView, ...]) -> WalkRecord:
+    """Start a sweep if one is due, and return its record."""
     sweeps = leader.repair_planner.sweeps
     head = await leader.head.read_stale()
     if head is None or not head.chunks:

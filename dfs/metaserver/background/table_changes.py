@@ -1,4 +1,6 @@
-"""The leader follows its own tables: what a command changed reaches healing, the leases and the roster."""
+"""Keeps the leader's memory in step with its tables: passes each applied change on to healing, the leases and the
+roster.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +24,16 @@ from dfs.metaserver.tables.transaction import (
 
 
 async def load(leader: Leader) -> None:
-    """Everything: when a leadership begins, and when more was changed than could be remembered."""
+    """Load all nodes and uploads from the tables, and restart the planner's scans.  This runs when a leadership begins,
+    and when the queue of changes has overflowed.
+    """
     await _load_nodes(leader)
     await _load_uploads(leader)
     leader.repair_planner.start(leader.views())
 
 
 async def round(leader: Leader) -> bool:
+    """Handle the changes that were applied since the last round."""
     services = leader.services
     applied = services.database.applied
     if applied == leader.followed:
@@ -54,7 +59,7 @@ async def round(leader: Leader) -> bool:
 
 async def _load_nodes(leader: Leader) -> None:
     """
-    Load the chunk servers from the tables.  Each node gets a full time-out from now.  A node that was removed meanwhile
+    Load the chunk servers from the tables.  Each node gets a full timeout from now.  A node that was removed meanwhile
     is forgotten.
     """
     after = 0

@@ -1,4 +1,4 @@
-"""Surplus replicas, and those of outdated generations, are removed.
+"""Removes surplus replicas, and stale replicas of outdated generations.
 
 dfs.metaserver.healing.trimmer and dfs.metaserver.healing.stale decide.  Nothing is begun while a chunk that lacks
 copies could get one; nothing is ordered from a node whose whole inventory this leader has not seen, nor from any node
@@ -73,7 +73,9 @@ async def _read_stale(leader: Leader) -> None:
 
 
 def _verify(leader: Leader, verify: Verify) -> None:
-    """The committed checksum goes with it: a replica that is whole but has other bytes does not pass."""
+    """Order a node to verify a surviving replica.  The job carries the committed checksum, so an intact replica with
+    other bytes does not pass.
+    """
     chunk = verify.copies
     job = make_job(verify.job, JobKind.VERIFY, chunk.file_id, chunk.index, chunk.generation, sha256=chunk.sha256)
     leader.jobs.put(verify.node, job, leader.services.seconds() + STEP_TIMEOUT)
@@ -119,7 +121,7 @@ def _remove_stale(leader: Leader, order: StaleOrder) -> None:
 
 
 def _remove(leader: Leader, number: int, removal: Removal, length: int, sha256: bytes) -> None:
-    """Have the node of ``removal`` remove its replica."""
+    """Order the node that ``removal`` names to remove its replica."""
     where = removal.file_id, removal.index, removal.generation
     job = make_job(number, JobKind.TRIM, *where, length, sha256, removal=leader.grants.removal(removal))
     leader.jobs.put(removal.node, job, leader.services.seconds() + STEP_TIMEOUT)

@@ -1,4 +1,4 @@
-"""Users' keys end when their time is over, and are sealed again after the cluster's key was rotated."""
+"""Removes users' keys that have expired, and encrypts the others again after the cluster's key was rotated."""
 
 from __future__ import annotations
 

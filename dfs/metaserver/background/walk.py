@@ -59,9 +59,8 @@ async def round(leader: Leader) -> bool:
 
 
 async def _read_page(leader: Leader, walk: Walk, folder: str) -> bool:
-    """
-    Process one page of a walk, and return whether another follows.  The place moves only once all that was found is in
-    the tables.
+    """Process one page of a walk, and return whether another follows.  The position advances only once all findings are
+    in the tables.
     """
     database = leader.services.database
     traced = walk.traced

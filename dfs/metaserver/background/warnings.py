@@ -1,6 +1,8 @@
-"""Alarms about chunk servers: chunks with a single copy and no place for another, a drain that finds no place, servers
-that do not reach one another, new folders, and folders that `dfs serve` cannot use.  Also those about a move, and
-about memory."""
+"""Raises the alarms about healing and about the machines.
+
+They cover chunks with a single copy and no place for another, stuck drains, servers that do not reach one another,
+replaced folders, folders that `dfs serve` cannot use, half moved buckets, lack of memory, and split brain.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ def _singles(leader: Leader) -> dict[str, str]:
 
 
 def _drains(leader: Leader) -> dict[str, str]:
-    """Drains that wait for a place, and for nothing else."""
+    """The alarms for drains that are stuck only because their remaining chunks have no place."""
     planner = leader.repair_planner
     found = {}
     work = planner.work()
@@ -59,7 +61,9 @@ def _links(leader: Leader) -> dict[str, str]:
 
 
 def _folders(leader: Leader) -> dict[str, str]:
-    """Servers that came back with another folder: the former one may lie on a disk that is not mounted."""
+    """The alarms for servers that came back with another data folder.  The former one may lie on a disk that is not
+    mounted.
+    """
     found = {}
     for number, record in leader.services.roster.replaced():
         found[f"{record.name}/{number}"] = (
@@ -108,6 +112,6 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.MEMORY: _shortages,
     ProblemKind.SPLIT_BRAIN: _split_brains,
 }
-"""Each gives the sentences of its kind of alarm, by subject."""
+"""For each kind of alarm, the function that returns its messages by subject."""
 
 ALARMS = (*FINDERS, ProblemKind.HALF_MOVED)

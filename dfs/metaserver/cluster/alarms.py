@@ -1,4 +1,6 @@
-"""Alarms: what an operator must know now.  Each is sent with the status, and logged once."""
+"""The alarms of a metadata server: problems that an operator must know of now.  Each is sent with the status, and
+logged once.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,7 @@ _log = Logger()
 
 
 class Alarms:
-    """One alarm for each kind and subject.  Beyond the limit an alarm is only logged."""
+    """Holds the active alarms, one for each kind and subject.  Beyond MAX_ALARMS a new alarm is only logged."""
 
     def __init__(self) -> None:
         self._messages: dict[Key, str] = {}
@@ -28,7 +30,7 @@ class Alarms:
     def set(
         self, kind: ProblemKind, subject: str, message: str, critical: bool = False, server: int | None = None
     ) -> None:
-        """The alarm begins, or goes on.
+        """Raise an alarm, or update its message.
 
         :param critical: it is logged as critical.
         :param server: the chunk server that it is about: once that one is removed the alarm ends.
@@ -43,7 +45,7 @@ class Alarms:
                 self._servers[key] = server
 
     def clear(self, kind: ProblemKind, subject: str = "") -> None:
-        """The alarm ends; idempotent."""
+        """Clear an alarm, if it is active."""
         key = kind, subject
         message = self._messages.pop(key, None)
         self._servers.pop(key, None)

@@ -1,4 +1,6 @@
-"""How much of its log a member keeps for the sake of the newest backup (doc/adr/damaged-tables.md)."""
+"""Decides how much Raft log a member keeps, so that it can be replayed onto the newest backup
+(doc/adr/damaged-tables.md).
+"""
 
 from __future__ import annotations
 
@@ -18,7 +20,8 @@ REPLICATED_LENGTH = 64 * MIB
 
 @frozen
 class BackupLog:
-    """See :class:`dfs.raft.compaction.IBackupLog`."""
+    """Tells Raft's compaction how much log to keep for the newest backup; see
+    :class:`dfs.raft.compaction.IBackupLog`."""
 
     _machine: MetadataMachine
     _disk_space: DiskSpace

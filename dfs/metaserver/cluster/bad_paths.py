@@ -1,4 +1,4 @@
-"""What chunk servers report of the network between them: who is slow, and where large packets are lost."""
+"""Turns the chunk servers' reports on their network into alarms: slow nodes, and links that lose large packets."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ from dfs.protocol.values import NodeState
 
 
 def review_paths(roster: Roster, alarms: Alarms, now: float) -> None:
-    """Set the alarms, and the nodes that placement passes over.  Only reports by and about living nodes count."""
+    """Update the alarms about bad links, and the set of slow nodes that placement avoids.  Only reports by and about
+    living nodes count.
+    """
 
     def lives(number: int) -> bool:
         return roster.opinion(number, now) not in (NodeState.SUSPECT, NodeState.DEAD)

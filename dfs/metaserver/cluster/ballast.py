@@ -1,6 +1,6 @@
-"""The ballast of a metadata member: the part of its reserve that it gives back to the file system.
+"""The ballast of a metadata member: a file that holds disk space in reserve, and is shrunk when the disk is full.
 
-On a disk that another program has filled, the ballast makes room for what cannot be allocated in advance: new files,
+On a disk that another program has filled, the ballast frees space for what cannot be allocated in advance: new files,
 and any write on a file system that copies on write.  A program that is still writing would take the space at once, so
 the member waits until that program has met the end of the disk.  It takes the ballast again from space that comes back,
 long before uploads may use that.
@@ -24,18 +24,18 @@ NAME = "ballast"
 FORMER_NAME = "raft/reserve"  # of format version 3 and before
 
 FILLING_BYTES = 256 << 10
-"""A disk that has lost so many bytes since the last look is being filled, and will be full within seconds."""
+"""A disk that has lost so many bytes since the last poll is being filled, and will be full within seconds."""
 
 MAX_WRITTEN = 64 * MIB
 WRITTEN_AT_ONCE = 4 * MIB
-"""Requests wait while the ballast is written, so it grows by only so much at each look."""
+"""Requests wait while the ballast is written, so it grows by only so much at each poll."""
 
 
 def wanted(watermarks: Watermarks, held: int, space: Space, before: int) -> int:
-    """How long the ballast should be now.  Pure.
+    """Compute how long the ballast file should be now.  Pure.
 
     :param held: its length.
-    :param before: the bytes that could be written at the last look.
+    :param before: the bytes that could be written at the last poll.
     """
     if space.writable < watermarks.log:
         return held if before - space.writable >= FILLING_BYTES else 0
@@ -44,7 +44,9 @@ def wanted(watermarks: Watermarks, held: int, space: Space, before: int) -> int:
 
 
 def held(disk: IDisk, folder: str) -> int:
-    """The length of the ballast.  ZFS counts the blocks of a file only some seconds after they were written."""
+    """The present length of the ballast file.  ZFS counts the blocks of a file only some seconds after they were
+    written, so its size counts too.
+    """
     try:
         found = disk.stat(f"{folder}/{NAME}")
     except NotFound:
@@ -53,7 +55,7 @@ def held(disk: IDisk, folder: str) -> int:
 
 
 def resize(disk: IDisk, folder: str, length: int) -> None:
-    """Resize the ballast file.  If the disk has no room for it, the ballast stays shorter.  Raises DiskError."""
+    """Resize the ballast file.  If the disk lacks the free space, the ballast stays shorter.  Raises DiskError."""
     with suppress(DiskFull), closing(disk.open(f"{folder}/{NAME}", create=True)) as file:
         if length < held(disk, folder):
             release(file, 0)
@@ -71,7 +73,7 @@ def _write(file: IDiskFile, length: int) -> None:
 
 
 def before_start(disk: IDisk, folder: str) -> None:
-    """The tables need space to open, so on a full disk the ballast is given back first.  Raises DiskError."""
+    """Release the ballast if the disk is full, because the tables need space to open.  Raises DiskError."""
     if disk.exists(f"{folder}/{FORMER_NAME}"):
         disk.unlink(f"{folder}/{FORMER_NAME}")
     if held(disk, folder) and disk.space(folder).writable < LOG_WATERMARK:

@@ -48,7 +48,7 @@ class ClusterClock:
         return self._base_ms + (min((now - self._since) * 1000, MAX_STEP_MS) if self._runs else 0)
 
     def tick(self, now: float, runs: bool) -> None:
-        """Due more often than each MAX_STEP_MS.
+        """Advance the clock.  Call this more often than every MAX_STEP_MS, or time is lost.
 
         :param runs: whether the time from now on counts.
         """
@@ -57,13 +57,13 @@ class ClusterClock:
         self._runs = runs
 
     def synchronize(self, time_ms: int, term: int, now: float) -> None:
-        """The leader of the present term says so."""
+        """Set the clock to the time of the leader of ``term``."""
         self._base_ms = time_ms
         self._since = now
         self._term = term
 
     def applied(self, time_ms: int, term: int, now: float) -> None:
-        """The tables have this time, and their last entry has this term.
+        """Adjust the clock to the time in the tables, whose last entry has this term.
 
         A command of a later leader can also set the count back.  That leader may have lost time, and what it stored
         since would otherwise seem older than it is.
@@ -123,7 +123,7 @@ class Timekeeper:
         self._clock.lead(term, self._seconds())
 
     async def follow(self) -> None:
-        """A follower asks its leader for the time, unless it has done so lately."""
+        """Ask the leader for the cluster time, unless this member leads or has asked lately."""
         raft = self._raft()
         if raft.leader is None or not self._should_ask(raft):
             return

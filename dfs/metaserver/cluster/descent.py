@@ -1,4 +1,4 @@
-"""Keeps members apart that have applied different entries, as after a disk was put back to a snapshot.
+"""Fences off members whose histories have diverged, as after a disk was restored from a snapshot.
 
 Raft assumes that no member forgets.  If a majority does, it goes on from its older state.  It would then overwrite a
 member that knows more, or be overwritten by it.  So a member tells its lineage before its first message of Raft on a
@@ -25,7 +25,11 @@ MARK = b"\xff"
 
 @record
 class Announcement:
-    """:ivar last_index: of its log.  The ``lineage`` ends with what it has applied."""
+    """The message in which a member tells another its lineage, before any Raft message.
+
+    :ivar lineage: ends with what the member has applied.
+    :ivar last_index: the last index of its log.
+    """
 
     lineage: Lineage
     term: U64
@@ -37,7 +41,9 @@ _CODEC = Codec(Announcement, 1)
 
 
 class Descent:
-    """:param lineage: of this member's tables; ``last_run`` is its last run, which is quicker to get.
+    """Exchanges lineages with the other members, and drops the Raft messages of those that have diverged.
+
+    :param lineage: of this member's tables; ``last_run`` is its last run, which is quicker to get.
 
     :ivar parted: the lineages of the members whose last message was dropped, by name.
     :ivar own_run: the id of the run that this process has last begun, or None.
@@ -59,7 +65,9 @@ class Descent:
         return last_run is not None and last_run.id == self.own_run
 
     def announce(self, connection: IConnection) -> bool:
-        """Call it before each message.  Returns whether that may be sent."""
+        """Send this member's lineage on a connection, if it has changed.  Call this before each Raft message.  Returns
+        whether that message may be sent.
+        """
         standing = self._raft.term_and_lead, self._last_run()
         if self._announced.get(connection) != standing:
             status = self._raft.status()
@@ -75,7 +83,7 @@ class Descent:
         return True
 
     def admits(self, connection: IConnection, payload: bytes) -> bool:
-        """Whether Raft gets this message.  Raises BadRequest."""
+        """Whether a received message may be passed to Raft.  Announcements are consumed here.  Raises BadRequest."""
         name = connection.peer.name
         is_announcement = payload.startswith(MARK)
         if is_announcement:

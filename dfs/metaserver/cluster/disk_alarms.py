@@ -12,7 +12,7 @@ READ_ONLY = "Its replicas can still be read, and are copied to other servers tha
 
 
 def disk_alarm(name: str, report: ReportHealth, dead_after: float) -> str:
-    """The sentence for `dfs status`; "" if the report shows no trouble."""
+    """The alarm message for `dfs status` about a chunk server's disk, or "" if its report shows no trouble."""
     disk = report.disk
     if not report.trouble:
         return ""

@@ -35,7 +35,7 @@ _log = Logger()
 
 INTERVAL = 1.0
 CALM_ROUNDS = 5  # while no member is short, the leader asks only every so many intervals
-MIN_SPARE = 8 * MIB  # more than a member writes between two looks
+MIN_SPARE = 8 * MIB  # more than a member writes between two polls
 
 READ_ONLY = "the disks that hold the metadata are full, so files can only be read, and not even deleted"
 
@@ -60,11 +60,14 @@ class DiskSpace:
         self.ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "disk space")
         self._polling: Deferred[None] | None = None
         self._is_running = False
-        self._space: Space | None = None  # at the last look
+        self._space: Space | None = None  # at the last poll
         self._asked = self._held = 0  # the last length that was asked of the ballast, and what it held before that
 
     def start(self, executor: ISerialExecutor, machine: MetadataMachine, raft: RaftNode) -> None:
-        """:param executor: that of the tables."""
+        """Start watching the disk.
+
+        :param executor: the executor of the tables.
+        """
         self._executor = executor
         self._machine = machine
         self._raft = raft
@@ -83,8 +86,10 @@ class DiskSpace:
 
     @property
     def is_exhausted(self) -> bool:
-        """Free space counts only where none can be allocated in advance, because another program may take it.
-        btrfs may show free space and still refuse the log's write."""
+        """Whether this member has used up most of its reserve too.  Free space counts only on file systems that cannot
+        allocate in advance, because another program may take it. btrfs may show free space and still refuse the log's
+        write.
+        """
         if not self.is_short or self._space is None:
             return False
         if self._raft.is_full:
@@ -96,7 +101,7 @@ class DiskSpace:
 
     @property
     def spare_for_log(self) -> int:
-        """How long a log the disk can spare.  Nothing is given up before the first look at the disk."""
+        """How many bytes of log the disk can spare.  Before the disk was first measured, this is the maximum."""
         if self._space is None:
             return MAX_BACKLOG
         return self._watermarks(self._space.total, self.tables).backlog(self._space.writable, MAX_BACKLOG)
@@ -111,6 +116,7 @@ class DiskSpace:
             self._polling = Deferred.fromCoroutine(self._poll_disk())
 
     async def _poll_disk(self) -> None:
+        """Measure the disk, renew the reserve, and update ``is_short``, ``is_tight`` and the alarm."""
         try:
             space, for_log = await self._executor.run(self._keep_reserve)
             if for_log and self._is_running:
@@ -137,7 +143,9 @@ class DiskSpace:
             self._alarms.clear(ProblemKind.METADATA_SPACE, self.node)
 
     def _keep_reserve(self) -> tuple[Space, int]:
-        """Returns the space of the disk, and how much the log should reserve now, or 0.  Blocks."""
+        """Renew the reserve of the tables and the ballast.  Returns the disk's space, and how much the log should
+        reserve now, or 0.  Blocks.
+        """
         before = self._space
         space = self._disk.space(self._folder)
         self._space = space
@@ -237,9 +245,8 @@ class ClusterDiskSpace:
         return self._leaves_no_majority(tight + self._own.is_tight)
 
     def is_exhausted(self) -> bool:
-        """
-        Whether space has run out for a majority.  This member stands for others that are short, since all write as
-        much.
+        """Whether space has run out for a majority.  If this member is exhausted, the others that are short are taken
+        to be too, since all write the same amount.
         """
         exhausted = sum(found.is_exhausted for found in self._answers.values() if found)
         return bool(self.short) and (self._own.is_exhausted or self._leaves_no_majority(exhausted))
@@ -265,6 +272,6 @@ class ClusterDiskSpace:
         self._alarms.set(ProblemKind.METADATA_READ_ONLY, "", READ_ONLY)
 
     def _leaves_no_majority(self, count: int) -> bool:
-        """Whether there are such members, and those that answer are no majority without them."""
+        """Whether, without ``count`` members, those that answer would be no majority.  False if ``count`` is 0."""
         silent = sum(found is None for found in self._answers.values())
         return count > 0 and 2 * (count + silent) >= len(self._voters)

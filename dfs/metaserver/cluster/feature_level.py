@@ -1,4 +1,4 @@
-"""Whether every metadata member understands the newest commands.
+"""Tracks the feature level that all metadata members understand, which makes a rolling upgrade safe.
 
 Problem: a log entry that a member does not know stops that member, for it must not skip it.  During an upgrade newer
 clients ask a newer leader for what becomes such an entry.
@@ -38,17 +38,17 @@ FAST_SHARDS = "/fast-shards"
 
 
 def level_of(pins: Container[str]) -> int:
-    """The highest level that is pinned; 0 for none."""
+    """The highest feature level among these pins, or 0 if there is none."""
     return max((level for level in range(1, LEVEL + 1) if pin_of(level) in pins), default=0)
 
 
 def has_level(identities: MemberIdentities, level: int) -> bool:
-    """Whether this level or a higher one is pinned."""
+    """Whether this feature level or a higher one is pinned in the tables."""
     return any(identities.has(pin_of(each)) for each in range(level, LEVEL + 1))
 
 
 class FeatureLevel:
-    """What a leader knows of the members' levels."""
+    """Finds out which feature level all members understand, pins it, and refuses commands above it."""
 
     def __init__(self, identities: MemberIdentities, database: Database, peers: Peers, members: Members) -> None:
         self._identities = identities
@@ -61,7 +61,7 @@ class FeatureLevel:
         return level <= OLDEST_LEVEL or has_level(self._identities, level)
 
     def allows(self, command: Command) -> bool:
-        """Whether all members are known to understand it."""
+        """Whether all members are known to understand this command."""
         return self.has(LEVEL) or self.has(level_needed(command, OLDEST_LEVEL))
 
     async def check(self, command: Command) -> None:
@@ -89,7 +89,8 @@ class FeatureLevel:
             await self.pin(pin_of(LEVEL))
 
     async def pin_floor(self) -> None:
-        """Make the tables follow the rules of OLDEST_LEVEL, also while a member is down.  Raises DFSError."""
+        """Pin OLDEST_LEVEL without asking the members, so that its rules hold even while one is down.  Raises
+        DFSError."""
         if not has_level(self._identities, OLDEST_LEVEL):
             await self.pin(pin_of(OLDEST_LEVEL))
 
@@ -98,6 +99,6 @@ class FeatureLevel:
         return self._identities.has(FAST_SHARDS)
 
     async def pin(self, name: str) -> None:
-        """Raises DFSError."""
+        """Record a named pin in the tables, for good.  Raises DFSError."""
         answer = await self._database.propose(PinMember(name, UNDERSTOOD), MemberPinned)
         self._identities.read({name: answer.incarnation})

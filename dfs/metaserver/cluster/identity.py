@@ -1,5 +1,4 @@
-"""The identities of the metadata members: the incarnation of each one's data folder, pinned at first contact (R35,
-S28).
+"""Pins each metadata member to its data folder, by the incarnation that it had at first contact (R35, S28).
 
 A member's folder was made once, with a random incarnation.  A member that comes back with another one has lost its
 term, vote and log: were it to vote again, a committed entry could be lost.  So the first incarnation seen of each
@@ -28,18 +27,19 @@ MAX_PINS = 1024
 
 
 def founding_of(first_entry: bytes) -> bytes:
-    """16 bytes that tell a cluster from another one of the same key, from the payload of log entry 1; b"" of b""."""
+    """Derive the cluster's founding id from the payload of log entry 1, or b"" from an empty one.  These 16 bytes tell
+    two clusters with the same key apart.
+    """
     return sha256(first_entry).digest()[:16] if first_entry else b""
 
 
 def members(store: IKeyValueStore) -> dict[str, bytes]:
-    """Every pinned member's incarnation."""
+    """Read the incarnation of every pinned member, by name."""
     return {name: record.incarnation for name, record in schema.MEMBERS.page(store, MAX_PINS)}
 
 
 class MemberIdentities:
-    """What this server knows of the members' incarnations: those pinned in its tables, and those seen but not pinned
-    yet.
+    """Knows the members' incarnations: those pinned in the tables, and those seen but not pinned yet.
 
     :param members: those whose incarnations are to be pinned.
     :param learnt: called with the founding when the tables told it first.
@@ -61,7 +61,7 @@ class MemberIdentities:
         return name in self._pinned
 
     def read(self, pinned: dict[str, bytes]) -> None:
-        """The tables have these."""
+        """Take over the pins that were read from the tables."""
         known = self.founding
         self._pinned.update(pinned)
         if self.founding != known:
@@ -75,7 +75,9 @@ class MemberIdentities:
         return not founding or founding == self.founding
 
     def admits(self, member: str, incarnation: bytes) -> bool:
-        """Whether this incarnation of a member may speak: the pinned one, and until then the first that spoke here."""
+        """Whether to accept messages from this incarnation of a member.  Only the pinned one is accepted, and before it
+        is pinned, the first that this server has seen.
+        """
         pinned = self._pinned.get(member)
         if pinned is None and member in self._members:
             pinned = self._seen.setdefault(member, incarnation)

@@ -7,7 +7,7 @@ from math import inf
 
 
 class Members(Mapping[str, str]):
-    """Addresses by name, in order of names.
+    """Maps the names of the metadata members to their addresses, in order of names.
 
     :param known: as the flags name them; Raft says more as soon as it has started.
     :param is_fixed: Raft says nothing.  A new only voter tells the former members that they are removed, and a copy
@@ -22,12 +22,16 @@ class Members(Mapping[str, str]):
         self._moved: dict[str, str] = {}
 
     def moved(self, addresses: Mapping[str, str]) -> None:
-        """`dfs serve` knows these addresses.  They count more than the flags and Raft, and make nobody a member."""
+        """Override members' addresses with those that `dfs serve` knows.  They win over the flags and Raft, but add no
+        member.
+        """
         self._moved = {name: address for name, address in self._moved.items() if name in self} | dict(addresses)
         self._addresses = {name: addresses.get(name, former) for name, former in self._addresses.items()}
 
     def changed(self, contacts: Mapping[str, str], now: float) -> None:
-        """The members now; one without an address keeps that of the flags, and is left out if there is none."""
+        """Replace the members with those of Raft's configuration.  A member without an address keeps the one from the
+        flags, and is left out if there is none.
+        """
         if self._is_fixed:
             return
         contacts = {name: self._moved.get(name, contact) for name, contact in contacts.items()}

@@ -42,7 +42,7 @@ class OwnDisk:
         self._probed_at = -math.inf
 
     async def start(self, disk: IDisk, waited: Callable[[], float]) -> None:
-        """Call this once the folder is locked and has its log.  Raises DiskError.
+        """Start probing the disk.  Call this once the folder is locked and has its log.  Raises DiskError.
 
         :param waited: tells for how many seconds the log or the tables have been in their present call.
         """
@@ -56,7 +56,7 @@ class OwnDisk:
         self._first = watch.check()
 
     async def stop(self) -> None:
-        """Waits for a running probe, unless the disk is known to have failed."""
+        """Stop probing.  This waits for a running probe, unless the disk is known to have failed."""
         if self._ticker is not None:
             self._ticker.stop()
         if self._executor is not None:

@@ -1,4 +1,4 @@
-"""This metadata server watches its own tables: it runs their scrub, and notices a call that does not return.
+"""Watches this server's own tables: scrubs them for bit rot, and notices a call into them that does not return.
 
 A slow disk is no hang.  The watch counts only the time that the tables' thread spends in one and the same call, and
 counts it in ticks, so a process that was suspended blames nobody.  It acts in two steps:
@@ -57,13 +57,14 @@ USUAL_PERIOD = SCRUB_PERIOD.parse(SCRUB_PERIOD.default)
 
 
 def scrub_period(setting: float, worked: float) -> float:
-    """Seconds from the end of a pass that read for so long to the next.  An owner who asks for more passes than usual
-    gets them, however long they take."""
+    """The seconds to wait between two scrub passes, if the last one read for ``worked`` seconds.  A setting shorter
+    than the default is followed exactly, however long the passes take.
+    """
     return setting if setting < USUAL_PERIOD else max(setting, rest_after(worked))
 
 
 class OwnTables:
-    """Used on the reactor thread.
+    """Scrubs this member's tables, and detects when they stall or hang.  Used on the reactor thread.
 
     :param stalled: called at each tick while the tables stall.
     :param failed: called with what ends the server.
@@ -96,7 +97,7 @@ class OwnTables:
         self._resting: IDelayedCall | None = None
 
     async def prepare(self, executor: ISerialExecutor, machine: MetadataMachine) -> None:
-        """Call this before any entry is applied.  Raises DiskError."""
+        """Load the saved position of the scrub.  Call this before any entry is applied.  Raises DiskError."""
         self._executor = executor
         self._machine = machine
         self._has_aside = await executor.run(self._load)
@@ -145,7 +146,7 @@ class OwnTables:
 
     @property
     def waited(self) -> float:
-        """For how many seconds the thread has been in its present call."""
+        """For how many seconds the tables' thread has been in its present call."""
         return self._ticks * INTERVAL
 
     def _watch(self) -> None:
@@ -177,7 +178,8 @@ class OwnTables:
     # ---- the scrub
 
     def _is_scrub_due(self) -> bool:
-        """A wall clock that was set back by a period or more causes a pass too."""
+        """Whether a scrub pass should run now.  A wall clock that was set back by a period or more causes a pass
+        too."""
         scrub = self._machine.scrub
         period = scrub_period(self._config.scrub_period, self._worked)
         if not self._ticker.running or self._runtime.reactor.seconds() < self._scrub_from:
@@ -191,7 +193,7 @@ class OwnTables:
         return status.leader is not None and not status.lacks_tables
 
     async def _scrub(self) -> None:
-        """Go on with a pass until it is complete, or the server stops.  Raises StoreError."""
+        """Scrub the tables slice by slice, until the pass is complete or the server stops.  Raises StoreError."""
         clock = self._runtime.reactor
         self._worked = 0.0
         while True:

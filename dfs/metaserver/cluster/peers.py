@@ -45,12 +45,14 @@ class Peers:
         self._connections = ControlConnections(self._runtime, identity, None)
 
     def introduce(self, identity: Identity) -> None:
-        """How we introduce ourselves on connections made from now on."""
+        """Set the identity that this member presents on new connections."""
         if self._connections is not None:
             self._connections.identity = identity
 
     def stop(self) -> Deferred[None] | None:
-        """Close all connections; fires when they are closed.  None where there are none."""
+        """Close all connections.  Returns a Deferred that fires when they are closed, or None if they were never
+        started.
+        """
         connections = self._connections
         self._connections = None
         return connections.stop() if connections is not None else None
@@ -77,7 +79,9 @@ class Peers:
         return found
 
     async def ask_all(self, request: object, answer: type[Answer]) -> dict[str, Answer]:
-        """The answers of the other members; those that are down or do not know the request are left out."""
+        """Send a request to all other members, and return their answers by name.  Members that are down or do not know
+        the request are left out.
+        """
         found: dict[str, Answer] = {}
 
         async def one(member: str) -> None:

@@ -1,4 +1,4 @@
-"""The one module that knows both Raft and the protocol: Raft's opaque messages over links between members.
+"""Carries Raft's opaque messages over links between the members.  No other module knows both Raft and the protocol.
 
 We connect to each other member twice: a RAFT link at once, a SNAPSHOT link when a piece of a snapshot has to be sent,
 so that a snapshot never delays a heartbeat.  Each side sends on the links that it dialed; both ends have proven the
@@ -40,15 +40,17 @@ MAX_GUESTS = 16
 
 
 def is_piece(payload: bytes) -> bool:
-    """Whether a message of Raft's is a piece of a snapshot."""
+    """Whether a Raft message carries a piece of a snapshot."""
     return len(payload) > KIND_OFFSET and payload[KIND_OFFSET] == SNAPSHOT_PIECE
 
 
 @implementer(IRaftTransport)
 class RaftTransport:
-    """:param members: the names and addresses of all members; kept up to date here.
+    """Sends and receives Raft's messages over connections to the other members.
+
+    :param members: the names and addresses of all members; kept up to date here.
     :param admits: whether this incarnation of a member may speak.
-    :param foreign: called with a sentence when another member knows this node with another folder.
+    :param foreign: called with a message when another member knows this node with another folder.
     """
 
     def __init__(
@@ -79,7 +81,7 @@ class RaftTransport:
     def start(
         self, raft: RaftNode, descent: Descent, identity: Identity, service: IService, cluster_time: Callable[[], int]
     ) -> None:
-        """Begin to dial; ``service`` hears what comes over the connections that we dialed."""
+        """Start dialing the other members.  ``service`` handles what arrives on these connections."""
         self._raft = raft
         self._identity = identity
         self._service = service
@@ -88,7 +90,7 @@ class RaftTransport:
         self._dial()
 
     def introduce(self, identity: Identity) -> None:
-        """How we introduce ourselves on connections made from now on."""
+        """Set the identity that this member presents on new connections."""
         self._identity = identity
         for link in self._links.values():
             link.identity = identity
@@ -122,7 +124,7 @@ class RaftTransport:
         self._redial(former)
 
     def members_moved(self, addresses: Mapping[str, str]) -> None:
-        """See :meth:`Members.moved`."""
+        """Dial the members at these new addresses; see :meth:`Members.moved`."""
         former = dict(self._members)
         self._members.moved(addresses)
         self._redial(former)
@@ -158,7 +160,7 @@ class RaftTransport:
             del self._guests[connection.peer.name]
 
     def _check_folder(self, member: str, incarnation: bytes) -> None:
-        """Raises Forbidden where a member came with another folder than the cluster knows."""
+        """Raise an alarm and Forbidden if a member comes with another data folder than the cluster knows."""
         if self._admits(member, incarnation):
             if member in self._strangers:
                 self._is_known(member)

@@ -1,4 +1,5 @@
-"""Alarms about servers that Hello refuses.  Without them such a server would look dead."""
+"""Raises alarms about servers that are refused in the handshake (Hello).  Without them such a server would look
+dead."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What this metadata server last heard of each chunk server: space, load, address.
+"""The roster of chunk servers: the address, free space and load that this metadata server last heard from each.
 
 These are local hints, never replicated, and no decision about data rests on them alone: placement and status read them.
 Heartbeats go to every metadata server, so a follower has them too, and a new leader places well from its first moment.
@@ -24,7 +24,7 @@ from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState, Target
 
 
 def _machine(record: NodeRecord) -> str:
-    """The host of its address, "" for a dead node, which shares nothing any more."""
+    """The host of a node's address, or "" for a dead node, which shares its machine with no other."""
     return "" if record.standing == Standing.DEAD else record.machine
 
 
@@ -66,13 +66,14 @@ class ChunkServerEntry:
 
     @property
     def disk_state(self) -> DiskState:
-        """SOUND if the node has not said otherwise."""
+        """The state of the node's disk.  It is SOUND until the node reports otherwise."""
         return DiskState.SOUND if self.disk is None else self.disk.state
 
 
 class Opinions:
-    """The states of the nodes as one server judges them, each judged when it is asked for: there may be thousands.  For
-    any thread."""
+    """Gives the state of each node as this server sees it.  A state is computed only on demand, because there may be
+    thousands.  Any thread may use this.
+    """
 
     def __init__(self, entries: Mapping[int, ChunkServerEntry], state_of: Callable[[int], NodeState]) -> None:
         self._entries = entries
@@ -84,10 +85,11 @@ class Opinions:
 
 
 class Roster:
-    """By node number; bounded, for nodes register only with the cluster's key.
+    """Holds the last known state of each chunk server, by node number.  It is bounded, because nodes register only with
+    the cluster's key.
 
     :ivar changed: nodes whose weight in placement may have changed; the reader empties it.
-    :ivar tables: the length of the metadata tables, with which the marks of the disks grow.
+    :ivar tables: the length of the metadata tables, with which the watermarks of the disks grow.
     :ivar bad_paths: by reporter and node, the rate of a BadPath.
     :ivar slow: the nodes that count as slow by these reports.
     """
@@ -118,7 +120,7 @@ class Roster:
         return entry.record.name if entry is not None else f"node {number}"
 
     def check_speaker(self, peer: PeerInfo, number: int, incarnation: bytes) -> None:
-        """A request speaks for the folder that its connection proved, and for no other.  Raises Forbidden."""
+        """Raise Forbidden unless a request is about the data folder that its sender proved when it connected."""
         entry = self._entries.get(number)
         is_other = entry is not None and entry.record.incarnation != incarnation
         if peer.incarnation != incarnation or is_other:
@@ -170,16 +172,16 @@ class Roster:
             nodes.add(number)
 
     def machine_peers(self, number: int) -> frozenset[int]:
-        """The other nodes on its machine."""
+        """The other nodes that run on the same machine as this one."""
         return frozenset(self._machines.get(_machine(self._entries[number].record), ())) - {number}
 
     def survivors(self) -> int | None:
-        """How many nodes are not recorded as dead.  None if no node is."""
+        """How many nodes are not recorded as dead, or None if no node is dead."""
         living = sum(map(len, self._machines.values()))
         return living if living < len(self._entries) else None
 
     def place(self, number: int) -> str:
-        """See dfs.metaserver.placement.racks."""
+        """A node's rack, with its machine if it shares that with other nodes; see dfs.metaserver.placement.racks."""
         record = self._entries[number].record
         return place_of(record.rack, _machine(record) if self.machine_peers(number) else "")
 
@@ -217,7 +219,9 @@ class Roster:
         entry.ring = beat.ring
 
     def ring_holders(self, now: float) -> list[RingHolder]:
-        """The key ring of each node, as far as it is heard; of several with one name that of the newest."""
+        """The key ring version of each node, or None for a silent node.  Of several nodes with one name, the newest
+        counts.
+        """
         rings = {
             entry.record.name: None if self._is_silent(entry, now) else entry.ring
             for _, entry in sorted(self._entries.items())
@@ -239,7 +243,9 @@ class Roster:
             }
 
     def note_version(self, report: ReportHealth) -> None:
-        """Also of a node that is not recorded here yet, because an idle node does not repeat its report."""
+        """Remember the software version that a node reports.  This includes nodes that are not in the roster yet,
+        because an idle node does not repeat its report.
+        """
         if report.node in self._entries or len(self._versions) < MAX_CHUNK_SERVERS:
             self._versions[report.node] = report.version
 
@@ -247,7 +253,7 @@ class Roster:
         """Count a planned transfer of ``length`` bytes against these nodes, until their next heartbeat.
 
         :param is_stream: False for a short append, which is no load.  It changes a node's view only where it takes
-            room away (see :meth:`view`).
+            free space away (see :meth:`view`).
         """
         for number in numbers:
             entry = self._entries.get(number)
@@ -259,7 +265,7 @@ class Roster:
                 entry.promised_bytes += length
 
     def withdraw(self, numbers: tuple[int, ...], length: int, is_stream: bool = True) -> None:
-        """Such a transfer will not come.  A heartbeat may have come in between."""
+        """Take back a transfer that :meth:`promise` has counted.  A heartbeat may have reset the counts in between."""
         for number in numbers:
             entry = self._entries.get(number)
             if entry is not None:
@@ -268,18 +274,20 @@ class Roster:
                 entry.promised_bytes = max(0, entry.promised_bytes - length)
 
     def find(self, name: str) -> int | None:
-        """The number of the node of that name; of several dead ones the newest."""
+        """The number of the node with this name, or None.  If several dead nodes had the name, it is the newest."""
         return next(reversed(self.find_all(name)), None)
 
     def find_all(self, name: str) -> list[int]:
-        """All nodes that have or had the name, the living one last: a node whose folder was lost keeps its record.  A
-        name with a number, as in chunk-1/7, means just that one."""
+        """The numbers of all nodes that have or had this name, the living one last.  A node whose folder was lost keeps
+        its record.  A name with a number, as in chunk-1/7, means just that node.
+        """
         name, _, number = name.partition("/")  # which is in no name
         found = [n for n, entry in self._entries.items() if entry.record.name == name and number in ("", str(n))]
         return sorted(found, key=lambda n: (self._entries[n].record.standing != Standing.DEAD, n))
 
     def replaced(self) -> list[tuple[int, NodeRecord]]:
-        """Dead nodes with chunks on record whose names living ones have, with another folder."""
+        """The dead nodes that still have chunks on record, and whose name a living node with another folder has
+        taken."""
         records = {number: entry.record for number, entry in self._entries.items()}
         living = {record.name for record in records.values() if record.standing != Standing.DEAD}
         dead = [(number, record) for number, record in records.items() if record.standing == Standing.DEAD]
@@ -291,8 +299,9 @@ class Roster:
         return None if entry is None else Target(NodeNumber(number), entry.record.name, entry.record.address)
 
     def states(self, state_of: Callable[[int], NodeState]) -> Opinions:
-        """The states of all nodes for those who read replicas: as ``state_of`` says, but a node whose disk has failed
-        is suspect even during a drain or maintenance."""
+        """The states of all nodes as readers should see them.  They come from ``state_of``, but a node whose disk has
+        failed is suspect even during a drain or maintenance.
+        """
 
         def for_readers(number: int) -> NodeState:
             state = state_of(number)
@@ -303,11 +312,11 @@ class Roster:
         return Opinions(self._entries, for_readers)
 
     def opinions(self, now: float) -> Opinions:
-        """The states of all nodes, as a follower judges them."""
+        """The states of all nodes, as a follower sees them."""
         return self.states(lambda number: self.opinion(number, now))
 
     def opinion(self, number: int, now: float) -> NodeState:
-        """The state of a node as a follower judges, for status."""
+        """The state of a node as a follower sees it, from its record and its last heartbeat.  For the status."""
         entry = self._entries[number]
         if entry.record.standing == Standing.DEAD:
             return NodeState.DEAD
@@ -317,8 +326,9 @@ class Roster:
         return entry.heard is None or now - entry.heard - entry.pause >= self._suspect_after
 
     def shown(self, number: int, heard: NodeState) -> NodeState:
-        """The state to show: what an operator announced of the node counts more than whether it is ``heard``.  A
-        node whose disk has failed is suspect from its first report on."""
+        """The state to show for a node.  A drain or maintenance takes precedence over ``heard``, the state by its
+        heartbeats, unless that is dead.  A node whose disk has failed is suspect from its first report on.
+        """
         entry = self._entries.get(number)
         if entry is None or heard is NodeState.DEAD:
             return heard
@@ -331,12 +341,12 @@ class Roster:
         return self._watermarks(entry.total, self.tables)
 
     def free_for_uploads(self, entry: ChunkServerEntry) -> int:
-        """What uploads may still take there.  A disk that has no room for a chunk of the usual size gets none."""
+        """How many bytes uploads may still store on a node.  It is 0 if no chunk of the usual size fits."""
         usable = entry.available - self.watermarks(entry).uploads
         return usable if usable >= CHUNK_SIZE else 0
 
     def fullness(self, entry: ChunkServerEntry) -> Fullness:
-        """ROOMY as long as the node has not told its space."""
+        """How full a node's disk is, by its watermarks.  It is ROOMY until the node has reported its space."""
         if not entry.total:
             return Fullness.ROOMY
         passed = self.watermarks(entry).fullness(entry.available)
@@ -355,7 +365,7 @@ class Roster:
             state = NodeState.SUSPECT
         watermarks = self.watermarks(entry)
         left = entry.available - entry.promised_bytes
-        # A chunk of any length needs room for a usual one, so less than that is promised without taking room away.
+        # A chunk of any length needs space for a usual one, so a promise of less than that takes no space away.
         for_uploads = left + entry.promised_bytes % CHUNK_SIZE
         return NodeView(
             number=number,

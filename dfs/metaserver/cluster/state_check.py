@@ -34,7 +34,9 @@ class StateCheck:
         self._skipped = 0
 
     async def compare(self) -> bool:
-        """Raise an alarm where the tables differ; end it once all members are seen to be equal."""
+        """Compare the members' state hashes, and raise an alarm if they differ.  It is cleared once all members are
+        seen to be equal.
+        """
         applied = self._database.applied
         if applied == self._equal_at and self._skipped < MAX_SKIPPED:
             self._skipped += 1

@@ -35,7 +35,9 @@ OVERDUE_FACTOR = 10
 
 
 def convert_at_start(config: MetaConfig, machine: MetadataMachine) -> None:
-    """Convert tables that are too large already, and any if Berkeley DB has come.  Blocks."""
+    """Convert tables out of semidbm before the server starts, if they are too large already or Berkeley DB is now
+    available.  Blocks.
+    """
     if not machine.is_provisional:
         return
     if machine.store.count() > config.convert_above or machine.successor() == BERKELEYDB:
@@ -47,7 +49,7 @@ def convert_at_start(config: MetaConfig, machine: MetadataMachine) -> None:
 
 
 class StoreGrowth:
-    """Used on the reactor thread.
+    """Converts this member's tables to another engine once they outgrow semidbm.  Used on the reactor thread.
 
     :param failed: called when the tables in use have failed, which ends the server.
     :ivar has_turn: it converts, or is asking the others whether it may.
@@ -75,7 +77,10 @@ class StoreGrowth:
         self._small_at = -1  # the last applied entry when the tables were found small enough
 
     def start(self, executor: ISerialExecutor, machine: MetadataMachine) -> None:
-        """:param executor: that of the tables."""
+        """Start watching the size of the tables.
+
+        :param executor: the executor of the tables.
+        """
         self._executor = executor
         self._machine = machine
         if machine.is_provisional:

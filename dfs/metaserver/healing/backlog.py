@@ -1,4 +1,4 @@
-"""Chunks that wait for a copy, the most urgent first, found by the nodes that could be their source.
+"""The priority queue of chunks that wait for a copy, indexed by the nodes that could be their source.
 
 A chunk waits in a queue of each node that holds it: a search for work for idle nodes never passes the chunks of busy
 ones, and finds at once that nothing can be done.  Sums are kept up to date, never computed by a search.
@@ -18,7 +18,7 @@ from dfs.metaserver.tables.queries import ChunkCopies, Key
 
 @frozen
 class BacklogEntry:
-    """A chunk that waits, with ``live`` copies, and how urgent its copy is."""
+    """A chunk that waits for a copy, with its number of ``live`` copies and its urgency."""
 
     chunk: ChunkCopies
     live: int
@@ -31,7 +31,7 @@ class BacklogEntry:
         return chunk.others if chunk.coded is not None and self.live <= chunk.coded.scheme.parity else chunk.nodes
 
 
-NODES_PER_TURN = 64  # nodes that take turns, so that a short plan need not look at all nodes
+NODES_PER_TURN = 64  # nodes that take turns, so that a short plan need not visit all nodes
 NODE_SHARE_DIVISOR = 4  # one node may fill only this part of the backlog with its single copies, for it may be slow
 ALL = 0  # beside the numbers of nodes: the queues of all chunks
 
@@ -40,7 +40,8 @@ _Queues = dict[int, OrderedDict[Key, None]]  # by urgency
 
 
 class Backlog:
-    """An urgency is that of dfs.metaserver.placement.replication: the smaller, the sooner.
+    """Queues the chunks that wait for a copy, by urgency and by source node.  A smaller urgency goes first; see
+    dfs.metaserver.placement.replication.
 
     :param limit: entries; when the backlog is full, less urgent ones make way for more urgent ones.
     """
@@ -60,7 +61,9 @@ class Backlog:
         return key in self._entries
 
     def put(self, key: Key, chunk: ChunkCopies, live: int, urgency: int) -> BacklogEntry | None:
-        """Add a chunk that is not here yet.  Returns the entry that found no room: it, or another one."""
+        """Add a chunk that is not queued yet.  If the backlog is full, returns the entry that was left out: this one,
+        or a less urgent one.
+        """
         evicted = None
         if len(self._entries) >= self._limit:
             worst = max(each for each, queue in self._all.items() if queue)
@@ -119,7 +122,9 @@ class Backlog:
         return True
 
     def stuck(self, idle: Collection[int], upto: int, limit: int) -> list[BacklogEntry]:
-        """The chunks that no idle node holds, among the first ``limit`` up to the urgency ``upto``."""
+        """The waiting chunks that no idle node holds.  Only the first ``limit`` chunks up to the urgency ``upto`` are
+        examined.
+        """
         keys = islice((key for urgency in sorted(self._all) if urgency <= upto for key in self._all[urgency]), limit)
         return [self._entries[key] for key in keys if not any(n in idle for n in self._entries[key].holders)]
 
@@ -143,9 +148,9 @@ class Backlog:
     def candidates(
         self, idle: Collection[int], draw: Callable[[], float], limit: int, upto: int | None = None
     ) -> Iterator[tuple[Key, ChunkCopies, int]]:
-        """Chunks that a node of ``idle`` holds (which may shrink meanwhile), and their urgency.  The most urgent come
-        first; among equals the nodes take turns, beginning with one that is drawn, each with the chunk that waited
-        longest there.
+        """Yield the chunks that a node in ``idle`` holds, with their urgency.  ``idle`` may shrink meanwhile.  The most
+        urgent come first.  Among equals the nodes take turns, from a random one on, each with its longest waiting
+        chunk.
 
         The caller drops or postpones each.
 

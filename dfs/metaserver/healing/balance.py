@@ -22,7 +22,7 @@ from dfs.metaserver.tables.queries import ChunkCopies
 
 @frozen
 class Load:
-    """A node that is alive, and the bytes of the replicas recorded there; its quarantine does not count."""
+    """The capacity of a live node, and the bytes of the replicas recorded there.  Its quarantine does not count."""
 
     number: int
     total: int
@@ -31,7 +31,7 @@ class Load:
 
 @frozen
 class Fill:
-    """A node's filling in per mille, and the bytes by which it is above (``surplus``) or below (``lack``) the mean."""
+    """How full a node is in per mille, and by how many bytes it is above (``surplus``) or below (``lack``) the mean."""
 
     number: int
     permille: int
@@ -81,13 +81,15 @@ class Balance:
             self.left_bytes = sum(fill.lack for fill in empty)
 
     def source(self, chunk: ChunkCopies) -> int | None:
-        """The fullest of its nodes, None where none is overfull."""
+        """The fullest of the overfull nodes that hold a chunk, or None if none of its nodes is overfull."""
         full = (node for node in chunk.nodes if node in self.overfull)
         return max(full, key=lambda node: (self.overfull[node], node), default=None)
 
     def wants(self, key: tuple[int, int], chunk: ChunkCopies, views: Mapping[int, NodeView]) -> bool:
-        """Whether a replica of the chunk is to move.  A shard waits while another one is being moved: that counts at
-        both of its nodes, so its machine would seem crowded, and a worse place would seem as good."""
+        """Whether a replica of the chunk should move for the balance.  A shard waits while another shard is being
+        moved.  That one counts at both of its nodes, so its machine would seem crowded, and a worse place would seem as
+        good.
+        """
         source = self.source(chunk)
         if source is None or len(chunk.nodes) > chunk.wanted:
             return False

@@ -1,8 +1,8 @@
-"""Pairs of chunk servers between which copies failed of late.  Pure, for one leadership.
+"""Tracks the pairs of chunk servers between which copies have failed lately.  Pure, for one leadership.
 
-One failed copy may have any cause: other pairs are tried first for a while.  An operator is told of a pair when copies
-from one to the other found no connection several times and none succeeded in between, while both were heard.
-Copies avoid such a pair, so its source is told to probe the link.  The report ends when a probe connects.
+One failed copy may have any cause, so other pairs are only preferred for a while.  A pair is reported to the operator
+when copies fail repeatedly for want of a connection, although both nodes are heard.  Copies avoid such a pair, so its
+source is ordered to probe the link.  The report ends when a probe connects.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class BrokenLinks:
         self._count = 0
 
     def failed(self, source: int, target: int, now: float, is_unreachable: bool = False) -> None:
-        """A copy failed.
+        """Record that a copy from ``source`` to ``target`` has failed.
 
         :param is_unreachable: it found no connection, or lost it.
         """
@@ -53,7 +53,7 @@ class BrokenLinks:
             link.unreachable += 1
 
     def succeeded(self, source: int, target: int) -> None:
-        """A copy got through; idempotent."""
+        """Forget the failures of a pair, because a copy got through.  Idempotent."""
         targets = self._links.get(source)
         if targets is not None and targets.pop(target, None) is not None:
             self._count -= 1
@@ -67,13 +67,14 @@ class BrokenLinks:
                 self.succeeded(source, target)
 
     def distrust(self, source: int, target: int, now: float) -> tuple[bool, bool]:
-        """Whether this pair failed a moment ago, and whether this source failed with several targets: a source whose
-        copies fail at once is idle, and idle nodes would be chosen first."""
+        """Return whether this pair failed a moment ago, and whether this source failed with several targets.  The
+        second matters because a source whose copies fail at once is always idle, and would be chosen first.
+        """
         recent = [to for to, link in self._links.get(source, {}).items() if now - link.last < AVOID_SECONDS]
         return target in recent, len(recent) > 1
 
     def reported(self, now: float, heard: Callable[[int], float]) -> list[tuple[int, int]]:
-        """Pairs that an operator should know of, at most MAX_REPORTED.
+        """The pairs that an operator should know of as broken, at most MAX_REPORTED.
 
         :param heard: when a node was last heard: one that was silent since the first failure may simply be down.
         """
@@ -86,7 +87,7 @@ class BrokenLinks:
         return sorted(found)[:MAX_REPORTED]
 
     def to_probe(self, now: float, heard: Callable[[int], float]) -> list[tuple[int, int]]:
-        """The reported pairs whose probe is due.  The caller orders it."""
+        """The reported pairs whose link is due for a probe.  The caller orders the probes."""
         due = []
         for source, target in self.reported(now, heard):
             link = self._links[source][target]
@@ -96,7 +97,9 @@ class BrokenLinks:
         return due
 
     def connected(self, source: int, target: int) -> None:
-        """A probe got through.  It has carried no chunk, so the pair is still avoided for its time."""
+        """Record that a probe got through, which ends the report.  The probe carried no chunk, so the pair is still
+        avoided for a while.
+        """
         if link := self._links.get(source, {}).get(target):
             link.unreachable = 0
 

@@ -1,4 +1,4 @@
-"""What one chunk needs, and the source and target of its next copy.  Pure."""
+"""Decides whether one chunk needs a copy, and chooses the source and target of that copy.  Pure."""
 
 from __future__ import annotations
 
@@ -33,10 +33,11 @@ NO_BETTER_PLACE = "no disk would be a better place"
 
 
 def occupied(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> tuple[int, ...]:
-    """The nodes that cannot take a missing piece even if no other node can.
+    """The nodes that already hold a piece of the chunk, and so cannot take a missing one even as a last resort.
 
     A node with another shard can, if that shard is also on a sound node that has no further one.  It is surplus then,
-    and its trim may be hours away.  That trim later leaves each node with one shard."""
+    and its trim may be hours away.  That trim later leaves each node with one shard.
+    """
     if chunk.coded is None:
         return chunk.nodes
     others = chunk.others
@@ -54,7 +55,7 @@ def why_no_place(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> str:
 
 
 class CopyChoice:
-    """The source and target of a copy.
+    """Chooses the source and the target node for the next copy of one chunk.
 
     :param idle: the nodes that are not dead, and which of them are idle.
     """
@@ -84,7 +85,7 @@ class CopyChoice:
             self._avoid_full_machines()
 
     def _avoid_full_machines(self) -> None:
-        """A shard goes to a machine that already has as many as may be lost only if there is no other place."""
+        """Exclude the machines that already hold as many shards as may be lost, unless there is no other place."""
         parity = self._chunk.scheme.parity
         counted = counts(self._near)
         full = (node for node, view in self._idle.living.items() if closeness_by(view.rack, counted)[-1] >= parity)
@@ -97,7 +98,9 @@ class CopyChoice:
         return closeness(self._idle.living[node].rack, others)
 
     def restorable(self) -> int | None:
-        """A node that was told to remove its replica and may still have it: cheaper than any copy."""
+        """An idle node that was ordered to remove its replica and may still have it, or None.  Restoring that is
+        cheaper than any copy.
+        """
         if self._urgency > Need.LEAVING:
             return None
         idle = self._idle.nodes
@@ -107,7 +110,9 @@ class CopyChoice:
         return may[0] if may else None
 
     def choose(self, draw: Callable[[], float]) -> tuple[int | None, str]:
-        """The target, None where it is better to wait; and why no node could take it even if idle, "" if one could."""
+        """Choose the target of the copy.  Returns the node, or None if there is none now, and a reason.  The reason is
+        "" unless no node could take the copy even if it were idle.
+        """
         for targets, places in zip(self._idle.targets, self._idle.places, strict=True):
             found = targets.draw(self._near, self._excluded, draw)
             if found is None or any(found[1]):
@@ -120,7 +125,7 @@ class CopyChoice:
         return None, why_no_place(self._chunk, self._idle.living)
 
     def _is_better(self, target: int) -> bool:
-        """Whether a copy there improves the placement, where that is all that the chunk needs."""
+        """Whether a copy on ``target`` improves the chunk's placement.  Always true if the chunk lacks a replica."""
         if self._goes is None:
             return True
         living = self._idle.living
@@ -132,8 +137,9 @@ class CopyChoice:
         return then < now if self._urgency == Need.RACK else then <= now
 
     def source(self, target: int, streams: Streams, links: BrokenLinks, now: float) -> int | None:
-        """The most reliable one: no recent failures, alive, least busy.  A lost shard is rebuilt by a node that has
-        another shard."""
+        """Choose the most reliable idle source for a copy: no recent failures, alive, least busy.  A lost shard is
+        rebuilt by a node that has another shard.
+        """
         living = self._idle.living
         idle = self._idle.nodes
         holders = counting(self._chunk.nodes, living) or counting(self._others, living)
@@ -169,7 +175,7 @@ def urgency_of(chunk: ChunkCopies, views: Mapping[int, NodeView], racks: placeme
 
 
 class ChunkNeeds:
-    """Whether a chunk needs a copy, and whether it can get one.
+    """Decides whether a chunk needs a copy, and whether it can get one.
 
     :param nodes: all of them, kept up to date by the planner, as is ``idle``.
     """
@@ -180,12 +186,12 @@ class ChunkNeeds:
         self._racks: placement.Racks | None = None
 
     def changed(self, former: NodeView | None, view: NodeView | None) -> None:
-        """A node changed, and perhaps with it the racks that can take chunks."""
+        """Note that a node has changed, which may change the racks that can take chunks."""
         if former is None or view is None or placement_key(former) != placement_key(view):
             self._racks = None
 
     def urgency(self, copies: ChunkCopies, balance: Balance | None = None) -> int:
-        """See dfs.metaserver.placement.replication.
+        """How urgently a chunk needs a copy; see dfs.metaserver.placement.replication.
 
         :param balance: how full the nodes are; None: rebalancing is off.
         """
@@ -198,11 +204,11 @@ class ChunkNeeds:
         return Need.BALANCE if balance.wants(key, copies, self._nodes) else urgency
 
     def has_surplus(self, copies: ChunkCopies) -> bool:
-        """Whether more replicas stay than are wanted."""
+        """Whether a chunk has more replicas than it wants, not counting nodes that are dead or being drained."""
         return has_too_many(copies.nodes, copies.wanted, self._nodes)
 
     def obstacle(self, copies: ChunkCopies, live: int, urgency: int) -> str:
-        """Why the chunk cannot get a copy, whichever nodes are idle; "" where it can."""
+        """Why a chunk cannot get a copy even if all nodes were idle, or "" if it can."""
         if copies.retired and counting(copies.retired, self._nodes):
             return ""
         if live == 0:
@@ -218,7 +224,7 @@ class ChunkNeeds:
         return self.obstacle(copies, live_copies(copies, self._nodes), urgency)
 
     def is_whole_with(self, copy: Copy) -> bool:
-        """Whether its chunk needs nothing more once the copy is made, neither a copy nor a removal."""
+        """Whether a chunk needs neither another copy nor a removal once this copy is made."""
         nodes = (*copy.chunk.nodes, copy.target)
         wanted = copy.chunk.wanted
         if copy.is_restore or copy.chunk.coded or len(nodes) > MAX_NODES_OF_A_CHUNK or self._racks is None:

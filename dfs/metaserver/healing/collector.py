@@ -1,4 +1,4 @@
-"""Garbage collection: which replicas of ended files to remove, then the commands that take them off the record.
+"""Plans garbage collection: which replicas of deleted files to remove, and the commands that then drop their records.
 
 Incremental and pure, for one leadership.  For each ended file, a page of chunk records at a time, each node that may
 hold bytes (recorded replicas, and targets of uncommitted generations) is ordered to delete the chunk's generations up
@@ -33,7 +33,9 @@ NOBODY = 0  # in place of a node: a chunk that no node holds needs no order
 
 @frozen
 class Request:
-    """Read garbage files above ``after`` (None: not now), and chunks of files: (file id, first index)."""
+    """What the collector wants read: the garbage files with ids above ``after`` (None: not now), and pages of chunks,
+    each as (file id, first index).
+    """
 
     after: int | None
     pages: tuple[tuple[int, int], ...]
@@ -41,7 +43,9 @@ class Request:
 
 @frozen
 class Page:
-    """Chunks of one file: (index, nodes that may hold bytes).  ``evidence`` is 0 where it is no garbage (any more)."""
+    """A page of a deleted file's chunks, each as (index, nodes that may hold bytes).  ``evidence`` is the log index
+    that ended the file, or 0 if the file is not garbage (any more).
+    """
 
     file_id: int
     evidence: int
@@ -59,7 +63,7 @@ class Reply:
 
 
 def answer(store: IKeyValueStore, request: Request) -> Reply:
-    """Read for the collector, on the thread of the tables."""
+    """Read what the collector has requested.  Runs on the thread of the tables."""
     files: tuple[int, ...] = ()
     if request.after is not None:
         files = tuple(file_id for file_id, _ in queries.garbage_page(store, request.after, MAX_FILES))
@@ -80,7 +84,9 @@ def _page(store: IKeyValueStore, file_id: int, first: int) -> Page:
 
 @frozen
 class Delete:
-    """Order ``node`` to delete the chunk's generations up to ``bound``; that and ``evidence`` go into the grant."""
+    """An order to ``node`` to delete a chunk's generations up to ``bound``.  The grant carries ``bound`` and
+    ``evidence``.
+    """
 
     job: int
     node: int
@@ -93,7 +99,7 @@ class Delete:
 
 @define
 class _Work:
-    """A file being collected: one page of it."""
+    """The progress of garbage collection on one page of one file."""
 
     first: int = 0
     evidence: int = 0
@@ -133,7 +139,7 @@ class Collector:
             self._waiting[file_id] = None
 
     def request(self, now: float) -> Request | None:
-        """What to read next; None when nothing is due.  At most one request is out at a time."""
+        """What to read from the tables next, or None if nothing is due.  At most one request is out at a time."""
         if self._sweep is None and now >= self._swept + (SOON_SECONDS if self._missed else SWEEP_SECONDS):
             self._sweep = 0
             self._missed = False
@@ -149,7 +155,7 @@ class Collector:
         return Request(after, pages)
 
     def receive(self, reply: Reply, now: float, has_all_inventories: bool = False) -> None:
-        """The reply to the last request.
+        """Take in the reply to the last request.
 
         :param has_all_inventories: every node has told what it holds, so chunks that are recorded nowhere are gone.
         """
@@ -180,7 +186,7 @@ class Collector:
     def plan(
         self, now: float, reachable: Collection[int], limit: int = 1024, held: Container[int] = ()
     ) -> list[Delete]:
-        """New orders, to nodes in ``reachable`` (those that are not dead); others keep their place on the record.
+        """Return new orders to delete, for the nodes in ``reachable``.  The replicas on other nodes stay recorded.
 
         :param held: files that wait, because shards of them are still being written.
         """
@@ -223,8 +229,9 @@ class Collector:
         return order
 
     def result(self, job: int, succeeded: bool) -> None:
-        """The node deleted, or had nothing (success as well), or failed.  Unknown jobs belong to an earlier
-        leadership."""
+        """Handle the result of an order to delete.  A node that had nothing to delete has succeeded too.  Unknown jobs
+        belong to an earlier leadership.
+        """
         order, _ = self._orders.pop(job, (None, 0.0))
         if order is None:
             return
@@ -236,8 +243,8 @@ class Collector:
         self._advance(order.file_id, work)
 
     def commands(self, limit: int = MAX_FILES, held: Container[int] = ()) -> list[CollectGarbage]:
-        """What to propose now, about so many; each is answered by :meth:`collected`.  A file waits until all nodes that
-        were told have answered, so that one command takes them all off its record.
+        """Return about ``limit`` commands to propose now, and expect a call of :meth:`collected` for each.  A file
+        waits until all nodes with orders have answered, so that one command drops all their records.
 
         :param held: files that keep their records, because a copy of them is under way.
         """
@@ -259,7 +266,9 @@ class Collector:
         return found
 
     def keep_records(self, keeps: bool) -> None:
-        """While records must stay, deleting goes on without commands.  The sweep that ends them follows soon after."""
+        """Set whether the records of deleted replicas must stay.  Deleting then goes on without commands.  Once they
+        may go, a sweep drops them soon.
+        """
         if not keeps:
             self._missed = self._missed or self._has_kept
             self._has_kept = False
@@ -272,7 +281,9 @@ class Collector:
                 self._advance(file_id, work)
 
     def collected(self, file_id: int, finished: bool) -> None:
-        """A command was answered; ``finished`` False also where it failed: a later sweep does what is left."""
+        """Note that a command for a file was answered.  ``finished`` is False if records are left or the command
+        failed; a later sweep does the rest.
+        """
         work = self._work.get(file_id)
         if work is None:
             return
@@ -282,7 +293,7 @@ class Collector:
         self._advance(file_id, work)
 
     def _advance(self, file_id: int, work: _Work) -> None:
-        """The page is done: the next one, or done with the file for now."""
+        """If a file's page is done, go on to its next page, or drop the file for now."""
         has_open_orders = work.to_order or work.ordered
         has_open_commands = work.freed or work.proposed or work.is_empty
         if not work.is_read or has_open_orders or has_open_commands:
@@ -297,5 +308,5 @@ class Collector:
         return self._missed
 
     def busy(self) -> int:
-        """Files being worked on or known to wait."""
+        """How many files are being collected, or are known to wait."""
         return len(self._work) + len(self._waiting)

@@ -26,29 +26,33 @@ class Nodes:
     machines: Mapping[int, str]
 
     def is_sound(self, node: int) -> bool:
-        """Whether a new scheme may rely on it."""
+        """Whether a node is alive, so that a new scheme may rely on it."""
         return node in self.views and self.views[node].state is NodeState.ALIVE
 
     def has_free_space(self, node: int, length: int, frees_space: bool = True) -> bool:
-        """A conversion that takes more space stops where uploads do.  One that frees space goes on as far as healing,
-        so it still has room in a cluster that uploads or the other kind have filled."""
+        """Whether a sound node can take a piece of this length.  A conversion that takes more space stops at the
+        watermark of uploads.  One that frees space goes on to the watermark of healing, so it still works in a cluster
+        that uploads or the other kind have filled.
+        """
         if not self.is_sound(node):
             return False
         return self.views[node].free >= length if frees_space else self.views[node].free_for_uploads >= size_for(length)
 
     def can_hold(self, goal: Policy) -> bool:
-        """Whether enough sound nodes have room for the pieces of a chunk."""
+        """Whether enough sound nodes have free space for all pieces of a chunk under this policy."""
         disks = Counter(self.machines[node] for node in self.views if self.has_free_space(node, 1))
         return sum(min(goal.per_machine, count) for count in disks.values()) >= goal.scheme.pieces
 
     def fits(self, node: int, taken: Collection[int], goal: Policy) -> bool:
-        """Whether the node may have a piece beside those at ``taken``."""
+        """Whether a node may take a piece, given the nodes ``taken`` by other pieces and the limit for one machine."""
         beside = sum(self.machines[other] == self.machines[node] for other in taken)
         return node not in taken and beside < goal.per_machine
 
 
 def present(chunk: Pieces, goal: Policy, nodes: Nodes) -> tuple[list[PlacedPiece], list[int]]:
-    """The recorded pieces of a scheme that can be relied on together, and the indexes of the others."""
+    """Return the recorded pieces of the goal's scheme that are sound and well placed, and the indexes of the missing
+    ones.
+    """
     found: list[PlacedPiece] = []
     missing = []
     for index in goal.scheme.indexes(chunk.index):
@@ -65,7 +69,7 @@ def present(chunk: Pieces, goal: Policy, nodes: Nodes) -> tuple[list[PlacedPiece
 def targets(
     chunk: Pieces, goal: Policy, nodes: Nodes, avoid: Collection[int], draw: Callable[[], float]
 ) -> list[PlacedPiece] | None:
-    """Nodes for the pieces that are missing, as far apart as possible.  None if there are too few.
+    """Choose nodes for the missing pieces, as far apart as possible.  Returns None if there are too few.
 
     A node that was tried for a piece before comes first, since it may hold the piece already.  One that is about to
     delete it is passed over.
@@ -99,7 +103,7 @@ def by_health(held: Iterable[tuple[int, int]], views: Mapping[int, NodeView]) ->
 
 
 def sources(chunk: Pieces, views: Mapping[int, NodeView]) -> list[tuple[int, int]]:
-    """(index, node) of the pieces of the scheme in force."""
+    """The (index, node) pairs from which a chunk can be read in its present scheme, the healthiest first."""
     indexes = dict.fromkeys(chunk.scheme.indexes(chunk.index))
     return by_health(((index, node) for index in indexes for node in chunk.by_index[index].numbers), views)
 
@@ -109,7 +113,9 @@ def is_readable(chunk: Pieces, views: Mapping[int, NodeView]) -> bool:
 
 
 def substitute(chunk: Pieces, views: Mapping[int, NodeView]) -> tuple[Scheme, list[PlacedPiece]] | None:
-    """For a chunk that cannot be read: another scheme of which enough pieces are recorded, and those pieces."""
+    """Find another scheme in which an unreadable chunk has enough recorded pieces.  Returns it with those pieces, or
+    None.
+    """
     if is_readable(chunk, views):
         return None
 
@@ -131,20 +137,22 @@ def substitute(chunk: Pieces, views: Mapping[int, NodeView]) -> tuple[Scheme, li
 
 
 def retired(chunk: Pieces) -> list[tuple[int, int, RetiredRecord]]:
-    """(index, node, record) of the pieces of other schemes that wait for the order to delete them."""
+    """The pieces of other schemes that wait for the order to delete them, each as (index, node, record)."""
     kept = chunk.scheme.indexes(chunk.index)
     others = ((index, piece) for index, piece in chunk.by_index.items() if index not in kept)
     return [(index, node, record) for index, piece in others for node, record in piece.retired.items()]
 
 
 def restorable(chunk: Pieces, views: Mapping[int, NodeView]) -> list[tuple[int, int]]:
-    """For a chunk that cannot be read: (index, node) of the retired pieces that living nodes may still have."""
+    """The retired pieces of an unreadable chunk that living nodes may still have, each as (index, node).  Empty for a
+    readable chunk.
+    """
     held = ((index, node) for index, node, _ in retired(chunk) if chunk.by_index[index].record.committed)
     return [] if is_readable(chunk, views) else by_health(held, views)
 
 
 def has_leftovers(chunk: Pieces, may_delete: Callable[[int], bool]) -> bool:
-    """Whether pieces of another scheme are recorded, or could be deleted now."""
+    """Whether a chunk has pieces of another scheme that are still recorded, or are retired and could be deleted now."""
     kept = chunk.scheme.indexes(chunk.index)
     is_recorded = any(piece.numbers for index, piece in chunk.by_index.items() if index not in kept)
     return is_recorded or any(may_delete(node) for _, node, _ in retired(chunk))

@@ -1,5 +1,5 @@
-"""The redundancy debt: how many copies are missing, how fast they are made, what limits that and how long it takes.
-Pure.
+"""Measures the redundancy debt: how many copies are missing, how fast they are made, what limits that, and how long
+repair will take.  Pure.
 
 The remaining time is told only where it can be known: not while chunks are still being counted, not where nothing is
 copied, and not for chunks that have no place.
@@ -65,7 +65,9 @@ class Meter:
             self.usual = self.rate(now)
 
     def rate(self, now: float) -> int:
-        """Bytes/s over the window, or since it began after a pause; 0 where nothing was copied."""
+        """The bytes a second over the last RATE_WINDOW seconds, or since copying resumed after a pause. 0 if nothing
+        was copied.
+        """
         self._forget(now)
         if self._began is None:
             return 0
@@ -79,8 +81,9 @@ class Meter:
 
 
 def live_copies(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> int:
-    """How many more lost disks would make the chunk unreadable.  A shard that is there counts as whole; one that is
-    lost is as urgent as a chunk with so many copies."""
+    """How many more lost disks would make the chunk unreadable.  A shard that still exists counts as fully protected.
+    A lost shard gets the figure of its chunk, and so is as urgent as a chunk with that many copies.
+    """
     own = len(counting(chunk.nodes, views))
     if chunk.coded is None:
         return own
@@ -99,7 +102,7 @@ class Tally:
     lost: int = 0
 
     def count(self, chunk: ChunkCopies, live: int, by: int = 1) -> None:
-        """A chunk with ``live`` copies more, or (``by`` = -1) less."""
+        """Add a chunk with ``live`` copies to the sums, or subtract it if ``by`` is -1."""
         if live > chunk.scheme.parity:
             return
         self.chunks += by
@@ -110,8 +113,9 @@ class Tally:
 
 @frozen
 class Debt:
-    """What the planner knows to be missing.  ``single`` chunks have one live copy, ``lost`` ones none, ``unplaceable``
-    ones cannot get another now.  ``scanning``: there may be more."""
+    """The totals of the chunks that are known to lack copies.  ``single`` chunks have one live copy, ``lost`` ones
+    none, and ``unplaceable`` ones cannot get another now.  While ``scanning``, there may be more.
+    """
 
     chunks: int
     bytes: int
@@ -123,8 +127,9 @@ class Debt:
 
 @frozen
 class Work:
-    """Chunks that wait for free nodes (``backlog``), are being copied, wait after a failure (``retrying``), or are
-    unplaceable, with the reason of the first of these."""
+    """Counts the chunks under repair: those that wait for free nodes (``backlog``), are being copied, wait after a
+    failure (``retrying``), or are unplaceable.  ``reason`` is that of the first unplaceable one.
+    """
 
     backlog: int
     copying: int
@@ -136,7 +141,7 @@ class Work:
 
 
 def debt_of(tallies: Iterable[Tally], unplaceable: int, scanning: bool) -> Debt:
-    """The sums of all of them."""
+    """Add up tallies to a Debt."""
     chunks = size = single = lost = 0
     for tally in tallies:
         chunks += tally.chunks
@@ -152,8 +157,9 @@ NEAR_LIMIT_SHARE = 0.7
 
 @frozen
 class Allowed:
-    """Bytes/s that the settings allow for all copies together, 0 for no limit; ``setting`` is the one that decides;
-    ``yields``: some node leaves a part of it to clients."""
+    """The rate limit for all copies together, in bytes a second, or 0 for none.  ``setting`` names the setting that
+    decides it.  ``yields`` says that some node leaves a part of it to clients.
+    """
 
     rate: int
     setting: str
@@ -161,7 +167,7 @@ class Allowed:
 
 
 def allowed(limit: RateLimit, views: Iterable[NodeView]) -> Allowed:
-    """What the nodes that are alive may copy: each copy counts for its source and for its target."""
+    """Compute the total rate at which the live nodes may copy.  Each copy counts for its source and for its target."""
     alive = [view for view in views if view.state is NodeState.ALIVE]
     yields = any(view.clients for view in alive)
     nodes = sum(limit.rate_of(view.client_rate) for view in alive) // 2
@@ -171,7 +177,7 @@ def allowed(limit: RateLimit, views: Iterable[NodeView]) -> Allowed:
 
 
 def limit_of(debt: Debt, work: Work, rate: int, limits: Allowed) -> str:
-    """What limits the rate, a sentence; "" where nothing lacks copies."""
+    """Say what limits the rate of repair, or "" if nothing lacks copies."""
     if not debt.chunks:
         return "it is still being counted" if debt.scanning else ""
     if work.backlog or work.copying:

@@ -1,4 +1,4 @@
-"""How far the drain of each node is.  Pure, for one leadership.
+"""Tracks the progress of each node's drain, the first step of a decommission.  Pure, for one leadership.
 
 A node is drained when one scan of all its replicas found every chunk whole without it, and nothing was recorded or lost
 since the scan began; the second half is checked when the command is applied.  Scans follow one another while
@@ -21,7 +21,7 @@ RESCAN_INTERVAL = 60.0  # seconds after a scan that found something left, while 
 
 @define
 class Left:
-    """What a drain still has to place elsewhere, as last counted."""
+    """The chunks and bytes that a drain still has to copy elsewhere, as last counted."""
 
     chunks: int
     bytes: int
@@ -41,7 +41,7 @@ class _Drain:
 
 
 def left_behind(reply: Reply, nodes: Mapping[int, NodeView]) -> list[int]:
-    """The lengths of the chunks of a page that are not whole without the nodes that leave."""
+    """The lengths of the chunks in a page that would lack replicas without the nodes that are being drained."""
     return [
         copies.length
         for key, copies in reply.found
@@ -63,7 +63,7 @@ class Drains:
         return tuple(self._drains)
 
     def begin(self, node: int) -> None:
-        """The node is being drained; a scan is due."""
+        """Start tracking a node's drain, unless it is tracked already."""
         self._drains.setdefault(node, _Drain())
 
     def end(self, node: int) -> None:
@@ -71,8 +71,9 @@ class Drains:
         self._drains.pop(node, None)
 
     def scanned(self, node: int, index: int, is_first: bool, left: Collection[int], is_last: bool, now: float) -> None:
-        """A page of the scan was read when the tables were at ``index``; ``left`` are the lengths of those chunks of it
-        that are not whole without the node."""
+        """Count a page of the scan of a draining node, which was read at the log entry ``index``.  ``left`` has the
+        lengths of its chunks that would lack replicas without the node.
+        """
         drain = self._drains.get(node)
         if drain is None:
             return
@@ -101,14 +102,17 @@ class Drains:
             drain.left = Left(max(0, drain.left.chunks - 1), max(0, drain.left.bytes - length))
 
     def clean(self) -> list[tuple[int, int]]:
-        """(node, since) of drains that seem to be finished; each is returned once for each scan."""
+        """The drains whose last scan found nothing left, each as (node, log index at the scan's start).  Each is
+        returned once for each scan.
+        """
         found = [(node, drain.is_clean) for node, drain in sorted(self._drains.items()) if drain.is_clean]
         for node, _ in found:
             self._drains[node].is_clean = 0
         return found
 
     def due(self, now: float, is_idle: bool) -> list[int]:
-        """Nodes to scan again: all together, and then none for as long as that took, because other scans wait for it.
+        """The draining nodes to scan again now.  All are scanned together, and then none for as long as that took,
+        because other scans wait for it.
 
         :param is_idle: the planner has no copy to make.
         """
@@ -120,12 +124,12 @@ class Drains:
         return sorted(self._drains) if now >= ended + max(1.0 if is_idle else RESCAN_INTERVAL, took) else []
 
     def left(self, node: int) -> Left | None:
-        """What is left; None until all its replicas were scanned once: anything may be left."""
+        """What a node's drain still has to copy, or None until all its replicas were scanned once."""
         drain = self._drains.get(node)
         return drain.left if drain is not None else Left(0, 0)
 
     def rate(self, node: int, now: float) -> int:
-        """Bytes/s of this drain, in this leadership."""
+        """The bytes a second that a node's drain has copied in this leadership."""
         drain = self._drains.get(node)
         if drain is None or drain.began is None:
             return 0

@@ -1,4 +1,4 @@
-"""Which nodes may begin a copy now, and which could take one: kept up to date by what changed.
+"""Tracks which nodes may begin a copy now, and which have the free space to receive one.  It is updated incrementally.
 
 A node is not idle while its streams are taken or its rate is used up; it is again when a copy ends, when a heartbeat
 reports space, or when its rate allows another copy.  Pure, for one leadership.
@@ -14,17 +14,19 @@ from dfs.metaserver.placement.candidates import Candidates
 from dfs.metaserver.placement.policy import NodeView, has_free_space, takes, weigh
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 
-MIN_WAIT = 0.001  # seconds until a node whose rate is used up is looked at again
+MIN_WAIT = 0.001  # seconds until a node whose rate is used up is examined again
 
 ByState = tuple[Candidates, Candidates]  # nodes that are alive, and those that are suspect: the last resort
 
 
 class IdleNodes:
-    """:ivar living: the nodes that are not dead.
+    """Keeps the sets of nodes from which the planner chooses sources and targets.
+
+    :ivar living: the nodes that are not dead.
     :ivar nodes: those of them that may begin a copy.
     :ivar targets: those of these that could take a chunk of the usual size; weighed with the copies under way there.
     :ivar places: all that could take one, idle or not.
-    :ivar nearly_full: those of them that have no room for a larger one.
+    :ivar nearly_full: those of them that are too full for a larger one.
     """
 
     def __init__(self, streams: Streams) -> None:
@@ -38,7 +40,7 @@ class IdleNodes:
         self._asleep: set[int] = set()  # those in it
 
     def changed(self, number: int, view: NodeView | None) -> None:
-        """The node is like this now, or removed."""
+        """Update the view of a node.  None means that the node was removed."""
         self._streams.changed.add(number)
         former = self.living.pop(number, None)
         if former is not None and (view is None or view.state is not former.state):
@@ -54,7 +56,7 @@ class IdleNodes:
             self.nearly_full.add(number)
 
     def excluded(self, length: int, holders: tuple[int, ...]) -> Collection[int]:
-        """Nodes that cannot take a chunk of this length that these hold."""
+        """The nodes that cannot receive a chunk: its ``holders``, and those too full for its length."""
         return holders if length <= CHUNK_SIZE or not self.nearly_full else self.nearly_full.union(holders)
 
     def has_place(self, length: int, holders: tuple[int, ...]) -> bool:
@@ -65,7 +67,7 @@ class IdleNodes:
         return any(places.has_besides(excluded) for places in self.places)
 
     def refresh(self, now: float) -> None:
-        """Look at the nodes where something changed, or whose time has come."""
+        """Work out again which nodes are idle, for those that have changed or whose rate limit has recovered."""
         changed = self._streams.changed
         while self._wakes and self._wakes[0][0] <= now:
             number = heappop(self._wakes)[1]

@@ -1,4 +1,4 @@
-"""What a node says it holds, beside what is recorded of it.
+"""Anti-entropy: compares the inventory of a chunk server with the replicas that the tables record for it.
 
 An inventory "as of n" proves absence only of what was recorded under a number at or below n.  What is held and
 not recorded is added where it is the committed generation, length and SHA-256; of an ended file, so that it is
@@ -27,14 +27,15 @@ from dfs.protocol.messages import ChunkCommit, DurableReplica, HeldReplica, Inve
 from dfs.protocol.redundancy import chunk_of, is_shard
 from dfs.protocol.values import HISTORY_SHIFT, Generation, NodeNumber
 
-MAX_COMPARED = 1000  # records looked at by one call
+MAX_COMPARED = 1000  # records examined by one call
 
 
 @frozen
 class Differences:
-    """``missing`` goes into RemoveReplicas(node, as_of=inventory.number), ``found`` into AddReplicas, both at most
-    256 a command.  ``stale`` are of generations that were given up.  ``after`` is where the next call goes on, None
-    at the end of the page."""
+    """The differences between an inventory and the tables.  ``missing`` goes into RemoveReplicas(node,
+    as_of=inventory.number), and ``found`` into AddReplicas, both at most 256 a command.  ``stale`` are replicas of
+    abandoned generations.  ``after`` is where the next call goes on, or None at the end of the page.
+    """
 
     missing: tuple[Lost, ...]
     found: tuple[ChunkCommit, ...]
@@ -46,10 +47,10 @@ class Differences:
 def compare(
     store: IKeyValueStore, inventory: Inventory, after: bytes | None = None, is_forked: bool = False
 ) -> Differences:
-    """Compare a bounded part of a page.
+    """Compare a bounded part of an inventory page with the tables.
 
     :param after: ``Differences.after`` of the call before; None at the page's beginning.
-    :param is_forked: bytes under an abandoned id are left alone, because the other side may have committed them.
+    :param is_forked: bytes under an abandoned id are left alone, because the other branch may have committed them.
     """
     begin = inventory.after if after is None else after
     prefix = schema.REPLICAS.prefix(inventory.node)
@@ -94,7 +95,7 @@ def _is_a_writers(store: IKeyValueStore, shard: HeldReplica) -> bool:
 
 
 def _holds(store: IKeyValueStore, number: int, held: list[HeldReplica] | tuple[()]) -> bool:
-    """Whether the bytes that are recorded under this number are among what is held of their chunk."""
+    """Whether the replicas that a node lists for a chunk include the one recorded under ``number``."""
     if not (held := [each for each in held if each.number >= number]):
         return False
     chunk = queries.chunk(store, held[0].file_id, held[0].index)
@@ -109,6 +110,9 @@ def _found(
     issued: Generation,
     is_forked: bool,
 ) -> tuple[tuple[ChunkCommit, ...], int]:
+    """Return the listed replicas that should be added to the tables, and the number of those that the tables do not
+    know.
+    """
     found = []
     unknown = 0
     state = Transaction.for_reading(store)

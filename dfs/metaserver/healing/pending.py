@@ -1,4 +1,4 @@
-"""Copies under way: ordered, and not ended yet.  Pure, for one leadership."""
+"""Tracks the copies that were ordered and have not ended yet.  Pure, for one leadership."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ from dfs.metaserver.tables.queries import ChunkCopies, Key
 
 @frozen
 class Copy:
-    """Order ``source`` to copy the chunk to ``target``; where they are the same, to serve again what it was to remove.
-    ``urgency`` is dfs.metaserver.placement.replication's."""
+    """An order to ``source`` to copy a chunk to ``target``.  If they are the same node, it restores a replica that it
+    was to remove.  For ``urgency`` see dfs.metaserver.placement.replication.
+    """
 
     job: int
     source: int
@@ -66,7 +67,7 @@ class PendingCopies:
         return key in self._of_key
 
     def begin(self, key: Key, copy: Copy, now: float) -> None:
-        """The chunk is copied."""
+        """Register a copy that was just ordered, with its deadline."""
         pending = PendingCopy(copy, now + copy.seconds)
         self._of_job[copy.job] = self._of_key[key] = pending
 
@@ -78,7 +79,7 @@ class PendingCopies:
         return pending
 
     def of(self, key: Key) -> PendingCopy | None:
-        """The copy of a chunk."""
+        """The copy of this chunk that is in progress, or None."""
         return self._of_key.get(key)
 
     def doubt(self, key: Key) -> bool:
@@ -99,14 +100,16 @@ class PendingCopies:
         return [each.copy for each in self._of_job.values() if node in (each.copy.source, each.copy.target)]
 
     def late(self, now: float) -> list[int]:
-        """Jobs whose time is over; looked for once in a while, for it takes a look at all."""
+        """The jobs whose deadline has passed.  This searches only every LATE_CHECK_INTERVAL, because it visits all
+        copies.
+        """
         if now - self._checked_at < LATE_CHECK_INTERVAL:
             return []
         self._checked_at = now
         return [job for job, pending in self._of_job.items() if pending.deadline <= now]
 
     def tally(self, nodes: Mapping[int, NodeView]) -> Tally:
-        """The sums of their chunks."""
+        """Sum up the chunks that are being copied."""
         found = Tally()
         for pending in self._of_job.values():
             found.count(pending.copy.chunk, live_copies(pending.copy.chunk, nodes))

@@ -1,7 +1,7 @@
 """The planner of copies: which chunk to copy next, from which node, to which node.
 
 Pure, incremental, for one leadership.  Work follows what changed: a node's death begins a scan of *its* replicas, an
-event makes the planner look at *its* chunk; nothing ever scans all chunks for one change.
+event makes the planner read *its* chunk; nothing ever scans all chunks for one change.
 dfs.metaserver.background.repair drives it::
 
     request() --> scans.answer(store, request), on the thread of the tables --> receive(reply) --> plan() --> copies
@@ -15,7 +15,7 @@ Rules, and what they are for:
   equals the one that waited longest.  A chunk whose sources are all busy does not delay the others
   (dfs.metaserver.healing.backlog);
 - a chunk that is lost or cannot be placed is *unplaceable*: it is kept apart with its reason and delays nothing,
-  however many there are.  It is looked at again when a node returns or has room, and now and then anyway
+  however many there are.  It is examined again when a node returns or gains free space, and now and then anyway
   (dfs.metaserver.healing.unplaceable);
 - a chunk is read from the tables before it is planned, and again after each result: nothing is planned for a file that
   has ended, and a chunk that lacks two copies with one possible target gets one now and one when a node joins;
@@ -25,7 +25,7 @@ Rules, and what they are for:
   and leaves each of them by time or by an event, so nothing waits for ever for what was forgotten;
 - the copies and the bytes/s of a node are limited, as source and target together, and more so while clients use it;
 - memory is limited: in a full backlog chunks with more copies make way for those with fewer, and scans are repeated
-  once there is room (dfs.metaserver.healing.scans);
+  once it has shrunk (dfs.metaserver.healing.scans);
 - a call of plan ends when its time is over (``is_over``), because it blocks the reactor.
 """
 
@@ -61,16 +61,16 @@ from dfs.protocol.values import NodeState
 MAX_BACKLOG = 32_768
 MAX_TO_READ = 10_000
 STREAMS_PER_NODE = 2
-MAX_CANDIDATES = 1_000  # chunks of one urgency looked at by one call of plan
+MAX_CANDIDATES = 1_000  # chunks of one urgency examined by one call of plan
 RECOUNT_SECONDS = 3600.0  # between two counts of the lost chunks, of which files may have ended
 REBALANCE_SECONDS = 5.0  # between two scans of overfull nodes
 
 
 @frozen
 class HealingState:
-    """What is done about a chunk now.
+    """Says what the planner is doing about one chunk, for an explanation to the operator.
 
-    :ivar parts: a sentence in parts; the numbers in it are nodes.
+    :ivar parts: a message in parts; the numbers in it are nodes.
     :ivar seconds: until the planner acts again; 0 where it waits for an event.
     """
 
@@ -80,7 +80,9 @@ class HealingState:
 
 
 class Planner:
-    """:param draw: numbers in [0, 1), for placement.
+    """Plans re-replication: queues the chunks that need a copy, and chooses which are copied next.
+
+    :param draw: numbers in [0, 1), for placement.
     :param first_job: above every job number of earlier leaderships.
     :param extra_streams: see dfs.metaserver.healing.streams.
     :ivar on_surplus: called with each chunk of which more replicas stay than are wanted.
@@ -131,8 +133,9 @@ class Planner:
     # ---- what happened
 
     def start(self, nodes: tuple[placement.NodeView, ...]) -> None:
-        """A leadership begins, or events were missed: what may lack copies is scanned, after a scan that is under
-        way."""
+        """Schedule scans for all chunks that may lack copies.  Call this when a leadership begins, or events were
+        missed.  A scan that is under way finishes first.
+        """
         scans = [SHORT_SCAN]
         self.sweeps.has_missed_surplus = True
         for node in nodes:
@@ -173,7 +176,7 @@ class Planner:
             self._open_scans.setdefault(view.number, b"")
 
     def forget(self, number: int) -> None:
-        """The node is removed."""
+        """Forget a node that was removed from the cluster."""
         self._nodes.pop(number, None)
         self._idle.changed(number, None)
         for copy in self._pending.at(number):
@@ -197,7 +200,7 @@ class Planner:
         self._unplaceable.wake(has_returned=True)
 
     def short(self, file_id: int, index: int) -> None:
-        """A chunk may lack copies: look at it."""
+        """Queue a chunk to be read from the tables, because it may lack copies."""
         key = (file_id, index)
         if self._pending.doubt(key):
             return
@@ -209,9 +212,10 @@ class Planner:
     def result(
         self, job: int, succeeded: bool, now: float, is_recorded: bool = False, is_unreachable: bool = False
     ) -> Copy | None:
-        """A copy ended; which one it was.  Unknown jobs belong to an earlier leadership.
+        """Handle the end of a copy job, and return its Copy.  Returns None for an unknown job, which belongs to an
+        earlier leadership.
 
-        :param is_recorded: the tables certainly have its replica now; otherwise the chunk is looked at.
+        :param is_recorded: the tables certainly have its replica now; otherwise the chunk is read.
         :param is_unreachable: its source found no connection to its target.
         """
         pending = self._pending.end(job)
@@ -238,7 +242,9 @@ class Planner:
     # ---- reading
 
     def request(self) -> Request | None:
-        """What to read next; None when nothing is due.  Until its reply comes, asking again gives the same."""
+        """What to read from the tables next, or None if nothing is due.  Until the reply comes, asking again gives the
+        same.
+        """
         if self._request is not None:
             return self._request
         for scan in self._unplaceable.begin(self._now, self._open_scans):
@@ -256,7 +262,7 @@ class Planner:
         return self._request
 
     def receive(self, reply: Reply, now: float) -> None:
-        """The reply to the last request."""
+        """Take in the reply to the last request, and classify its chunks."""
         self._request = None
         self._now = now
         request = reply.request
@@ -286,7 +292,8 @@ class Planner:
             self.drains.scanned(counted_scan, reply.at, request.after == b"", left, is_last_page, now)
 
     def _classify(self, key: Key, copies: ChunkCopies | None, now: float, scan: Request | None = None) -> None:
-        """Put a chunk where it belongs, after a look at it.
+        """Put a chunk that was just read into the backlog or among the unplaceable ones, or drop it if it needs no
+        copy.
 
         :param scan: the request whose scan found it; None: the chunk itself was asked for.
         """
@@ -320,13 +327,15 @@ class Planner:
                 self._scans.missed(missed, self._nodes, missed.urgency)
 
     def _reread_siblings(self, shard: ChunkCopies) -> None:
-        """What is known of the waiting shards of the same chunk is out of date."""
+        """Queue the other waiting shards of the same chunk to be read again, because their urgency may have changed."""
         for key in ((shard.file_id, index) for index in shard.siblings):
             if self._backlog.drop(key) or key in self._unplaceable.held:
                 self._to_read[key] = None
 
     def _urgency(self, key: Key, copies: ChunkCopies) -> int:
-        """See dfs.metaserver.placement.replication; also reports surplus replicas."""
+        """How urgently a chunk needs a copy (dfs.metaserver.placement.replication).  Also reports a chunk with surplus
+        replicas.
+        """
         urgency = self._needs.urgency(copies, self.balance)
         if urgency == Need.NOTHING and self._needs.has_surplus(copies):
             self.sweeps.has_met_surplus = True
@@ -351,7 +360,7 @@ class Planner:
     # ---- planning
 
     def plan(self, now: float, is_over: Callable[[], bool] = lambda: False) -> list[Copy]:
-        """New copies, the most urgent first, until ``is_over`` says that the time for it has passed."""
+        """Return the copies to order now, the most urgent first.  Planning stops once ``is_over`` returns True."""
         self._now = self.planned = now
         for job in self._pending.late(now):
             self.result(job, False, now)
@@ -383,7 +392,7 @@ class Planner:
                 break
             if not self._streams.is_open(now):
                 break
-            if self._urgency(key, chunk) != counted:  # nodes changed since it was looked at
+            if self._urgency(key, chunk) != counted:  # nodes changed since it was read
                 self._classify(key, chunk, now)
                 continue
             copy = self._try(key, chunk, counted, now)
@@ -403,7 +412,9 @@ class Planner:
         return copies
 
     def _try(self, key: Key, chunk: ChunkCopies, urgency: int, now: float) -> Copy | None:
-        """A copy of the chunk, None where it must wait; unplaceable where no node could take it even if idle."""
+        """Try to begin a copy of a chunk.  Returns None if it must wait.  A chunk that no node could take even if idle
+        becomes unplaceable.
+        """
         if any((chunk.file_id, index) in self._pending for index in chunk.siblings):
             return None
         choice = CopyChoice(chunk, urgency, self._idle, self.balance)
@@ -434,7 +445,8 @@ class Planner:
         return copy
 
     def rebalance(self, balance: Balance | None, now: float) -> None:
-        """Copy chunks of overfull nodes to others; now and then those nodes are scanned, while nothing else waits.
+        """Set the balance by which chunks move off overfull nodes.  Those nodes are scanned now and then, while nothing
+        else waits.
 
         :param balance: as it is now; None: rebalancing is off.
         """
@@ -449,7 +461,7 @@ class Planner:
     # ---- for status
 
     def is_busy(self) -> bool:
-        """Whether anything is to be copied now, or is being copied."""
+        """Whether any chunk waits for a copy in the backlog, or is being copied."""
         return bool(self._backlog or self._pending)
 
     def files(self) -> set[int]:
@@ -457,13 +469,14 @@ class Planner:
         return self._pending.files()
 
     def is_examining(self) -> bool:
-        """Whether chunks that may lack copies, or have too many, are still to be judged."""
+        """Whether chunks that may lack copies, or have too many, are still to be read and classified."""
         is_reading = self._request is not None and bool(self._request.chunks)
         return is_reading or bool(self._to_read) or self._scans.is_counting() or self._scan_again
 
     def swept_to(self, since: bytes) -> bytes | None:
-        """From where the next leader would have to sweep, if this sweep has come from the place ``since``.  That is
-        before the first chunk that still waits for a better place.  None if the sweep has ended and none waits."""
+        """The position at which the next leader would have to resume a sweep that has come from ``since``.  That is
+        before the first chunk that still waits for a better place.  None if the sweep has ended and no chunk waits.
+        """
         keys = (*self._backlog.keys(Need.RACK), *self._pending.keys(), *self._retries.times)
         first = min(keys, default=None)
         places = [self.sweeps.after[SWEEP]] if SWEEP in self.sweeps.after else []
@@ -471,19 +484,20 @@ class Planner:
         return min(places, default=None)
 
     def is_short(self) -> bool:
-        """Whether some chunk that lacks copies could get one: nothing less urgent is begun meanwhile."""
+        """Whether some chunk lacks copies and could get one.  Less urgent work does not begin meanwhile."""
         known = (self._backlog.most_urgent(), self._scans.again())
         return min((urgency for urgency in known if urgency is not None), default=Need.NOTHING) < Need.LEAVING
 
     def debt(self) -> Debt:
-        """What lacks copies, each chunk as it was when it was last looked at.  Chunks of scans that still run are not
-        counted yet."""
+        """Sum up the chunks that lack copies, each as it was last read.  Chunks that running scans have not reached are
+        not counted yet.
+        """
         known = (self._backlog.tally, self._pending.tally(self._nodes), self._retries.tally(self._nodes))
         tallies = (*known, *self._unplaceable.tallies(), *self._scans.beyond())
         return debt_of(tallies, len(self._unplaceable), self._scans.is_counting() or bool(self._to_read))
 
     def lacks_free_space(self) -> bool:
-        """Whether some chunk waits for a node with room."""
+        """Whether some chunk cannot be repaired until a node has more free space."""
         return any(held.reason == NO_FREE_SPACE for held in self._unplaceable.held.values())
 
     def work(self) -> Work:
@@ -491,7 +505,7 @@ class Planner:
         return Work(len(self._backlog), len(self._pending), len(self._retries.times), *self._unplaceable.summary())
 
     def state_of(self, key: Key, now: float, chunk: ChunkCopies | None = None) -> HealingState:
-        """What is done about a chunk.
+        """Say what the planner is doing about a chunk, and when it acts next.
 
         :param chunk: as it was just read: most unplaceable chunks are not kept by name, and are only recognized by it.
         """

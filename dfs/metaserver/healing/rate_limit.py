@@ -1,4 +1,5 @@
-"""How fast replicas may be copied: bytes/s of one node and of the whole cluster, less where clients use the node.
+"""The rate limit of copies, in bytes a second for each node and for the cluster.  A node gets less while clients use
+it.
 
 Pure; times are monotonic seconds.  Token buckets that may be overdrawn by one chunk, so that a chunk larger than a
 second's share is copied too.
@@ -37,7 +38,7 @@ class RateLimit:
         return not self.cluster_rate or self._level(0, self.cluster_rate, now) > 0
 
     def wait(self, node: int, client_rate: int, now: float) -> float:
-        """Seconds until a move may begin at the node, by its own rate; 0: now.
+        """The seconds until a node's own rate limit allows another copy, or 0 if it does now.
 
         :param client_rate: bytes/s that clients take of the node.
         """
@@ -55,7 +56,7 @@ class RateLimit:
         return max(self.node_rate // MIN_SHARE_DIVISOR, self.node_rate - client_rate)
 
     def began(self, source: int, target: int, length: int, now: float) -> None:
-        """A move of ``length`` bytes began: it counts for both nodes, and once for the cluster."""
+        """Charge a copy of ``length`` bytes to both of its nodes, and once to the cluster."""
         for node in {source, target}:
             if self.node_rate:
                 self._level(node, self.node_rate, now)
@@ -65,7 +66,7 @@ class RateLimit:
             self._buckets[0].level -= length
 
     def _level(self, number: int, rate: int, now: float) -> float:
-        """The bytes that may go now.  0 is the cluster, nodes count from 1."""
+        """Refill a token bucket, and return the bytes in it.  Number 0 is the cluster's bucket; nodes count from 1."""
         bucket = self._buckets.get(number)
         if bucket is None:
             bucket = self._buckets[number] = _Bucket(rate * BURST_SECONDS, now)

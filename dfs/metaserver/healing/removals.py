@@ -1,4 +1,5 @@
-"""When a chunk server's folder may leave the cluster, and how far each removal is.  Pure, for one leadership.
+"""Decides when a decommissioned chunk server's folder may leave the cluster, and tracks each removal.  Pure, for one
+leadership.
 
 Problem: `dfs serve` deletes the key from a disk that the cluster refuses as removed, and the owner then erases it.  But
 a disk that was forgotten while it was dead may hold the only copy of files that the served state has never had.
@@ -24,7 +25,7 @@ RESCAN_DELAY = 10.0  # seconds after a scan of a node that is to be removed left
 
 
 class Objection(enum.Enum):
-    """Why a folder may not leave yet."""
+    """A reason why a chunk server's data folder may not leave the cluster yet."""
 
     FORK = enum.auto()  # the other branch may need what it holds
     NOT_INSPECTED = enum.auto()  # this leader has no whole inventory of the folder as it is now
@@ -64,7 +65,7 @@ def objection(inspection: Inspection | None, boot: bytes, is_forked: bool, is_co
 
 
 class Removals:
-    """The removals of nodes.  What is recorded at a node is taken off the record a page at a time."""
+    """Tracks the removals of nodes.  A node's replica records are dropped a page at a time."""
 
     def __init__(self) -> None:
         self._after: dict[int, bytes] = {}
@@ -73,15 +74,15 @@ class Removals:
         self._last_inspections: dict[bytes, Inspection] = {}  # by incarnation, of nodes that were forgotten alive
 
     def next(self, node: int, now: float) -> bytes | None:
-        """The place after which the next page begins; None: later."""
+        """The position after which a node's next page of replicas begins, or None if its next scan is not due yet."""
         return self._after.get(node, b"") if now >= self._next_scan.get(node, 0.0) else None
 
     def passed(self, node: int, place: bytes) -> None:
-        """Replicas up to this place could not be taken off yet: they are left to another scan."""
+        """Skip a node's replicas up to this position.  They could not be dropped yet, and are left to another scan."""
         self._after[node] = place
 
     def scanned(self, node: int, now: float) -> None:
-        """The scan ended and left something."""
+        """Note that a scan of a node has ended with replicas left, and schedule the next one."""
         self._after.pop(node, None)
         self._next_scan[node] = now + RESCAN_DELAY
 
@@ -99,7 +100,9 @@ class Removals:
         return self._discarding.get(node) == boot
 
     def keep_inspection(self, incarnation: bytes, inspection: Inspection | None) -> None:
-        """Remember what was seen of a folder whose node is about to be forgotten.  At the limit the oldest one goes."""
+        """Remember the inspection of a folder whose node is about to be forgotten.  At the limit the oldest one is
+        dropped.
+        """
         self._last_inspections.pop(incarnation, None)
         if inspection is not None:
             self._last_inspections[incarnation] = inspection
@@ -107,5 +110,5 @@ class Removals:
             del self._last_inspections[next(iter(self._last_inspections))]
 
     def last_inspection(self, incarnation: bytes) -> Inspection | None:
-        """What this leader saw of a folder before it forgot the node."""
+        """The inspection that this leader made of a folder before it forgot the node, or None."""
         return self._last_inspections.get(incarnation)

@@ -1,4 +1,4 @@
-"""Copies that failed are tried again, later with each failure.  Pure, for one leadership."""
+"""Retries failed copies with exponential backoff.  Pure, for one leadership."""
 
 from __future__ import annotations
 
@@ -17,8 +17,10 @@ BACK_OFF = (1.0, 60.0)  # seconds: the first delay, doubled by each failure, and
 
 @define
 class Retries:
-    """Chunks that wait after a failure, by key; an entry of the heap counts while ``times`` has that very time for it.
-    ``refused`` are chunks of which a node could not serve again the replica that it was to remove."""
+    """Holds the chunks that wait for a retry after a failed copy.  An entry of ``heap`` is valid only while ``times``
+    has the same time for its key.  ``refused`` are the chunks of which a node could not restore the replica that it was
+    to remove.
+    """
 
     times: dict[Key, float] = field(factory=dict)
     heap: list[tuple[float, Key]] = field(factory=list)
@@ -27,7 +29,7 @@ class Retries:
     chunks: dict[Key, ChunkCopies] = field(factory=dict)  # those of ``times``
 
     def failed(self, key: Key, now: float, limit: int, copy: Copy) -> None:
-        """Let the chunk wait; at most ``limit`` failures are remembered."""
+        """Schedule the retry of a failed copy.  The failures of at most ``limit`` chunks are remembered."""
         failures = self.failures.get(key, 0)
         if len(self.failures) >= limit:
             self.failures.clear()  # they begin with the shortest delay again
@@ -39,7 +41,7 @@ class Retries:
         self.put(key, now + min(BACK_OFF[0] * 2**failures, BACK_OFF[1]))
 
     def tally(self, nodes: Mapping[int, NodeView]) -> Tally:
-        """The sums of what waits."""
+        """Sum up the chunks that wait for a retry."""
         found = Tally()
         for chunk in self.chunks.values():
             found.count(chunk, live_copies(chunk, nodes))
@@ -92,8 +94,8 @@ class Attempts:
     went_on: float = 0.0
 
     def is_over(self, now: float, goes_on: bool) -> bool:
-        """Whether nothing has begun for STUCK_SECONDS though nodes are idle and not all chunks are in memory: then what
-        waits for nodes that are busy or away makes way for the others.
+        """Whether no copy has begun for STUCK_SECONDS, although nodes are idle and not all chunks are in memory.  The
+        chunks that wait for busy or absent nodes then make way for the others.
 
         :param goes_on: a copy begins, or none is expected.
         """
@@ -102,7 +104,7 @@ class Attempts:
         return now >= self.went_on + STUCK_SECONDS
 
     def tried(self, now: float, has_begun: bool) -> None:
-        """A chunk was tried, and its copy began or did not."""
+        """Count a try to begin a copy, successful or not."""
         if now >= self.until:
             self.vain = 0
             self.until = now + VAIN_SECONDS

@@ -1,9 +1,9 @@
-"""What the planner reads of the tables: scans for chunks that need a copy, a page at a time.
+"""Scans the tables for chunks that need a copy, a page at a time, on behalf of the planner.
 
 Of the chunks that lack copies only a window is held in memory (dfs.metaserver.healing.backlog).  A scan of the replicas
 of a node that died goes to its end all the same, for the most urgent chunks must be known first.  Of those that
-find no room in the window only the first place of each scan is kept, for each urgency; once the window has room for the
-most urgent of these, the scan is repeated from there, a page at a time, as long as there is room.  So the work is in
+do not fit into the window only the first place of each scan is kept, for each urgency; once the window can take the
+most urgent of these, the scan is repeated from there, a page at a time, as long as they fit.  So the work is in
 proportion to what lacks copies, and the memory is not.
 
 A node that holds many of the last copies may be slow, so these have only a part of the window, and their own places in
@@ -31,13 +31,14 @@ SHORT_SCAN = 0  # a scan of the table of short chunks; other scans are named by 
 SWEEP = -1  # of all chunks; see dfs.metaserver.healing.sweeps
 SURPLUS = -2  # a sweep of the table of over-replicated chunks
 SWEEPS = (SWEEP, SURPLUS)
-PAGE = 200  # chunks looked at by one request, and as many by its scan
+PAGE = 200  # chunks examined by one request, and as many by its scan
 
 
 @frozen
 class Request:
-    """What to read next: a page of one scan, and chunks to look at; ``again``: the queue for which the scan is
-    repeated."""
+    """What the planner wants read: a page of one scan, and single chunks.  ``again`` is the queue for which the scan is
+    repeated, if it is.
+    """
 
     scan: int | None  # SHORT_SCAN, one of SWEEPS, a node number, or None
     after: bytes
@@ -60,7 +61,7 @@ class Reply:
 
 
 def answer(store: IKeyValueStore, request: Request) -> Reply:
-    """Read for the planner, on the thread of the tables."""
+    """Read what the planner has requested.  Runs on the thread of the tables."""
     keys = list(request.chunks)
     after = None
     page: list[Key] = []
@@ -87,7 +88,8 @@ WIDTH = 12  # bytes of a place
 
 
 def just_before(key: Key) -> bytes:
-    """The place after which the chunk is the next one; b"" where it is the first of all."""
+    """The scan position right before a chunk, so that a scan from there finds it first. b"" for the first chunk of
+    all."""
     number = int.from_bytes(place(*key), "big")
     return (number - 1).to_bytes(WIDTH, "big") if number else b""
 
@@ -111,19 +113,21 @@ class Scans:
     _latest: dict[int, int] = field(factory=dict)  # nodes in the order in which they died or began to leave
 
     def begin(self, node: int) -> None:
-        """The node died, or begins to leave."""
+        """Start a scan of a node's replicas, because the node has died or is being drained."""
         self.open[node] = b""
         self._latest[node] = max(self._latest.values(), default=0) + 1
 
     def home(self, chunk: ChunkCopies, nodes: Mapping[int, NodeView]) -> int:
-        """The scan that counts the chunk: of those that find it the one that began last, for that node's death or
-        leaving is why the chunk is lost or has no place."""
+        """Choose the one scan that counts an unplaceable chunk.  Of the scans that find it this is the latest, because
+        that node's death or drain is why the chunk is lost or has no place.
+        """
         scans = [node for node in chunk.nodes if node in nodes and _is_scanned(nodes[node])]
         return max(scans, key=lambda node: self._latest.get(node, 0), default=SHORT_SCAN)
 
     def missed(self, waits: BacklogEntry, nodes: Mapping[int, NodeView], queue: int) -> None:
-        """The chunk found no room in the window: the scans of its nodes find it again; where its replicas are only
-        badly placed the sweep does."""
+        """Note that a chunk did not fit into the backlog, so that the scans of its nodes are repeated from there.  A
+        chunk that is only badly placed is left to the sweep.
+        """
         chunk = waits.chunk
         if waits.urgency > Need.LEAVING:
             return
@@ -138,7 +142,8 @@ class Scans:
         self._settle(queue)
 
     def found(self, queues: tuple[int, ...], chunk: ChunkCopies, live: int) -> None:
-        """A chunk that had found no room was found again; it was in one of these queues."""
+        """Stop counting a chunk as missed, because a repeated scan has found it again.  It was in one of these
+        queues."""
         for queue in queues:
             tally = self._beyond.get(queue)
             if tally is not None and tally.chunks > 0:
@@ -160,12 +165,14 @@ class Scans:
             self._beyond.pop(queue, None)  # it is wrong by what was found twice
 
     def again(self) -> int | None:
-        """The urgency of the most urgent chunks that are not in the window; None where all are, or wait for a node that
-        has more of them there."""
+        """The urgency of the most urgent chunks that did not fit into the backlog, or None if there are none.  Last
+        copies that wait because their node's share is full do not count.
+        """
         return min((queue for queue in self._again if queue >= 0), default=None)
 
     def next(self, chunks: tuple[Key, ...], free_slots: Callable[[int], tuple[int, int]]) -> Request | None:
-        """What to read: a page of a scan, and ``chunks``.
+        """Build the next request: a page of the scan whose turn it is, and ``chunks``.  None if there is nothing to
+        read.
 
         :param free_slots: how many chunks of a queue the window can take, and how many if it were empty.
         """
@@ -190,8 +197,9 @@ class Scans:
         return should_refill
 
     def turned(self, request: Request, after: bytes | None) -> bool:
-        """A page was read, and the next one is after ``after``, None: it was the last.  Whether the scan stands where
-        it was asked for."""
+        """Advance a scan past the page that was read, to ``after``; None ends it.  Returns False, and changes nothing,
+        if the scan has moved since the request.
+        """
         scan = request.scan
         queue = request.again
         places = self.open if queue is None else self._again.get(queue, {})
@@ -205,11 +213,13 @@ class Scans:
         return True
 
     def beyond(self) -> list[Tally]:
-        """The sums of what is not in the window; somewhat more where several scans find a chunk."""
+        """The sums of the chunks that did not fit into the backlog.  They are somewhat high where several scans find a
+        chunk.
+        """
         return list(self._beyond.values())
 
     def is_over(self) -> bool:
-        """Whether no chunk is to be found by a scan."""
+        """Whether all scans have ended, and none has to be repeated."""
         return not (self.open or self._again)
 
     def is_counting(self) -> bool:

@@ -1,4 +1,4 @@
-"""Stale replicas, of generations that were given up: a chunk was placed again, and another generation was committed.
+"""Plans the removal of stale replicas: those of an abandoned generation, whose chunk was committed with a later one.
 
 Inventories find them; without an order they would stay until their file is deleted.  Pure, for one leadership.  An
 order is given only where
@@ -34,7 +34,7 @@ ORDER_TIMEOUT = 120.0
 
 @frozen
 class Stale:
-    """A replica that a node holds, under the number of its add."""
+    """A stale replica on a node.  ``number`` is the sequence number under which the node has stored it."""
 
     node: int
     file_id: int
@@ -59,12 +59,16 @@ def is_stale(generation: int, committed: int) -> bool:
 
 
 def answer(store: IKeyValueStore, asked: Iterable[Stale]) -> list[tuple[Stale, ChunkCopies | None]]:
-    """What is committed of each chunk now, None for nothing; on the thread of the tables."""
+    """Read the committed state of each stale replica's chunk, or None if it has none.  Runs on the thread of the
+    tables.
+    """
     return [(stale, queries.in_force(store, stale.file_id, stale.index)) for stale in asked]
 
 
 def may_go(stale: Stale, copies: ChunkCopies | None, views: Mapping[int, NodeView]) -> bool:
-    """Whether the record allows the order."""
+    """Whether a stale replica may be removed: its generation is outdated, and the chunk has all its replicas without
+    it.
+    """
     if copies is None or not is_stale(stale.generation, copies.generation):
         return False
     return copies.is_whole_on(staying(copies.nodes + copies.others, views))
@@ -91,11 +95,13 @@ class StaleReplicas:
             self._count += 1
 
     def busy(self) -> int:
-        """Replicas that are being removed or known to wait."""
+        """How many stale replicas are being removed, or are known to wait."""
         return self._count + len(self._ordered)
 
     def request(self, may_delete: Callable[[int], bool]) -> tuple[Stale, ...]:
-        """What to look at now: of nodes to which orders may go; the others wait, and cost one look a node."""
+        """Take the next stale replicas to check against the tables, from the nodes that may delete.  The others wait,
+        at the cost of one check for each node.
+        """
         free_slots = min(PAGE, MAX_ORDERED - len(self._ordered))
         found: list[Stale] = []
         for node, waiting in list(self._waiting.items()):
@@ -115,7 +121,7 @@ class StaleReplicas:
     def receive(
         self, rows: Iterable[tuple[Stale, ChunkCopies | None]], views: Mapping[int, NodeView], now: float
     ) -> list[StaleOrder]:
-        """The orders to give."""
+        """Return the orders to remove those of the checked replicas that may go."""
         ordered = {stale for stale, _ in self._ordered.values()}
         orders = []
         for stale, copies in rows:
@@ -126,11 +132,12 @@ class StaleReplicas:
         return orders
 
     def ended(self, job: int) -> Stale | None:
-        """An order was carried out, refused or dropped; which replica it was for, None where the job is not ours."""
+        """Forget an order that was carried out, refused or dropped.  Returns its replica, or None for an unknown
+        job."""
         stale, _ = self._ordered.pop(job, (None, 0.0))
         return stale
 
     def expire(self, now: float) -> None:
-        """Orders that nobody reports on count as dropped."""
+        """Drop the orders whose deadline has passed without a report."""
         for job in [job for job, (_, until) in self._ordered.items() if until <= now]:
             del self._ordered[job]

@@ -1,4 +1,4 @@
-"""How many copies each node sends and takes now, and whether its rate allows another one.  Pure, for one leadership."""
+"""Limits how many copies each node takes part in at a time, and checks their rate limit.  Pure, for one leadership."""
 
 from __future__ import annotations
 
@@ -16,14 +16,16 @@ JOBS_PER_STREAM = (
 
 
 def first_streams(repair_streams: int) -> int:
-    """In how many copies a node takes part to begin with.  Only a setting above MAX_COPY_STREAMS leaves clients
-    less."""
+    """The initial number of concurrent copies for each node.  Only a setting above MAX_COPY_STREAMS takes streams away
+    from clients.
+    """
     return max(repair_streams, min(MAX_COPY_STREAMS, repair_streams * JOBS_PER_STREAM))
 
 
 class Streams:
-    """Copies wait for heartbeats and share syncs at their target, so small ones need to be many.  Each quick copy
-    therefore allows a busy node one more, and each slow or failed one takes half of these back.
+    """Counts the concurrent copies of each node, and adapts their limit.  Copies wait for heartbeats and share syncs at
+    their target, so small ones need to be many.  Each quick copy therefore allows a busy node one more, and each slow
+    or failed one takes half of these back.
 
     :param limit: copies of one node at a time, as source and target together, to begin with.
     :param extra: how many more may be allowed.
@@ -43,18 +45,18 @@ class Streams:
         self._yields = True
 
     def yield_to_clients(self, does: bool, living: Mapping[int, NodeView]) -> None:
-        """Whether clients come first; they do not while a chunk has one live copy only."""
+        """Set whether clients take priority over copies.  They do not while a chunk has only one live copy."""
         if does != self._yields:
             self._yields = does
             self.changed.update(number for number, view in living.items() if view.clients)
 
     def has_free(self, view: NodeView) -> bool:
-        """Whether the node may take part in another copy; in fewer where clients come first."""
+        """Whether a node may take part in another copy.  Its limit is halved while clients use it and take priority."""
         limit = self._limit + self._extra.get(view.number, 0)
         return self.busy.get(view.number, 0) < (max(1, limit // 2) if view.clients and self._yields else limit)
 
     def wait(self, view: NodeView, now: float) -> float:
-        """Seconds until the node's rate allows another copy; 0: it does."""
+        """The seconds until a node's rate limit allows another copy, or 0 if it does now."""
         return self.rate_limit.wait(view.number, view.client_rate if self._yields else 0, now)
 
     def is_open(self, now: float) -> bool:

@@ -1,4 +1,4 @@
-"""Slow scans for chunks that lack no copy: those that could have better places, and those with surplus replicas.
+"""Schedules the sweeps: slow scans for chunks that lack no copy, but could be placed better or have surplus replicas.
 
 The sweep of the chunks has its place in the tables (dfs.metaserver.background.sweep).  It reads
 
@@ -31,10 +31,10 @@ RESWEEP_INTERVAL = 3600.0  # seconds until the new chunks, or the surplus replic
 
 @define
 class Sweeps:
-    """For one leadership.
+    """Holds the positions and due times of the sweeps, during one leadership.
 
     :ivar after: where each sweep that is under way goes on.
-    :ivar is_held: the trimmer has enough to do for now, or the room on some node is not known yet.
+    :ivar is_held: the trimmer has enough to do for now, or the free space of some node is not known yet.
     :ivar has_missed_surplus: chunks with surplus replicas may be in no queue.
     :ivar has_met_surplus: some were found since the last sweep for them began.  Their trims may fail.
     :ivar walk: the record of the sweep of the chunks; None until it was read.  ``kept`` is what the tables have of it,
@@ -59,11 +59,12 @@ class Sweeps:
     _when: float = 0.0
 
     def due(self, now: float) -> dict[int, bytes]:
-        """The sweeps of which a page is to be read now, with their places."""
+        """The sweeps whose next page should be read now, with their positions."""
         return {} if self.is_held or now < self._when else self.after
 
     def read(self, reply: Reply, now: float) -> None:
-        """A page of a sweep that has begun anew meanwhile does not count."""
+        """Advance a sweep past the page that was read.  The page does not count if the sweep has restarted
+        meanwhile."""
         scan = reply.request.scan
         self._when = now + PAGE_PAUSE
         if scan is not None and self.after.get(scan) == reply.request.after:
@@ -81,13 +82,13 @@ class Sweeps:
             self.has_missed_surplus = self.has_met_surplus = False
 
     def go_on_with(self, walk: WalkRecord) -> None:
-        """The sweep of the chunks goes back to the place of this record, if it is further or was not under way."""
+        """Resume the sweep of the chunks at the position in this record, unless it is running and still before that."""
         if walk.stage is Stage.WALKING:
             self.after[SWEEP] = min(walk.at, self.after.get(SWEEP, walk.at))
 
     @property
     def is_counting(self) -> bool:
-        """Whether more replicas may be surplus than is known."""
+        """Whether there may be surplus replicas that no sweep has found yet."""
         return self.has_missed_surplus or (self._is_for_missed and SURPLUS in self.after)
 
 
@@ -99,7 +100,8 @@ def begin_if_due(
     wants_new: bool,
     must_rest: bool = False,
 ) -> tuple[WalkRecord, bool]:
-    """The record of the sweep of the chunks, given the nodes as they are now, and whether a sweep begins.
+    """Decide whether a sweep of the chunks begins, given the present nodes.  Returns the updated record, and that
+    decision.
 
     :param first_unfinished: see dfs.metaserver.tables.walks.
     :param wants_new: it is time for a sweep of the new chunks.

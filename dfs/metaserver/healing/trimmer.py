@@ -44,7 +44,9 @@ SCAN_SECONDS = 60.0  # between two scans of the retired replicas
 
 @frozen
 class Request:
-    """Chunks to read, and the retired ones after ``after`` (16 bytes: node, file id, index; None: not now)."""
+    """What the trimmer wants read: these chunks, and a page of retired replicas after ``after`` (16 bytes: node, file
+    id, index; None: not now).
+    """
 
     chunks: tuple[Key, ...]
     after: bytes | None
@@ -52,7 +54,9 @@ class Request:
 
 @frozen
 class Row:
-    """A chunk, the numbers of its recorded replicas by node, and what is retired of it."""
+    """A chunk as the trimmer needs it: its copies, the numbers of its recorded replicas by node, and its retired
+    replicas.
+    """
 
     key: Key
     copies: ChunkCopies | None
@@ -70,7 +74,7 @@ class Reply:
 
 
 def answer(store: IKeyValueStore, request: Request) -> Reply:
-    """Read for the trimmer, on the thread of the tables."""
+    """Read what the trimmer has requested.  Runs on the thread of the tables."""
     keys = list(request.chunks)
     page: list[tuple[int, Key, RetiredRecord]] = []
     if request.after is not None:
@@ -118,9 +122,8 @@ class Step(enum.Enum):
 
 @define
 class Trim:
-    """
-    The removal of one surplus replica of a chunk.  ``evidence`` is 0 until the replica of ``number`` at the node
-    ``goes`` is retired.
+    """The removal of one surplus replica: the one with this ``number`` on the node ``goes``.  ``evidence`` is the log
+    index that retired it, or 0 before that.
     """
 
     copies: ChunkCopies
@@ -141,7 +144,7 @@ class Trim:
 
 @frozen
 class Verify:
-    """Have ``node`` read its replica and compare it."""
+    """An order to ``node`` to read its replica and compare it with the committed checksum."""
 
     job: int
     node: int
@@ -150,7 +153,7 @@ class Verify:
 
 @frozen
 class Order:
-    """Have the node ``goes`` remove its replica."""
+    """An order to remove the surplus replica of a trim from its node."""
 
     job: int
     trim: Trim
@@ -174,10 +177,10 @@ class Trimmer:
         self._trimmed: list[Trimmed] = []
         self._scan: bytes | None = b""
         self._next_scan = 0.0
-        self.has_missed = False  # some chunk found no room in the queue
+        self.has_missed = False  # some chunk did not fit into the queue
 
     def offer(self, key: Key) -> None:
-        """The chunk has more replicas than wanted."""
+        """Queue a chunk that has more replicas than it wants."""
         if key in self._work:
             self._work[key].is_offered_again = True
         elif len(self._waiting) < MAX_WAITING:
@@ -186,17 +189,17 @@ class Trimmer:
             self.has_missed = True
 
     def busy(self) -> int:
-        """Chunks that are being trimmed or known to wait."""
+        """How many chunks are being trimmed, or are known to wait."""
         return len(self._work) + len(self._waiting)
 
     def unfinished(self) -> int:
-        """As :meth:`busy`, with the chunks that are being read or are to be tried again."""
+        """How many chunks are not done: those of :meth:`busy`, and those being read or waiting for a retry."""
         return self.busy() + self._reading + len(self._postponed)
 
     # ---- reading
 
     def request(self, now: float) -> Request | None:
-        """What to read next; None when nothing is due.  At most one request is out at a time."""
+        """What to read from the tables next, or None if nothing is due.  At most one request is out at a time."""
         if self._scan is None and now >= self._next_scan:
             self._scan = b""
         if not self._postponed:
@@ -215,7 +218,7 @@ class Trimmer:
     def receive(
         self, reply: Reply, views: Mapping[int, NodeView], may_delete: Callable[[int], bool], now: float
     ) -> None:
-        """The reply to the last request."""
+        """Take in the reply to the last request, and begin a trim for each chunk that allows one."""
         self._reading = 0
         if reply.request.after is not None:
             self._scan = reply.after
@@ -238,7 +241,7 @@ class Trimmer:
     # ---- going on
 
     def verifications(self) -> list[Verify]:
-        """The first step of new chunks."""
+        """Return the orders to verify the surviving replicas of new trims, which is their first step."""
         orders = []
         for trim in self._work.values():
             if trim.step is Step.VERIFYING and not trim.jobs:
@@ -250,7 +253,9 @@ class Trimmer:
         return orders
 
     def verified(self, job: int, succeeded: bool) -> bool:
-        """Whether the job was one of ours.  If one survivor is not whole the chunk is dropped."""
+        """Handle the result of a verification, and return whether the job was the trimmer's.  If a surviving replica
+        fails, the trim is dropped.
+        """
         key = self._jobs.pop(job, None)
         trim = self._work.get(key) if key is not None else None
         if key is None or trim is None:
@@ -264,11 +269,14 @@ class Trimmer:
         return True
 
     def retirements(self) -> list[Trim]:
-        """What to take off the record now; each is answered by :meth:`retired`."""
+        """The trims whose replicas can be taken off the record now.  The caller reports the outcome to
+        :meth:`retired`."""
         return [trim for trim in self._work.values() if trim.step is Step.RETIRING][:MAX_MOVES]
 
     def retired(self, trims: list[Trim], taken: Collection[int], index: int) -> None:
-        """The command was applied at ``index``; ``taken`` are the places of those that it took off the record."""
+        """Handle the answer to RetireReplicas, which was applied at ``index``.  ``taken`` are the positions in
+        ``trims`` of the replicas that it took off the record.
+        """
         for place, trim in enumerate(trims):
             if self._work.get(trim.key) is not trim:
                 continue
@@ -279,7 +287,7 @@ class Trimmer:
                 self._drop(trim.key)
 
     def orders(self) -> list[Order]:
-        """What to remove now, of what was taken off the record."""
+        """Return the orders to remove the replicas that were taken off the record."""
         found = []
         for trim in self._work.values():
             if trim.step is Step.ORDERED and not any(node == trim.goes for node in trim.jobs.values()):
@@ -307,13 +315,15 @@ class Trimmer:
         return trim
 
     def reports(self) -> tuple[Trimmed, ...]:
-        """What to record as removed; given once, a scan finds again what was not recorded."""
+        """Take the next removed replicas, for the caller to record.  Each is returned once; a scan finds again what was
+        not recorded.
+        """
         found = tuple(self._trimmed[:MAX_MOVES])
         self._trimmed = self._trimmed[MAX_MOVES:]
         return found
 
     def expire(self, now: float) -> None:
-        """Drop what waits for too long."""
+        """Drop the trims whose deadline has passed."""
         for key in [key for key, trim in self._work.items() if trim.deadline <= now]:
             self._drop(key)
 
@@ -351,7 +361,7 @@ def _count_as_gone(views: dict[int, NodeView], trim: Trim) -> None:
 def _new(
     row: Row, copies: ChunkCopies, views: Mapping[int, NodeView], may_delete: Callable[[int], bool], now: float
 ) -> Trim | None:
-    """A chunk with more sound replicas than wanted."""
+    """Plan the trim of a chunk with more sound replicas than it wants.  None if no replica may go now."""
     parity = copies.scheme.parity if copies.coded else 0
     found = surplus(copies.nodes, copies.wanted, views, copies.others, parity)
     if found is None:
@@ -367,7 +377,9 @@ def _new(
 def _again(
     row: Row, copies: ChunkCopies, views: Mapping[int, NodeView], may_delete: Callable[[int], bool], now: float
 ) -> Trim | None:
-    """A chunk of which a replica was taken off the record, and not reported as removed."""
+    """Resume the trim of a replica that was taken off the record, but not reported as removed.  None if there is none
+    that may go now.
+    """
     others = [node for node in staying(copies.nodes, views) if views[node].state is NodeState.ALIVE]
     if len(others) < copies.wanted:
         return None  # the planner has it served again

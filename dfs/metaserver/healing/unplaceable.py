@@ -1,10 +1,10 @@
-"""Chunks that cannot get a copy now: every copy is lost, or no node can take another one.
+"""Tracks the chunks that cannot get a copy now, because every copy is lost or no node can take another one.
 
 They delay nothing: they take no place in the backlog, and no scan ends because of them.  There may be millions,
 so only some are *held*, by name.  The others are counted, each by one of the scans that find it, its *home*
 (dfs.metaserver.healing.scans).
 
-They are looked at again in rounds: the held ones a page at a time, the others by scans that begin again.  A round
+They are examined again in rounds: the held ones a page at a time, the others by scans that begin again.  A round
 begins when something changed that may help, otherwise after ROUND_SECONDS; and as a round takes time in proportion to
 what is here, so does the pause before the next one.  Only a node that returns helps a lost chunk: for lost chunks alone
 no other scans are made.  Pure, for one leadership.
@@ -30,7 +30,7 @@ MAX_REPORTED = 100_000  # chunks that are remembered as reported
 
 @frozen
 class Held:
-    """A chunk that is held, the reason, and the round in which it was looked at."""
+    """An unplaceable chunk that is kept in memory, with its reason and the round in which it was last examined."""
 
     chunk: ChunkCopies
     live: int
@@ -40,7 +40,9 @@ class Held:
 
 @define
 class Sum:
-    """Chunks that are not held.  ``is_due``: the next round scans for them even though no node returned."""
+    """The totals of the unplaceable chunks that one scan has counted but that are not kept in memory.  ``is_due``: the
+    next round scans for them even if no node has returned.
+    """
 
     tally: Tally = field(factory=Tally)
     chunks: int = 0
@@ -52,7 +54,7 @@ class Unplaceable:
     The chunks that need a copy which no node can take.
 
     :param limit: chunks that are held.
-    :ivar held: in the order in which they are looked at.
+    :ivar held: in the order in which they are examined.
     :ivar tally: their sums.
     """
 
@@ -78,7 +80,7 @@ class Unplaceable:
     def put(
         self, key: Key, chunk: ChunkCopies, live: int, reason: str, home: int, met_by: int | None, now: float
     ) -> None:
-        """Add a chunk.
+        """Add an unplaceable chunk.  Beyond the limit it is only counted.
 
         :param met_by: the scan that found it just now: only its home counts it.  None: the chunk itself was asked for,
             and may be counted already: the next round corrects the sum.
@@ -130,7 +132,7 @@ class Unplaceable:
         self._sums.setdefault(scan, fresh)
 
     def scan_ended(self, scan: int) -> None:
-        """The new sum counts."""
+        """Replace the previous count of a scan with the one that has just finished."""
         found = self._counting.pop(scan, None)
         if found is not None:
             self._sums[scan] = found
@@ -138,7 +140,9 @@ class Unplaceable:
                 del self._sums[scan]
 
     def node_back(self, scan: int) -> bool:
-        """The node of that scan is alive, or removed; whether something is here that it may help."""
+        """Drop the count of a node's scan, because the node is alive again or removed.  Returns whether counted chunks
+        existed that the node may help.
+        """
         self._counting.pop(scan, None)
         had = any(each.chunks or each.is_due for each in self._sums.values())
         self._sums.pop(scan, None)
@@ -147,12 +151,16 @@ class Unplaceable:
     # ---- rounds
 
     def wake(self, has_returned: bool) -> None:
-        """A node has room, or (``has_returned``) is back with its replicas."""
+        """Bring the next round forward, because a node has gained free space or (``has_returned``) is back with its
+        replicas.
+        """
         self._may_help = True
         self._has_returned |= has_returned
 
     def recount(self) -> None:
-        """The next round counts the lost ones again: files ended since, and the sweep found others a second time."""
+        """Make the next round count the lost chunks again.  Files may have been deleted since, and the sweep counts
+        some twice.
+        """
         self._has_returned = True
 
     def begin(self, now: float, scans: Container[int]) -> list[int]:
@@ -180,7 +188,7 @@ class Unplaceable:
         return self._scanning
 
     def next(self) -> float:
-        """When the next round begins where nothing happens; monotonic seconds."""
+        """When the next round begins if nothing changes, in monotonic seconds."""
         return self._ended + max(ROUND_SECONDS, REST_FACTOR * self._took)
 
     def due(self, limit: int) -> list[Key]:
@@ -201,11 +209,11 @@ class Unplaceable:
     # ---- for status
 
     def tallies(self) -> list[Tally]:
-        """The sums of all of them."""
+        """The sums of all unplaceable chunks, in memory or only counted."""
         return [self.tally, *(each.tally for each in self._sums.values())]
 
     def summary(self) -> tuple[int, int, str, RepairObstacle]:
-        """How many chunks there are, their bytes, and the reason of the first, in words and as a value."""
+        """The number of unplaceable chunks, their bytes, and the reason of the first one, as text and as an enum."""
         size = sum(tally.bytes for tally in self.tallies())
         first = next(iter(self.held.values()), None)
         if first is None:

@@ -1,4 +1,4 @@
-"""Replicas that nodes are asked to read again because bad bytes were reported.  Pure, for one leadership.
+"""Limits how many replicas the nodes are asked to verify after reports of bad bytes.  Pure, for one leadership.
 
 Clients are not authenticated, and reading a replica takes a place among a node's jobs and time of its disk: their
 reports may use a small part of both.  Reports of chunk servers have as much again for themselves.
@@ -24,7 +24,8 @@ class Verifications:
         self._asked: dict[int, dict[Replica, float]] = {}
 
     def ask(self, node: int, replica: Replica, is_hint: bool, now: float) -> int | None:
-        """The number of a job to read the replica again; None where the node was asked already, or asked for too many.
+        """Return a job number for verifying a replica, or None if the node was already asked for it, or for too many
+        others.
 
         :param is_hint: a client reported it.
         """
@@ -40,7 +41,7 @@ class Verifications:
         return self._next_job - 1
 
     def answered(self, node: int, replica: Replica) -> None:
-        """The node did; idempotent."""
+        """Note that a node has reported on a verification.  Idempotent."""
         self._asked.get(node, {}).pop(replica, None)
 
     def forget(self, node: int) -> None:

@@ -1,9 +1,9 @@
-"""What one leadership knows, and forgets at its end.
+"""The state that a leader keeps in memory during its term, and forgets when it steps down.
 
 ::
 
-    leader.py         all of it; what changes when a chunk server changes
-    liveness.py       which chunk servers are alive, suspect or dead
+    leader.py         the Leader, which holds all the rest; what follows when a chunk server changes
+    liveness.py       the failure detector: which chunk servers are alive, suspect or dead
     jobs.py           jobs on their way to chunk servers
     inventories.py    whose inventory was taken, and who is asked next
     allocation.py     nodes for new chunks, and what they are promised
@@ -14,7 +14,7 @@
     agenda.py         when which top folder needs upkeep
     census.py         what the stored chunks survive
     space.py          whether space is on its way back
-    trash.py          why the trash ends early, and what the owner is told
+    trash.py          why the trash is purged early, and what the owner sees of it
     activity.py       what healing did, for the log of events
     read_only.py      what differs under `dfs serve --read-only`
     periodic_job.py   the names of the periodic jobs

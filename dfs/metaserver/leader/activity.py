@@ -1,4 +1,4 @@
-"""What one leadership did to heal and rebalance: how fast it goes, and a summary for the replicated log of events.
+"""Sums up the healing and rebalancing of one leadership: their rates for the status, and totals for the event log.
 
 An event is a line for each kind, node and reason now and then, not one for each chunk.
 """
@@ -49,11 +49,11 @@ class Activity:
         self._routes: dict[tuple[int, int], float] = {}
 
     def routes(self, now: float) -> list[tuple[int, int]]:
-        """Sources and targets of the latest copies."""
+        """The (source, target) pairs of the copies that ended in the last ROUTE_SECONDS."""
         return sorted(route for route, ended in self._routes.items() if now - ended < ROUTE_SECONDS)
 
     def copied(self, copy: Copy, now: float) -> None:
-        """A copy ended well."""
+        """Count a copy that has succeeded."""
         if not copy.is_restore:
             meter = self.rebalancing if copy.urgency == Need.BALANCE else self.healing
             meter.add(copy.chunk.length, now)
@@ -75,7 +75,7 @@ class Activity:
             self._sums[key] = (count + 1, total + length)
 
     def take(self) -> list[NoteEvent]:
-        """The events to record now; given once."""
+        """Return the events to record now, and reset their totals."""
         sums = self._sums
         self._sums = {}
         return [NoteEvent(int(kind), node, count, total, why) for (kind, node, why), (count, total) in sums.items()]
@@ -83,7 +83,7 @@ class Activity:
 
 @frozen
 class Rebalanced:
-    """What was copied for the balance."""
+    """The chunks and bytes that rebalancing has copied."""
 
     chunks: int = 0
     bytes: int = 0
@@ -106,7 +106,9 @@ async def rebalanced(database: Database) -> Rebalanced:
 
 
 def _page_before(store: IKeyValueStore, before: int) -> tuple[int, list[EventRecord]]:
-    """Where the page begins (1: nothing is before it) and its events, all below ``before``; 0: the newest."""
+    """Read the page of events below the number ``before``, or the newest page if that is 0.  Returns the page's first
+    number (1 if nothing is before it) and its events.
+    """
     bounds = eventlog.events_and_balance(store)
     last = before or bounds.next
     first = max(bounds.first, last - MAX_PAGE)

@@ -1,4 +1,4 @@
-"""Which top folder needs upkeep next, so that no timer has to look at all of them.
+"""Tracks when each top folder next needs upkeep, so that no timer has to read all folders.
 
 A leader reads the due times of all folders once.  From then on it reads only those of the folders that a log entry has
 touched (dfs.metaserver.tables.touched).  A folder in which nothing will fall due takes neither time nor memory.
@@ -21,7 +21,7 @@ from dfs.metaserver.tables.records import NEVER
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.runtime.locks import Lock
 
-FOLDERS_AT_ONCE = 32  # of one look at the tables
+FOLDERS_AT_ONCE = 32  # in one read of the tables
 MAX_FOLDERS = 100_000  # whose due times are kept
 
 _WITH_UPKEEP = schema.FOLDERS, schema.REMOVALS, schema.EXPIRY
@@ -40,7 +40,7 @@ class DueTimes:
         self._earliest_ms = NEVER  # no folder is due before
 
     def set(self, folder: str, due_ms: int) -> None:
-        """:param due_ms: NEVER takes the folder out."""
+        """Set the time at which a folder is due.  NEVER removes the folder."""
         if due_ms >= NEVER:
             self._times.pop(folder, None)
             return
@@ -83,7 +83,7 @@ class Agenda:
         return self._history.due(self._services.clock.now_ms())
 
     async def due_for_expiry(self) -> list[str]:
-        """The folders whose names lack due times, or whose multipart uploads need a look.  Raises RaftError."""
+        """The folders whose names lack due times, or whose multipart uploads may have expired.  Raises RaftError."""
         await self._refresh()
         return self._expiry.due(self._services.clock.now_ms())
 

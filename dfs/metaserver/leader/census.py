@@ -1,4 +1,5 @@
-"""The census: what the stored chunks survive, by where their copies and shards lie now.
+"""The census counts how many lost disks, drives and machines the stored chunks survive, by where their copies and
+shards lie now.
 
 A count reads every chunk's record, so it is made only when a client asks, and only after a change.  A small cluster is
 counted within the request, and a client that asks for a recount waits a moment for a larger one.  What takes longer
@@ -97,7 +98,7 @@ class CensusTaker:
         return self._running is not None and not self._running.steps
 
     def _resume(self, places: Mapping[int, FailureDomains], kept: Mapping[Walker, WalkRecord]) -> None:
-        """Take over the long counts that were made with these disks."""
+        """Resume the long counts in the tables that were made with the same disks."""
         now = self._services.seconds()
         counts = {}
         zero = now - self._now_ms() / 1000
@@ -113,7 +114,9 @@ class CensusTaker:
             self._finished = counts.get(Walker.LAST_CENSUS, self._finished)
 
     async def _keep(self, count: _Count) -> None:
-        """Record a long count now and then, and at its end.  The end of any count outdates what was recorded."""
+        """Checkpoint a long count in the tables now and then, and at its end.  The end of any count replaces what was
+        recorded.
+        """
         now = self._services.seconds()
         groups = tuple(count.tally.groups())
         walk = WalkRecord()
@@ -140,7 +143,7 @@ class CensusTaker:
             await self._services.database.propose(KeepPlace(walker, walk), Changed)
 
     async def wait(self, until: float) -> None:
-        """Wait for a hurried count to end, at most until the time ``until``."""
+        """Wait for a count that a client has asked for to end, at most until the time ``until``."""
         count = self._running
         while count is not None and count is self._running:
             if self._services.seconds() >= min(until, count.hurries_until):
@@ -152,14 +155,15 @@ class CensusTaker:
         return self._running is not None
 
     def is_older_than(self, moment: float) -> bool:
-        """Whether the latest count has ended, and began before that."""
+        """Whether no count is running, and the latest one began before ``moment``."""
         return self._running is None and self._finished is not None and self._finished.began < moment
 
     async def step(self) -> bool:
-        """A round of the periodic job: read the next pages of the count that is under way, if any.
+        """Read the next pages of the count that is under way, if any.  This is a round of the periodic job.
 
         A count for which nobody waits slows down while the tables are busy.  It does so much more if it only renews a
-        result that clients can be given meanwhile."""
+        result that clients can be given meanwhile.
+        """
         count = self._running
         database = self._services.database
         began = self._services.seconds()
@@ -201,7 +205,7 @@ class CensusTaker:
         self._finished = count
 
     def result(self, places: Mapping[int, FailureDomains]) -> Census | None:
-        """The last count, if it was made with these disks."""
+        """The result of the last count, or None if that was not made with these disks."""
         count = self._finished
         if count is None or count.places != places:
             return None

@@ -1,4 +1,5 @@
-"""What one leadership knows of conversions: the chunks that wait, the review that finds them, and their jobs."""
+"""The leader's state of conversions between schemes: the chunks that wait, the review that finds them, and their
+jobs."""
 
 from __future__ import annotations
 
@@ -13,7 +14,7 @@ from dfs.protocol.messages import JobResult
 
 MAX_WAITING = 20_000  # chunks, and as many new files; a later review finds the others
 NEW_FILE_DELAY = 10.0  # seconds for which a new file is left alone, because many are deleted at once
-RESTORE_INTERVAL = 60.0  # seconds; a disk that was full may have room by then
+RESTORE_INTERVAL = 60.0  # seconds; a disk that was full may have space by then
 REVIEW_INTERVAL = 3600.0  # seconds, while files may be marked
 MIN_REVIEW_PAUSE, MAX_REVIEW_PAUSE = (
     2.0,
@@ -24,7 +25,7 @@ REST_FACTOR = 10.0  # the pause before it is at least so many times as long as t
 
 @define
 class Walk:
-    """How far this leader has come with a pass of dfs.metaserver.background.walk.
+    """The progress of this leader in one pass over all files (dfs.metaserver.background.walk).
 
     :ivar kept: when its place was last recorded.
     :ivar traced: see dfs.metaserver.tables.conversions.trace.
@@ -39,8 +40,8 @@ class Walk:
 
 @define
 class Review:
-    """One pass over the marked files (dfs.metaserver.apply.walks).  Those that may show shared bytes come first, and
-    nothing is lowered meanwhile.
+    """One pass over the marked files (dfs.metaserver.apply.walks).  Files that may share bytes come first, and no
+    redundancy is lowered until they are done.
 
     :ivar after: the file id behind which it goes on.
     :ivar left: chunks that could not be converted, because of ``obstacle`` or a full queue, with their bytes.
@@ -57,14 +58,16 @@ class Review:
 
 @define
 class Conversions:
-    """:ivar waiting, running: chunks, with the bytes that are to be converted.
+    """Queues the chunks and files that may need a conversion, and tracks the jobs that convert them.
+
+    :ivar waiting, running: chunks, with the bytes that are to be converted.
     :ivar doubtful: chunks that may be unreadable although pieces of another scheme could give them.
     :ivar urgent: those for which that is so.  They come first, even before repair.
     :ivar unrestored: unreadable chunks whose retired pieces were asked for.  They are doubted again after a while.
     :ivar exposed: chunks that survive fewer lost disks than they will after their conversion.
     :ivar moved: files whose bytes may follow other folders than before.
     :ivar new_files: when each is due.
-    :ivar converted: files of which no further chunk waits.  They are looked at again, to end their marks.
+    :ivar converted: files of which no further chunk waits.  They are examined again, to end their marks.
     :ivar has_policies: whether any folder has one; None until that was read.
     :ivar has_marks: files may be marked.  Otherwise no review is made.
     :ivar review, last_review: the one that is under way, and the last that ended.
@@ -103,7 +106,7 @@ class Conversions:
     # ---- what there is to do
 
     def offer(self, key: Key, length: int = 0, is_first: bool = False) -> bool:
-        """The chunk may need work.  Returns whether it is queued."""
+        """Queue a chunk that may need a conversion.  Returns False if the queue is full."""
         queue = self.running if key in self.running else self.waiting
         if queue is self.waiting and key not in queue and len(queue) >= MAX_WAITING * (1 + is_first):
             self.is_incomplete = True
@@ -115,7 +118,7 @@ class Conversions:
         return True
 
     def doubt(self, key: Key) -> None:
-        """The chunk is lost, or has a piece that it does not need."""
+        """Queue a check of a chunk that is lost, or has a piece that it does not need."""
         self.has_marks = True
         if len(self.doubtful) >= MAX_WAITING:
             self.is_incomplete = True
@@ -138,7 +141,9 @@ class Conversions:
             self.urgent[key] = None
 
     def take(self, is_repairing: bool) -> Key | None:
-        """The next chunk to be converted.  It counts as running from now on."""
+        """Take the next chunk to convert, which counts as running from now on.  During repair only urgent chunks are
+        taken.
+        """
         while queue := self.urgent or (None if is_repairing else self.waiting):
             key = next(iter(queue))
             self.urgent.pop(key, None)
@@ -163,12 +168,14 @@ class Conversions:
             self.events_missed()
 
     def review_soon(self) -> None:
-        """Files are marked that are in no queue."""
+        """Schedule a review soon, because some marked files are in no queue."""
         self._has_missed_files = True
         self._rest = MIN_REVIEW_PAUSE
 
     def events_missed(self) -> None:
-        """Moved files may be among them, so a review that is under way begins anew."""
+        """Schedule a review after changes of the tables were missed.  Files may have moved, so a running review starts
+        again.
+        """
         self.review = self.review and Review()
         self.review_soon()
 
@@ -177,7 +184,7 @@ class Conversions:
             self.exposed.add(key)
 
     def policy_changed(self) -> None:
-        """What waited may have another goal now."""
+        """Drop the waiting chunks and start a new review, because their target scheme may have changed."""
         self.has_policies = True
         self.review = Review()
         self.last_review = Review()
@@ -186,7 +193,7 @@ class Conversions:
         self.exposed.clear()
 
     def failed(self, key: Key, length: int, obstacle: str) -> None:
-        """A chunk could not be converted.  A later review finds it again."""
+        """Record that a chunk could not be converted, and why.  A later review finds it again."""
         review = self.review or self.last_review
         review.obstacle = obstacle or review.obstacle
         self.is_incomplete = True
@@ -196,13 +203,17 @@ class Conversions:
             review.more += length
 
     def done(self, key: Key) -> None:
-        """Progress may have made room for what was left, so the next review comes soon."""
+        """Record that a chunk needs no more work.  If the last review had left it, others may fit now too, so the next
+        review comes soon.
+        """
         if self.last_review.left.pop(key, None) is not None:
             self._rest = MIN_REVIEW_PAUSE
         self.exposed.discard(key)
 
     def was_converted(self, key: Key) -> None:
-        """The chunks of a file wait in a row, so it is looked at again after the last of them."""
+        """Queue a file to be checked again once its last chunk is converted.  The chunks of a file wait next to each
+        other.
+        """
         file_id, index = key
         self.has_marks = True
         is_last = (file_id, index + 1) not in self.waiting and not any(each == file_id for each, _ in self.running)
@@ -210,7 +221,7 @@ class Conversions:
             self.converted[file_id] = None
 
     def nodes_changed(self) -> None:
-        """What could not be converted may have a place now."""
+        """Shorten the pause before the next review, because chunks that could not be converted may have a place now."""
         self._rest = MIN_REVIEW_PAUSE
 
     def begin_review_if_due(self, now: float) -> None:
@@ -261,14 +272,16 @@ class Conversions:
 
     @property
     def is_counting(self) -> bool:
-        """Whether more may wait than is known, apart from what a walk may yet find."""
+        """Whether more chunks may need a conversion than are known, apart from what a walk may yet find."""
         has_files = bool(self.new_files or self.moved or self.converted) or self.is_examining or self._has_missed_files
         return self.has_policies is None or self.review is not None or has_files
 
     # ---- jobs
 
     def expect(self, node: int, deadline: float) -> tuple[int, Deferred[JobResult | None]]:
-        """The number of a new job, and its result.  That is None if the node does not report it in time."""
+        """Register a new job for a node.  Returns its number and a Deferred of its result, which is None if the node
+        does not report in time.
+        """
         self.next_job += 1
         self.busy[node] += 1
         self._jobs[self.next_job] = node, deadline, Deferred()
@@ -278,7 +291,7 @@ class Conversions:
         return job in self._jobs
 
     def ended(self, job: int, result: JobResult | None) -> None:
-        """Jobs that are not ours are ignored."""
+        """Deliver the result of a job to the conversion that waits for it.  Unknown jobs are ignored."""
         if job in self._jobs:
             node, _, waiting = self._jobs.pop(job)
             self.busy[node] -= 1

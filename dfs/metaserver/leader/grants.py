@@ -28,7 +28,9 @@ VALID_MS = 3_600_000
 
 
 def note_for(peer: PeerInfo, upload: NewUpload | CreateUpload | UploadRecord) -> str:
-    """What the labels keep of the file's properties.  An older writer would not put it there, and a part has none."""
+    """The part of a file's properties that goes into the labels of its replicas.  It is "" for an older writer, which
+    would not store it, and for a part of a multipart upload.
+    """
     return "" if peer.level < LEVEL_5 or getattr(upload, "part", None) else label_note(upload.name, upload.properties)
 
 
@@ -52,18 +54,20 @@ class Grants:
         evidence: int = 0,
         spread: Spread = NOWHERE,
     ) -> Grant:
-        """Permission for one operation, for an hour of cluster time."""
+        """Sign a grant for one operation on a chunk.  It is valid for an hour of cluster time."""
         expires_ms = self._now_ms() + VALID_MS
         return self._keys.sign(kind, FileId(file_id), index, Generation(generation), expires_ms, evidence, spread)
 
     def removal(self, removal: Removal) -> Removal:
-        """Permission to remove a replica, for an hour of cluster time."""
+        """Sign an order to remove a replica.  It is valid for an hour of cluster time."""
         return self._keys.sign_removal(evolve(removal, expires_ms=self._now_ms() + VALID_MS))
 
     def placements(
         self, file_id: int, label: Label, note: str, placements: tuple[Placement, ...]
     ) -> tuple[Placement, ...]:
-        """The placements with a grant to write where there is something to write, for replicas with this label only."""
+        """Add a signed grant to write to each placement that has targets.  The grants hold only for replicas with this
+        label.
+        """
         evidence = label_evidence(evolve(label, name=note + label.name))
 
         def signed(each: Placement) -> Placement:

@@ -1,4 +1,4 @@
-"""Whose inventory this leader has taken, and who is asked next.  Pure.
+"""Schedules the inventories (block reports) of the chunk servers, and remembers whose this leader has seen.  Pure.
 
 Each node is asked once in each leadership when its process is new to this leader, and again now and then, a few nodes
 at a time.  An inventory is whole when the compared ranges and the listed pages together cover everything, from the
@@ -43,7 +43,7 @@ class Turn:
     spans: dict[bytes, bytes] = field(factory=dict)
 
     def begin(self) -> None:
-        """The node begins again."""
+        """Reset the progress, because the node sends its inventory from the start again."""
         self.unknown = 0
         self.covered = FIRST_PLACE
         self.spans.clear()
@@ -68,14 +68,14 @@ class InventoryTurns:
         self._quiet_at = 0.0
 
     def wanted(self, node: int) -> None:
-        """The node may hold other replicas than recorded: its turn comes soon."""
+        """Ask a node for an inventory soon, because it may hold other replicas than are recorded."""
         self._due[node] = 0.0
         self._agreed.pop(node, None)
         self._seen.pop(node, None)
         self._turns.pop(node, None)
 
     def due_by(self, latest: float) -> None:
-        """Any node may hold bytes that are garbage now: each has its next turn by then."""
+        """Make every node's next inventory due by the time ``latest``, because any of them may hold garbage now."""
         self._due = {node: min(due, latest) for node, due in self._due.items()}
         self._agreed.clear()
         for turn in self._turns.values():
@@ -92,21 +92,24 @@ class InventoryTurns:
             turn.cut = True
 
     def recovered(self, now: float) -> None:
-        """A rebuild recorded files, at no node yet: once it is quiet every node is asked what it holds of them."""
+        """Note that a rebuild has recorded files without their nodes.  Once it is quiet, every node is asked for its
+        inventory.
+        """
         self._quiet_at = now + QUIET_SECONDS
         self._all_are_due = self._is_recovering = True
         self._seen.clear()
 
     def is_settled(self, nodes: Iterable[int], now: float) -> bool:
-        """Whether all of ``nodes`` have told what they hold of the files that a rebuild recorded: copies that are made
-        before would be of chunks that only seem to lack them.  It is not waited for without end."""
+        """Whether all of ``nodes`` have sent their inventory since a rebuild, or SETTLE_TIMEOUT has passed.  Before
+        that, chunks only seem to lack replicas, and should not be copied.
+        """
         if self._is_recovering:
             has_all = not self._all_are_due and all(node in self._seen for node in nodes)
             self._is_recovering = not has_all and now < self._quiet_at + SETTLE_TIMEOUT
         return not self._is_recovering
 
     def may_delete(self, node: int) -> bool:
-        """Whether orders to delete may go to the node."""
+        """Whether this leader has seen a node's whole inventory, so that it may order the node to delete."""
         return node in self._seen
 
     def unknown(self, node: int) -> int | None:
@@ -114,7 +117,7 @@ class InventoryTurns:
         return None if self._all_are_due else self._seen.get(node)
 
     def ask(self, node: int, now: float, number: int | None = None) -> bool:
-        """Whether the answer to this heartbeat asks for an inventory.
+        """Decide whether the answer to a node's heartbeat asks for an inventory.  If so, the node's turn begins.
 
         :param number: of the last replica that the node has added or removed.
         """
@@ -150,14 +153,15 @@ class InventoryTurns:
         return True
 
     def turn(self, node: int, now: float) -> Turn:
-        """The node sends a part of its inventory.  One that was not asked for may be of a former process, and nothing
-        may follow it.  So the node is asked with its next heartbeat."""
+        """Return the turn of a node that is sending a part of its inventory.  A part that was not asked for may come
+        from a former process, and nothing may follow it.  So the node is asked again at its next heartbeat.
+        """
         turn = self._turns.setdefault(node, Turn(0.0, cut=True))
         turn.heard = now
         return turn
 
     def end_if_whole(self, node: int, turn: Turn) -> bool:
-        """Whether the inventory is whole now; then its turn is over."""
+        """End a node's turn if its inventory is complete, and return whether it was."""
         if turn.covered != LAST_PLACE or self._turns.get(node) is not turn:
             return False
         del self._turns[node]

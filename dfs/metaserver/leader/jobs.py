@@ -1,4 +1,4 @@
-"""Jobs on their way to chunk servers: kept until the node says that it has them.
+"""Queues the jobs for chunk servers, and repeats each until its node confirms it.
 
 A job rides on each answer to a heartbeat until a heartbeat names it as running or reports its result, for an answer may
 be lost.  A job that nobody took in time is dropped; whoever planned it, whose deadline passed as well, makes a new one.
@@ -29,7 +29,9 @@ KIND_SHIFT = 30
 
 
 def first_job(term: int, kind: JobKind) -> int:
-    """Apart from the numbers of earlier leaderships and of other kinds.  A term may be large after a recovery."""
+    """The first job number for this term and kind, apart from those of other terms and kinds.  A term may be large
+    after a recovery.
+    """
     return (term % (1 << 32) << TERM_SHIFT) | (int(kind) % 4 << KIND_SHIFT)
 
 
@@ -70,7 +72,7 @@ class Jobs:
         self._running: dict[int, dict[int, _Waiting]] = {}
 
     def __len__(self) -> int:
-        """How many no chunk server has taken yet."""
+        """How many jobs no chunk server has taken yet."""
         return sum(map(len, self._waiting.values()))
 
     def put(self, node: int, job: Job, expires: float) -> None:
@@ -82,7 +84,7 @@ class Jobs:
             self._expired(job)
 
     def heard(self, node: int, running: Collection[int], done: Collection[int] = (), now: float = 0.0) -> None:
-        """A heartbeat names the jobs that the node has taken."""
+        """Stop repeating the jobs that a node's heartbeat names as running or done."""
         waiting = self._waiting.get(node, OrderedDict())
         taken = self._running.pop(node, {})
         taken.update((number, waiting.pop(number)) for number in running if number in waiting)
@@ -93,7 +95,7 @@ class Jobs:
             self._running[node] = {number: each for number, each in taken.items() if now < each.expires}
 
     def restarted(self, node: int) -> None:
-        """The node is a new process, which will never report the jobs of the former one."""
+        """Fail the jobs that a node had taken, because its new process will never report them."""
         for each in self._running.pop(node, {}).values():
             self._expired(each.job)
 
@@ -114,7 +116,7 @@ class Jobs:
         return tuple(jobs[:limit])
 
     def drop(self, node: int) -> None:
-        """The node is dead or removed: what it runs and what waits for it fails."""
+        """Fail all running and waiting jobs of a node that is dead or removed."""
         self.restarted(node)
         for each in self._waiting.pop(node, OrderedDict()).values():
             self._expired(each.job)

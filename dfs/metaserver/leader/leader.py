@@ -1,4 +1,4 @@
-"""What one leadership knows.  It ends with the leadership: the next leader knows only the tables.
+"""The state of one leadership.  It ends with the leadership: the next leader knows only the tables.
 
 The leader holds state and knows none of its periodic jobs (dfs.metaserver.background), which find here what they share
 with each other and with the requests (dfs.metaserver.requests).
@@ -72,8 +72,9 @@ MAX_LISTS = 64  # lists of extents that are taken apart in one round
 
 
 class PresentHead:
-    """The head of the tables with the present cluster time, as the next entry will make it.  So what is due is seen to
-    be due on an idle cluster too."""
+    """Reads the head record of the tables with the present cluster time, as the next entry would set it.  So due times
+    pass on an idle cluster too.
+    """
 
     def __init__(self, services: Services) -> None:
         self._clock = services.clock
@@ -85,7 +86,9 @@ class PresentHead:
 
 
 class Leader:
-    """:ivar active: it leads.
+    """Holds all that a leader keeps in memory during one term, for its jobs and request handlers.
+
+    :ivar active: it leads.
     :ivar loaded: it has read what it needs, and serves.
     :ivar is_backing_up: a client has read its tables for a backup, and has not had that kept yet.
     :ivar followed: the log entry up to which it has heard of every change of the tables; unless ``is_current``, some
@@ -97,7 +100,7 @@ class Leader:
     :ivar machine_reports: by host, when its `dfs serve` last reported, and what.
     :ivar space_samples: those of the used space that are not in the tables yet.
     :ivar last_inherited_id: the file ids up to this one were issued or reserved before this leadership.
-    :ivar max_files: with and without a name, while the tables have no room to grow.
+    :ivar max_files: with and without a name, while the tables have no space to grow.
     :ivar agenda: when which top folder needs upkeep.
     :ivar periodic: its periodic jobs by name.
     :ivar pace: slows them down while it is idle.
@@ -177,7 +180,7 @@ class Leader:
         self._policies: tuple[int, list[FolderPolicy]] | None = None  # as of which change of a policy
 
     def check(self) -> None:
-        """After an await: raises Unavailable where the leadership was lost meanwhile."""
+        """Raise NotReady if the leadership was lost.  Call this after each await."""
         if not self.active:
             raise NotReady("the leader changed during the request")
 
@@ -194,11 +197,13 @@ class Leader:
 
     @property
     def is_forked(self) -> bool:
-        """Whether a fork is open.  A job need not ask: Database.propose and Jobs.due hold back what would erase."""
+        """Whether a fork of the history is open.  A job need not ask: Database.propose and Jobs.due hold back what
+        would erase.
+        """
         return self.services.database.is_forked
 
     async def note_evidence(self, evidence: Fork) -> None:
-        """Open a fork if it has changes that the tables lack.  Raises DFSError."""
+        """Open a fork if this evidence shows changes that the tables lack.  Raises DFSError."""
         machine = self.services.machine
         evidence = evolve(evidence, lineage=evidence.lineage.tail())
         if not self.feature_level.has(TALLY_LEVEL):
@@ -212,7 +217,7 @@ class Leader:
     # ---- periodic jobs
 
     def wake(self, job: PeriodicJob) -> None:
-        """Something is due for this periodic job: its next round begins at once."""
+        """Begin the next round of a periodic job at once, because it has work."""
         self.pace.note_activity()
         self.periodic[job].wake()
 
@@ -232,7 +237,7 @@ class Leader:
     # ---- chunk servers
 
     def state(self, number: int) -> NodeState:
-        """This leader's opinion of a chunk server."""
+        """The state of a chunk server, as this leader sees it."""
         return self.services.roster.shown(number, self.liveness.state(number, self.services.seconds()))
 
     def states(self) -> Opinions:
@@ -242,16 +247,17 @@ class Leader:
         return roster.states(lambda number: roster.shown(number, self.liveness.state(number, now)))
 
     def is_alive(self, number: int) -> bool:
-        """Whether jobs for the node make sense: it is not dead."""
+        """Whether a node is not dead, so that it can be given jobs.  It may be suspect or draining."""
         return self.state(number) is not NodeState.DEAD
 
     def is_anyone_silent(self) -> bool:
-        """Whether some node is suspect."""
+        """Whether some chunk server is suspect."""
         return NodeState.SUSPECT in self._states.values()
 
     def view(self, number: int) -> NodeView:
-        """A chunk server as placement and healing see it.  One that came back from the dead is settled a while later,
-        twice as long with each recent return."""
+        """A chunk server as placement and healing see it.  A node that came back from the dead counts as settled only
+        after a delay, which doubles with each recent return.
+        """
         entry = self.services.roster.entry(number)
         life = entry.life if entry is not None else NodeAdminRecord()
         settle_ms = int(self.services.config.settle_after * 1000) << min(max(life.returns - 1, 0), MAX_DOUBLINGS)
@@ -263,7 +269,9 @@ class Leader:
         return tuple(self.view(number) for number in self.services.roster.numbers())
 
     def write_quorum(self, copies: int) -> int:
-        """How many disks must take a chunk now.  Only death lowers it: a silent, slow or full disk still counts."""
+        """How many disks must store a new chunk before it is acknowledged.  Only dead disks lower this: a silent, slow
+        or full disk still counts.
+        """
         config = self.services.config
         quorum = config.write_quorum.of(copies)
         return min(quorum, self.services.roster.survivors() or quorum) if config.lowers_quorum else quorum
@@ -298,7 +306,9 @@ class Leader:
         return Inspection(boot, unknown, self.removals.may_discard(number, boot))
 
     def objection_to_removal(self, number: int) -> Objection | None:
-        """Why a live node may not be forgotten yet.  Its position was compared with the lineage when it registered."""
+        """Why a live node may not be removed yet, or None if it may.  Its position was compared with the lineage when
+        it registered.
+        """
         return objection(self.inspection(number), self.liveness.boot(number), self.is_forked, is_contained=True)
 
     def balance(self, threshold: int) -> Balance:
@@ -316,14 +326,16 @@ class Leader:
         return Balance(loads, threshold)
 
     def pieces_to_read(self, held: Iterable[tuple[int, int, bytes]]) -> tuple[PieceOrder, ...]:
-        """The sources of a RECODE job, from (index, node, hash)."""
+        """Build the list of sources for a RECODE job from (index, node, hash) triples."""
         found = ((index, self.services.roster.target(node), sha256) for index, node, sha256 in held)
         return tuple(PieceOrder(index, target, sha256) for index, target, sha256 in found if target)[:MAX_PIECES]
 
     def piece_to_write(
         self, file_id: int, generation: int, index: int, node: int, sha256: bytes | None, evidence: int = 0
     ) -> PieceOrder:
-        """An output of a RECODE job, with its grant.  Raises Unavailable if the node was removed."""
+        """Build the order to write one piece in a RECODE job, with its grant.  Raises Unavailable if the node was
+        removed.
+        """
         if (target := self.services.roster.target(node)) is None:
             raise Unavailable(f"node {node} was removed")
         grant = self.grants.sign(GrantKind.COPY, file_id, index, generation, evidence, Spread((target,), 1))
@@ -335,7 +347,7 @@ class Leader:
 
         `dfs serve` asks in each of its rounds, so the folders are read only after a policy has changed.
         """
-        changed = self.services.machine.changes.policies  # before the look, as in Cached
+        changed = self.services.machine.changes.policies  # before the read, as in Cached
         if self._policies is None or self._policies[0] != changed:
             found, after = await self.services.database.read_stale(conversions.policies, None)
             while after is not None and len(found) < MAX_POLICIES:
@@ -345,7 +357,9 @@ class Leader:
         return self._policies[1]
 
     def node_changed(self, number: int) -> None:
-        """The node's state may have changed: the one place that tells everything that depends on it."""
+        """Pass a chunk server's present state on to everything that depends on it.  Call this whenever it may have
+        changed.
+        """
         entry = self.services.roster.entry(number)
         if entry is None:
             return
@@ -383,7 +397,7 @@ class Leader:
         self.verifications.forget(number)
 
     def check_states(self) -> None:
-        """See which nodes became suspect, or are heard again."""
+        """Handle the nodes that have become suspect, or are heard again."""
         for number in self.services.roster.numbers():
             if self.state(number) is not self._states.get(number):
                 self.node_changed(number)
@@ -394,7 +408,7 @@ class Leader:
             self.conversions.doubt((chunk.file_id, chunk_of(chunk.index)))
 
     def _job_expired(self, job: Job) -> None:
-        """Nobody took the job, or its node restarted or died: it failed."""
+        """Report a job as failed to its planner, because no node took it, or its node restarted or died."""
         self.conversions.ended(job.job, None)
         match job.kind:
             case JobKind.COPY | JobKind.RESTORE | JobKind.RECODE:

@@ -43,21 +43,22 @@ class LeaseTable:
         return len(self._leases)
 
     def granted(self, file_id: int, epoch: int, now_ms: int) -> None:
-        """An upload began, was resumed, or is found in the tables by a new leader."""
+        """Give an upload a full lease: it has begun, was resumed, or a new leader has found it in the tables."""
         due = now_ms + self._term_ms
         if file_id not in self._leases:
             heappush(self._heap, (due, file_id))
         self._leases[file_id] = _Lease(epoch, due)
 
     def began(self, file_id: int, epoch: int, now_ms: int) -> None:
-        """An upload is in the tables, though its writer may have gone before it was answered.  A lease that is known
-        already stays."""
+        """Give an upload in the tables a lease, unless it has one for this epoch.  Its writer may have gone before it
+        was answered.
+        """
         lease = self._leases.get(file_id)
         if lease is None or lease.epoch < epoch:
             self.granted(file_id, epoch, now_ms)
 
     def renew(self, file_id: int, epoch: int, now_ms: int) -> int:
-        """Renew the lease; for how many ms.  Raises UploadGone, StaleEpoch."""
+        """Renew an upload's lease, and return its length in ms.  Raises UploadGone, StaleEpoch."""
         lease = self._leases.get(file_id)
         if lease is None:
             raise UploadGone("the upload was deleted, aborted or has expired", hint="start it again")
@@ -72,14 +73,16 @@ class LeaseTable:
         return lease is not None and lease.due_ms - self._term_ms + self.lease_ms <= now_ms
 
     def ended(self, file_id: int) -> None:
-        """Committed, aborted, deleted or expired; idempotent."""
+        """Drop the lease of an upload that was committed, aborted or deleted, or has expired.  Idempotent."""
         self._leases.pop(file_id, None)
         if len(self._heap) > 2 * len(self._leases) + MAX_ENDED:
             self._heap = [(lease.due_ms, number) for number, lease in self._leases.items()]
             heapify(self._heap)
 
     def expired(self, now_ms: int, limit: int = 100) -> list[tuple[int, int]]:
-        """(file id, epoch) of at most ``limit`` uploads to propose ExpireUpload for."""
+        """At most ``limit`` uploads whose time is over, as (file id, epoch).  The caller proposes ExpireUpload for
+        them.
+        """
         found: list[tuple[int, int]] = []
         while self._heap and self._heap[0][0] <= now_ms and len(found) < limit:
             _due, file_id = self._heap[0]

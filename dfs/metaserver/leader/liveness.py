@@ -1,7 +1,7 @@
-"""Which chunk servers are alive, suspect or dead, as this leader judges.  Pure.
+"""The state of the failure detector: which chunk servers this leader takes for alive, suspect or dead.  Pure.
 
 Suspect is an opinion of this leader alone; dead is recorded by a command.  A new leader has heard nobody yet, so every
-node has the full time-out from the leader's first moment.  A node that is recorded as dead and sends a heartbeat
+node has the full timeout from the leader's first moment.  A node that is recorded as dead and sends a heartbeat
 is back.
 
 One folder run by two processes shows as two boots under one incarnation: the boot that registered last counts; a
@@ -18,12 +18,12 @@ from attrs import define, field
 
 from dfs.protocol.values import NodeState
 
-GRACE = 0.5  # seconds by which a look at the nodes may be late: more, and this process stood still
+GRACE = 0.5  # seconds by which a check of the nodes may be late: more, and this process stood still
 _FORMER_BOOTS = 4
 
 
 class Beat(enum.Enum):
-    """What to make of a heartbeat."""
+    """How the leader should treat the sender of a heartbeat."""
 
     OK = "ok"
     RETURNED = "returned"  # recorded as dead: propose NodeReturned
@@ -54,8 +54,9 @@ class Liveness:
         self._next_check: float | None = None
 
     def known(self, number: int, dead: bool, now: float) -> None:
-        """The tables say this of the node.  A new leader calls it for each node, which gets a full time-out, and for
-        one whose record changed, whose time-out goes on."""
+        """Note whether the tables record a node as dead.  A node that is new to this leader, or back from the dead,
+        gets a full timeout.  Otherwise its timeout keeps running.
+        """
         node = self._nodes.get(number)
         if node is None:
             self._nodes[number] = _Node(now, dead)
@@ -69,7 +70,7 @@ class Liveness:
         self._nodes.pop(number, None)
 
     def registered(self, number: int, boot: bytes, now: float) -> None:
-        """A process registered (and the command was applied): it counts from now on."""
+        """Make this process the current one of its node, after its registration was applied."""
         node = self._nodes.setdefault(number, _Node(now, False))
         if node.boot and node.boot != boot:
             node.former = [*node.former, node.boot][-_FORMER_BOOTS:]
@@ -81,12 +82,12 @@ class Liveness:
         node.claim = (b"", 0.0)
 
     def boot(self, number: int) -> bytes:
-        """The process that registered last; b"" for none."""
+        """The boot id of the process that registered last for a node, or b"" if none has."""
         node = self._nodes.get(number)
         return b"" if node is None else node.boot
 
     def claim(self, number: int, boot: bytes, now: float) -> float:
-        """Another process wants to be this node; since when it does."""
+        """Note that another process wants to take over a node, and return since when it has."""
         node = self._nodes.setdefault(number, _Node(now, False))
         if node.claim[0] != boot:
             node.claim = boot, now
@@ -114,7 +115,7 @@ class Liveness:
             node.heard = now
 
     def give_up(self, number: int, now: float) -> None:
-        """Make a node's time-out expire now."""
+        """Make a node's timeout expire now."""
         if (node := self._nodes.get(number)) is not None:
             node.heard = min(node.heard, now - self._dead_after)
 
@@ -124,8 +125,10 @@ class Liveness:
         return 0.0 if node is None else node.heard
 
     def begin_check(self, now: float) -> float:
-        """A look at all nodes begins.  If it is late this process was stopped, swapped out or busy, and heartbeats are
-        unread in its sockets: every node gets that time back.  For how many seconds it stood still."""
+        """Begin a check of all nodes, and return for how many seconds this process stood still.  A late check means
+        that it was stopped, swapped out or busy, with heartbeats unread in its sockets.  So every node gets that time
+        back.
+        """
         late = now - self._next_check if self._next_check is not None else 0.0
         if late <= GRACE:
             return 0.0
@@ -134,7 +137,7 @@ class Liveness:
         return late
 
     def next_check(self, when: float) -> None:
-        """When the next look is due."""
+        """Set when the next check of the nodes is due."""
         self._next_check = when
 
     def may_become_suspect(self, by: float) -> bool:
@@ -142,7 +145,9 @@ class Liveness:
         return any(not node.dead and by - node.heard >= self._suspect_after for node in self._nodes.values())
 
     def newly_dead(self, now: float) -> tuple[int, ...]:
-        """Nodes to propose NodeDied for, by number; named again until :meth:`known` says that it is recorded."""
+        """The nodes whose timeout has passed, for the caller to propose NodeDied.  Each is returned until :meth:`known`
+        says that it is recorded.
+        """
         return tuple(
             number
             for number, node in sorted(self._nodes.items())
@@ -150,7 +155,9 @@ class Liveness:
         )
 
     def state(self, number: int, now: float) -> NodeState:
-        """DEAD as recorded only: until the command is applied a silent node is suspect."""
+        """Whether a node is alive, suspect or dead.  A silent node stays suspect until its death is recorded in the
+        tables.
+        """
         node = self._nodes.get(number)
         if node is None or node.dead:
             return NodeState.DEAD

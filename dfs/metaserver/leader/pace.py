@@ -1,4 +1,4 @@
-"""The jobs of an idle leader run seldom (doc/adr/idle-servers.md).
+"""Slows the periodic jobs down while the leader is idle (doc/adr/idle-servers.md).
 
 Most jobs have work only after a command, after a change of a chunk server's state, or when a request wakes one.  Each
 of these restores the usual intervals at once.  What falls due by time alone waits for the next round.
@@ -19,8 +19,10 @@ LONG_IDLE_INTERVAL = 4 * IDLE_TEMPO
 
 
 class Pace:
-    """:ivar jobs: those that slow down, each with the longest interval that it allows.
-    :ivar is_slow: they have done so.
+    """Slows the leader's periodic jobs down while it is idle, and speeds them up at any activity.
+
+    :ivar jobs: the jobs that slow down, each with the longest interval that it allows.
+    :ivar is_slow: whether they are slowed down now.
     """
 
     def __init__(self, seconds: Callable[[], float]) -> None:
@@ -30,7 +32,7 @@ class Pace:
         self.is_slow = False
 
     def note_activity(self) -> None:
-        """The jobs may have work, so they run at their usual intervals."""
+        """Return the jobs to their usual intervals, because they may have work."""
         self._active_at = self._seconds()
         if self.is_slow:
             self.is_slow = False

@@ -1,4 +1,4 @@
-"""A member that serves a throwaway copy of a member's folder, for `dfs serve --read-only`.
+"""The rules for a member that serves a throwaway copy of a member's folder, under `dfs serve --read-only`.
 
 Its own tables do change: chunk servers register, and their inventories correct the record.  But it refuses what a
 client would change, runs no job that ends or moves anything, and neither dials nor names a server of the cluster that
@@ -29,15 +29,16 @@ _OF_UPLOADS = frozenset((m.AllocateChunks, m.ReplaceChunk, m.CommitShards, m.Sto
 
 
 def check(request: object) -> None:
-    """Raises Forbidden if the request is a change."""
+    """Raise Forbidden if a request would change anything."""
     kind = type(request)
     if kind in _OF_UPLOADS or (table.rights_of(kind).changes and kind not in _HARMLESS):
         raise Forbidden("nothing can be changed, because the disks are served with `dfs serve --read-only`")
 
 
 async def begin(services: Services) -> None:
-    """Tell from when the state is, and record every chunk server as dead and without an address.  Those of the named
-    disks then register again.  It must come before any other command.  Raises DFSError, RaftError."""
+    """Raise an alarm that says how old the state is, and record every chunk server as dead and without an address.  The
+    servers of the named disks then register again.  Call this before any other command.  Raises DFSError, RaftError.
+    """
     database = services.database
     head = await database.read_stale(queries.head)
     if not any(alarm.kind == m.ProblemKind.READ_ONLY for alarm in services.alarms.present(services.roster)):

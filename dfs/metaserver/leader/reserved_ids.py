@@ -1,4 +1,5 @@
-"""The ids that this leader reserved, and the small files that it granted them to (doc/adr/reserved-ids.md).  Pure.
+"""Hands out the file ids that this leader has reserved to small uploads, and remembers those (doc/adr/reserved-ids.md).
+Pure.
 
 Safety rests on the tables alone (dfs.metaserver.apply.files.ranges).  An upload that is forgotten here cannot be
 committed, and its writer begins again.  Times are cluster time in ms.
@@ -40,7 +41,7 @@ class ReservedIds:
         self._pending: OrderedDict[int, ReservedUpload] = OrderedDict()
 
     def add(self, reserved: RangeReserved, now_ms: int) -> None:
-        """Ids come from this range from now on."""
+        """Add a newly reserved range, from which all further ids are taken."""
         self._ranges.append(_Range(reserved, now_ms + self._lease_ms))
 
     def take(self, count: int, above: int, now_ms: int) -> list[tuple[FileId, Generation]]:
@@ -58,14 +59,14 @@ class ReservedIds:
         return [(FileId(first + 2 * at + 1), Generation(generation + at)) for at in range(start, start + count)]
 
     def next_to_close(self, now_ms: int) -> CloseRange | None:
-        """The oldest range, once its writers have had their time; it is forgotten here."""
+        """Forget the oldest range once its writers have had their time, and return the command that closes it."""
         if not self._ranges or now_ms < self._ranges[0].until_ms + self._lease_ms:
             return None
         oldest = self._ranges.popleft()
         return CloseRange(oldest.reserved.first, oldest.granted)
 
     def remember(self, upload: ReservedUpload) -> None:
-        """Keep what its commit will need."""
+        """Remember a granted upload until its commit."""
         self._pending[upload.file_id] = upload
         if len(self._pending) > MAX_PENDING:
             self.forget(next(iter(self._pending)))

@@ -1,4 +1,6 @@
-"""What a leader knows of the disks' space: how much of the trash must yield, and whether space is on its way back."""
+"""Estimates how much of the trash must be purged for the disks to have space, and tracks whether space is about to
+return.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,7 @@ PADDING = 4096
 
 @frozen
 class Need:
-    """Room for ``size`` bytes on each of ``disks`` disks."""
+    """A need for ``size`` free bytes on each of ``disks`` disks."""
 
     disks: int
     size: int = CHUNK_SIZE
@@ -42,7 +44,7 @@ class _Disk(NamedTuple):
 
 
 class Margins:
-    """How much of the trash should end.  Results are bytes over all disks, with copies.
+    """Computes how much of the trash to purge early.  Results are bytes over all disks, with copies.
 
     A disk is left out if its share of the whole trash would not be enough for it.  That share is an estimate: the trash
     is taken to have three copies, spread by the sizes of the disks.
@@ -108,7 +110,7 @@ class Margins:
 
 @define
 class ReturningSpace:
-    """Times are monotonic seconds.
+    """Tracks whether disk space is about to be freed, and what a waiting writer needs.  Times are monotonic seconds.
 
     :ivar trash_ended: when deleted files last ended early.
     :ivar trash_waits_since: since when the trash waits for other space to come back first.
@@ -127,7 +129,7 @@ class ReturningSpace:
         return now < self._until
 
     def need(self, need: Need, now: float) -> None:
-        """A writer waits for that room."""
+        """Remember for a while that a writer waits for this much free space, unless a greater need is known."""
         former = self.needed(now)
         if (need.disks, need.size) >= (former.disks, former.size):
             self._needed = need, now + NEED_LIFETIME

@@ -1,9 +1,9 @@
-"""When the trash ends files before their time, and what the owner is told of it.
+"""Decides when the trash purges files before their time, and reports that to the owner.
 
 It has three causes.  The disks need the space (dfs.metaserver.background.space), the owner has set a limit, or the
-tables have no room to grow.  In the last case the files with and without a name stay as many as they were when the room
-ran out.  So a delete costs the trash nothing, and each new file ends the oldest deleted one.  Ending more would not
-help, because tables do not shrink.
+tables have no space to grow.  In the last case the files with and without a name stay as many as they were when the
+space ran out.  So a delete costs the trash nothing, and each new file ends the oldest deleted one.  Ending more would
+not help, because tables do not shrink.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from dfs.metaserver.tables.records import Head
 from dfs.protocol.messages.space import SPARED_MS, TrashCause, TrashState
 from dfs.protocol.values import NodeState
 
-MIN_TRASH_FILES = 50_000  # that the trash may hold, however little room the tables have
+MIN_TRASH_FILES = 50_000  # that the trash may hold, however little space the tables have
 
 
 class Limit(NamedTuple):
@@ -29,7 +29,9 @@ class Limit(NamedTuple):
 
 
 def limit(leader: Leader, head: Head) -> Limit | None:
-    """The most files that the trash may hold now.  The first call that finds the tables tight notes their size."""
+    """The most files that the trash may hold now, and why; None if there is no limit.  The first call that finds the
+    tables short of space remembers how many files there are.
+    """
     config = leader.services.config
     limits = []
     if config.trash_files is not None:
@@ -45,13 +47,13 @@ def limit(leader: Leader, head: Head) -> Limit | None:
 
 
 async def end_early(leader: Leader, files: tuple[int, ...], cause: TrashCause) -> int:
-    """Returns how many have ended.  Raises DFSError."""
+    """Purge these files from the trash before their time, and return how many were purged.  Raises DFSError."""
     command = PurgeTrash(files, True, cause)
     return (await leader.services.database.propose(command, Changed)).count
 
 
 async def state(leader: Leader, head: Head) -> TrashState:
-    """Raises DFSError."""
+    """Describe the trash for the status: its size, its limit, and what cuts it short.  Raises DFSError."""
     read_stale = leader.services.database.read_stale
     files = head.waiting + head.stand_ins
     bound = limit(leader, head) if head.keep_ms > SPARED_MS else None
@@ -67,7 +69,7 @@ async def state(leader: Leader, head: Head) -> TrashState:
 
 
 async def _lacks_disks(leader: Leader) -> bool:
-    """Whether fewer disks have room than a new file has copies at first."""
+    """Whether fewer disks have free space than a new file needs for its first copies."""
     roster = leader.services.roster
     alive = [roster.entry(view.number) for view in leader.views() if view.state is NodeState.ALIVE]
     if not (short := sum(roster.fullness(entry) >= Fullness.YIELDING for entry in alive if entry)):

@@ -1,4 +1,5 @@
-"""Nodes that could take a replica, by rack and with weights: kept up to date, so that a draw looks at racks, not nodes.
+"""A weighted set of the nodes that could take a replica.  It is kept by rack, so that a draw visits racks and not all
+nodes.
 
 Among the racks that are least close to the other replicas one is drawn by the sum of its nodes' weights, then a node in
 it by its weight, both with one number.  Racks are ordered by name and nodes by number, and what weighs nothing counts
@@ -27,7 +28,7 @@ class _Rack:
     places: dict[int, int] = field(factory=dict)  # of a number in the lists
 
     def set(self, number: int, weight: int) -> int:
-        """What the node weighed before."""
+        """Set a node's weight, and return its former weight."""
         at = self.places.get(number)
         if at is None:
             at = self._join(number)
@@ -61,7 +62,7 @@ class Candidates:
         self._known: dict[tuple[str, ...], list[tuple[Close, list[_Rack]]]] = {}
 
     def put(self, number: int, rack: str, weight: int) -> None:
-        """The node is in that rack and has this weight; 0: it can take nothing now."""
+        """Set a node's rack and weight.  A weight of 0 means that it can take nothing now."""
         former = self._rack_of.get(number)
         if former != rack:
             self.drop(number)
@@ -83,7 +84,9 @@ class Candidates:
         return self.count > len(excluded) or self.least((), excluded) is not None
 
     def least(self, used: Sequence[str], excluded: Collection[int]) -> Close | None:
-        """How close to replicas in the racks ``used`` the best nodes are that are not excluded; None: there is none."""
+        """The least closeness to the racks ``used`` that any node has which is not excluded.  None if there is no such
+        node.
+        """
         hidden = self._hide(excluded)
         found = next((close for close, racks in self._groups(used) if any(rack.sum for rack in racks)), None)
         self._show(hidden)
@@ -122,7 +125,7 @@ class Candidates:
             rack.set(number, weight)
 
     def _groups(self, used: Sequence[str]) -> list[tuple[Close, list[_Rack]]]:
-        """The racks by how close they are to those used, the farthest first."""
+        """Group the racks by their closeness to the racks ``used``, the farthest first."""
         key = tuple(sorted(used))
         groups = self._known.get(key)
         if groups is None:

@@ -4,7 +4,7 @@ A node is drawn by weight, which grows with free space and falls with load: chun
 no node is overloaded.  It is a draw because leaders that all take the emptiest node fill it in a burst (Mitzenmacher
 2001 on stale load).  The rules are strict:
 
-- never two replicas on one node, never a node without room;
+- never two replicas on one node, never a node without free space;
 - a suspect node only where the alive ones do not suffice;
 - as far from the other replicas as possible.  Racks are paths, ``dc1/r7``: replicas are kept apart at the first
   level first, then at the next one, and at last by machine;
@@ -67,31 +67,34 @@ class NodeView:
 
 
 def weigh(view: NodeView, streams: int) -> int:
-    """What the node would weigh with so many transfers: its free bytes times its free share, halved by one transfer,
-    thirded by two, and so on; at least 1.
+    """A node's weight in placement, with this many transfers: its free bytes times its free share, divided by one more
+    than the transfers.  It is at least 1.
 
     So disks of different size fill at the same pace.  If the small ones filled first, space would be left that no chunk
-    can use, because a chunk needs several different disks."""
+    can use, because a chunk needs several different disks.
+    """
     return max(1, (view.free >> 16) ** 2 // max(view.total >> 16, 1) * 16 // (1 + streams))
 
 
 def has_free_space(view: NodeView, need: int, is_upload: bool = False) -> bool:
-    """Whether ``need`` bytes could be placed there."""
+    """Whether a node is alive or suspect, and has ``need`` bytes free for healing, or for an upload."""
     return (view.free_for_uploads if is_upload else view.free) >= need and view.state in _PLACEABLE
 
 
 def size_for(length: int) -> int:
-    """The size for which a node must have room to take a chunk of this length."""
+    """The free space that a node must have to take a chunk of this length: the next of SIZES."""
     return next(size for size in SIZES if length <= size)
 
 
 def takes(view: NodeView) -> int:
-    """For how many of SIZES the node has room."""
+    """How many of the chunk sizes in SIZES fit on a node."""
     return sum(has_free_space(view, size) for size in SIZES)
 
 
 class NodePool:
-    """Nodes that have room, for one choice after the other: only nodes that changed are put again."""
+    """Holds the nodes that have free space, and draws the nodes for one chunk after another.  Only nodes that changed
+    need to be put again.
+    """
 
     def __init__(self, nodes: Iterable[NodeView] = ()) -> None:
         self._alive = Candidates()
@@ -102,7 +105,7 @@ class NodePool:
             self.put(node)
 
     def put(self, view: NodeView) -> None:
-        """Add or update a node, which must be alive or suspect, and have room."""
+        """Add or update a node, which must be alive or suspect, and have free space."""
         here = self._alive
         there = self._suspect
         if view.state is not NodeState.ALIVE:
@@ -116,7 +119,7 @@ class NodePool:
             self._slow.discard(view.number)
 
     def drop(self, number: int) -> None:
-        """Remove a node that has no room left."""
+        """Remove a node that has no free space left."""
         self._alive.drop(number)
         self._suspect.drop(number)
         self._slow.discard(number)
@@ -129,7 +132,8 @@ class NodePool:
         racks: Collection[str] = (),
         slow: Collection[int] = (),
     ) -> tuple[int, ...]:
-        """Up to ``count`` node numbers; fewer where there is no room.
+        """Draw up to ``count`` different nodes by weight, as far apart as possible.  Returns fewer if too few have free
+        space.
 
         :param exclude: nodes that hold a replica already, or that just failed.
         :param draw: gives numbers in [0, 1).
@@ -153,7 +157,7 @@ class NodePool:
 
 
 class Racks:
-    """The racks where a replica could go now, to tell whether a chunk could lie better."""
+    """Knows the racks that can take a replica now, and so whether a chunk could be spread better."""
 
     def __init__(self, nodes: Iterable[NodeView]) -> None:
         least = MAX_CHUNK_SIZE
@@ -161,11 +165,11 @@ class Racks:
         self._known: dict[tuple[str, ...], bool] = {}
 
     def has(self, rack: str) -> bool:
-        """Whether the rack has room."""
+        """Whether a rack has a live node with free space for any chunk."""
         return rack in self._racks
 
     def could_be_better(self, racks: Sequence[str]) -> bool:
-        """Whether one of the replicas in ``racks`` would be less close to the others in a rack that has room."""
+        """Whether one of the replicas in ``racks`` would be farther from the others in another rack with free space."""
         key = tuple(sorted(racks))
         if key not in self._known:
             if len(self._known) >= _MAX_KNOWN:

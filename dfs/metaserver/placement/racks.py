@@ -1,4 +1,4 @@
-"""Where nodes lie, and how close one is to others, level by level.  Pure.
+"""Failure domains: the rack and machine of a node, and how close it is to other nodes at each level.  Pure.
 
 Racks are paths, ``dc1/r7``.  The last level is the machine: where several nodes share one (a chunk server for each
 disk, say), its failure takes all of them, so it counts as a place of its own (:func:`place_of`).
@@ -14,7 +14,9 @@ _MACHINE = "\0"  # before the machine's name, which no rack has
 
 
 def place_of(rack: str, machine: str = "") -> str:
-    """The place of a node; ``machine`` "" where it shares none."""
+    """Combine a node's rack and machine into one string, its place.  ``machine`` is "" if the node shares it with no
+    other.
+    """
     return f"{rack}{_MACHINE}{machine}" if machine else rack
 
 
@@ -25,7 +27,9 @@ def rack_of(place: str) -> str:
 
 @lru_cache(4096)
 def _prefixes(place: str) -> tuple[str, ...]:
-    """The rack's path down to each level, behind the level, then the machine; "" for a machine that is not shared."""
+    """The failure domains of a place: its rack's path down to each level, prefixed by the level, and then its machine.
+    The last is "" for a machine that is not shared.
+    """
     path = rack_of(place).split("/")
     racks = (f"{level}/" + "/".join(path[:level]) for level in range(1, LEVELS + 1))
     return (*racks, place if _MACHINE in place else "")
@@ -41,7 +45,7 @@ def counts(racks: Sequence[str]) -> dict[str, int]:
 
 
 def closeness_by(rack: str, counted: Mapping[str, int]) -> tuple[int, ...]:
-    """:func:`closeness`, where the others were counted by :func:`counts`."""
+    """Compute :func:`closeness` from the :func:`counts` of the other racks."""
     return tuple([counted.get(prefix, 0) for prefix in _prefixes(rack)])
 
 
@@ -51,7 +55,8 @@ def closeness(rack: str, others: Sequence[str]) -> tuple[int, ...]:
 
 
 def crowding(rack: str, others: Sequence[str], parity: int) -> tuple[int, ...]:
-    """:func:`closeness` for a shard.  What weighs most is by how many shards its machine would exceed ``parity``,
-    because then the loss of that one machine makes the chunk unreadable."""
+    """The :func:`closeness` of a shard, preceded by how many shards its machine would have beyond ``parity``.  That
+    weighs most, because the loss of such a machine makes the chunk unreadable.
+    """
     near = closeness(rack, others)
     return (max(0, near[-1] + 1 - parity), *near)

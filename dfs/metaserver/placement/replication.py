@@ -26,7 +26,9 @@ LEAVING = (NodeState.DRAINING, NodeState.DRAINED)
 
 
 class Need(enum.IntEnum):
-    """How urgent a copy is; below LEAVING, the number of replicas that count."""
+    """How urgently a chunk needs a copy; smaller is more urgent.  A value below LEAVING is the number of its live
+    replicas.
+    """
 
     LEAVING = 100  # enough of them, but not enough that stay
     RACK = 200  # enough, but too close to one another
@@ -35,12 +37,12 @@ class Need(enum.IntEnum):
 
 
 def counting(nodes: Sequence[int], views: Mapping[int, NodeView]) -> list[int]:
-    """Nodes whose replicas count."""
+    """Select the nodes that are not dead, whose replicas count."""
     return [node for node in nodes if node in views and views[node].state is not NodeState.DEAD]
 
 
 def staying(nodes: Sequence[int], views: Mapping[int, NodeView]) -> list[int]:
-    """Nodes whose replicas count and that do not leave."""
+    """Select the nodes that are neither dead nor being drained."""
     return [node for node in counting(nodes, views) if views[node].state not in LEAVING]
 
 
@@ -60,7 +62,9 @@ def need(nodes: Sequence[int], wanted: int, views: Mapping[int, NodeView], racks
 def shard_need(
     node: int, others: Sequence[int], parity: int, views: Mapping[int, NodeView], racks: placement.Racks
 ) -> int:
-    """Whether a shard that stays at ``node`` is to move, because of where the ``others`` of its chunk are."""
+    """Whether the shard on ``node`` should move away from the ``others`` of its chunk: Need.RACK if so, else
+    Need.NOTHING.
+    """
     near = [views[other].rack for other in staying(others, views)]
     return Need.RACK if node in others or racks.has_better(views[node].rack, near, parity) else Need.NOTHING
 
@@ -73,7 +77,8 @@ def shard_crowding(node: int, others: Sequence[int], parity: int, views: Mapping
 def surplus(
     nodes: Sequence[int], wanted: int, views: Mapping[int, NodeView], others: Sequence[int] = (), parity: int = 0
 ) -> tuple[int, tuple[int, ...]] | None:
-    """(the node whose replica is to go, those that stay), None where nothing is surplus.
+    """Choose the surplus replica of a chunk.  Returns its node and the nodes that keep theirs, or None if nothing is
+    surplus.
 
     Nodes that are down, leave, or came back only a moment ago neither lose their replica nor are a reason to remove
     another one: a node that comes and goes costs no second copy.  The replica closest to the others goes; among
@@ -108,12 +113,16 @@ def _fullness(view: NodeView) -> int:
 
 
 def placement_key(view: NodeView) -> tuple[str, NodeState, bool]:
-    """What decides whether chunks could find a better place there: its rack, its state, whether any chunk fits."""
+    """The properties of a node that decide whether chunks could be placed better there: its rack, its state, and
+    whether any chunk fits.
+    """
     return view.rack, view.state, view.free >= MAX_CHUNK_SIZE
 
 
 def may_have_surplus(former: NodeView, view: NodeView) -> bool:
-    """Whether a node stays again, or can be relied on again: then its chunks may have more replicas than wanted."""
+    """Whether a node has just become reliable again, after a death or a drain.  Its chunks may then have more replicas
+    than they want.
+    """
     if view.state is not NodeState.ALIVE or not view.settled:
         return False
     return not former.settled or former.state in LEAVING or former.state is NodeState.DEAD

@@ -1,4 +1,4 @@
-"""Requests: who asks a metadata server what.  Each module has a class whose methods answer one request each.
+"""The request handlers of a metadata server.  Each module has a class whose methods answer one request each.
 
 ::
 
@@ -7,7 +7,7 @@
     uploads.py          writers: create, resume, place, commit, delete, rename; single files and batches
     reserved.py         the same for files with reserved ids, which take one log entry
     short_circuit.py    the short circuits to chunk servers in this process, for clients on this machine
-    full_disks.py       what they are told when the disks are full; space_use.py: what holds the space
+    full_disks.py       the errors for full disks; space_use.py: what holds the space
     files.py            readers: find, list, open
     folders.py          folders: remove, rename, usage, quota, expiry
     history.py          the past: moments, snapshots, versions, locks, the feed
@@ -23,7 +23,7 @@
     nodes.py            operators: chunk servers, rebalancing, redundancy, events
     members.py          operators: metadata members
     backups.py          operators: backups of the metadata
-    forks.py            the lineage, its witnesses, and the end of a fork
+    forks.py            the lineage, evidence of a fork, and the end of a fork
     machines.py         invitations, and the certificate authority
     sign_on.py          temporary keys, and OpenID Connect providers
     users.py            operators: users, their keys, protection; signing keys for gateways
@@ -32,6 +32,6 @@
     keys.py             tickets for chunk servers; how a new cluster key spreads
     chunk_servers.py    chunk servers register and send heartbeats
     job_results.py      how their jobs ended
-    inventories.py      what they hold
+    inventories.py      what they hold (anti-entropy)
     damage.py           damaged replicas, disks in trouble, quarantine
 """

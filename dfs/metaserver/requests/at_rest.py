@@ -66,7 +66,7 @@ class AtRestRequests:
 
 
 def check_admitted(services: Services, request: m.Register) -> None:
-    """Raises Forbidden for an unencrypted chunk server if the cluster requires encryption at rest."""
+    """Raise Forbidden for an unencrypted chunk server, if the cluster requires encryption at rest."""
     if services.machine.accounts.at_rest and not request.encrypted:
         raise Forbidden(
             f"this cluster stores files only on encrypted disks, and that of {request.name} is not",

@@ -137,8 +137,9 @@ class BackupRequests:
         )
 
     async def keep(self, request: m.KeepBackup) -> m.Done:
-        """Uploads of older backups end first.  Their writers were killed, or have been overtaken.  While a fork is open
-        they stay, and expire after it."""
+        """Record a finished backup.  Unfinished uploads of older backups are ended first, because their writers were
+        killed or overtaken.  While a fork is open they stay, and expire after it.
+        """
         self._leading().is_backing_up = False
         database = self._database
         start = 0

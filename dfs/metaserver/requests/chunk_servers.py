@@ -1,4 +1,4 @@
-"""Chunk servers register, and send heartbeats.
+"""Handles the registrations and heartbeats of chunk servers.
 
 A server registers on every new connection; only what is new becomes a command.  One folder run by two processes is
 refused as soon as it can be recognized.  A process that names another address waits while the folder's process at
@@ -113,7 +113,9 @@ class ChunkServerRequests:
         return Registered(NodeNumber(number), interval_ms, leader.now_ms(), inventory=False, highest=highest)
 
     def _refuse_removed(self, leader: Leader, request: Register) -> None:
-        """Raises Forbidden if this leader has forgotten the folder's node, and knows that the folder may be erased."""
+        """Raise Forbidden if this leader has removed the registering folder's node, and knows that the folder may be
+        erased.
+        """
         inspection = leader.removals.last_inspection(request.incarnation)
         is_contained = request.position is None or contains(self._services.machine.lineage, request.position)
         if objection(inspection, request.boot, leader.is_forked, is_contained) is None:
@@ -206,7 +208,9 @@ class ChunkServerRequests:
         return self._follow(beat)
 
     def _follow(self, beat: Heartbeat) -> HeartbeatAnswer:
-        """An idle follower asks for fewer heartbeats, but for one within the time-out that it would give as leader."""
+        """Answer a heartbeat as a follower.  An idle follower asks for fewer heartbeats, but for one within the timeout
+        that it would apply as leader.
+        """
         config = self._services.config
         pause = min(IDLE_BEATS * config.heartbeat_interval, config.suspect_after) if self._is_quiescent() else 0.0
         self._services.roster.beat(beat, self._services.seconds(), pause)
@@ -221,6 +225,7 @@ class ChunkServerRequests:
         )
 
     async def _lead(self, leader: Leader, peer: PeerInfo, beat: Heartbeat) -> HeartbeatAnswer:
+        """Answer a heartbeat as the leader: record the results of the node's jobs, and give it new ones."""
         services = self._services
         node = beat.node
         heard = leader.liveness.heard(node, beat.boot, services.seconds())
@@ -247,9 +252,8 @@ class ChunkServerRequests:
         return self._answer(leader, beat)
 
     def _may_repair(self, leader: Leader) -> bool:
-        """
-        Whether to plan repairs for this heartbeat.  Each round looks at every node, so a large cluster plans less often
-        and relies on jobs given in advance.
+        """Whether to plan repairs for this heartbeat.  Each round visits every node, so a large cluster plans less
+        often and relies on jobs given in advance.
         """
         nodes = len(self._services.roster.numbers())
         return self._services.seconds() - leader.repair_planner.planned >= nodes / MAX_NODE_CHECKS
@@ -270,8 +274,10 @@ class ChunkServerRequests:
         )
 
     def _interval(self, leader: Leader, beat: Heartbeat | None) -> float:
-        """Seconds until the node's next heartbeat: few while a node is silent, something is to be healed or deleted, so
-        that jobs reach their nodes within a second.  A full disk reports as often, so uploads soon see its room."""
+        """The seconds until a node's next heartbeat.  They are few while any node is silent or something is to be
+        healed or deleted, so that jobs reach their nodes within a second.  A full disk reports as often, so that
+        uploads soon see its freed space.
+        """
         usual = self._services.config.heartbeat_interval
         is_busy = leader.repair_planner.is_busy() or leader.garbage.busy() or leader.conversions.running
         is_full = beat is not None and (beat.is_freeing or beat.free < CHUNK_SIZE)
@@ -287,7 +293,9 @@ class _Known:
 
 
 def _is_unused(store: IKeyValueStore) -> bool:
-    """Whether the cluster is new.  One that is rebuilt begins with empty tables too, but may have old clients."""
+    """Whether the cluster is new.  A cluster that is being rebuilt begins with empty tables too, but may have old
+    clients.
+    """
     state = Transaction.for_reading(store)
     return state.get(schema.REBUILD) is None and not state.head.files
 
@@ -313,6 +321,6 @@ def _check_rack(request: Register) -> None:
 
 
 def _is_recorded(record: NodeRecord, request: Register) -> bool:
-    """Whether the tables say all that the registration says."""
+    """Whether the tables already record this node as not dead, with the same name, address and rack."""
     same = (record.name, record.address, record.rack) == (request.name, request.address, request.rack)
     return same and record.standing != Standing.DEAD

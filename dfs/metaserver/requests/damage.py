@@ -1,4 +1,4 @@
-"""Damaged replicas, disks in trouble, and what is in quarantine.
+"""Handles reports of damaged replicas and failing disks, and decides what becomes of quarantined replicas.
 
 A chunk server's word is proof only of the replica whose number it names: a record of a higher number, or of another
 generation, stays.  A client's word is a hint: the node reads its replica again.  Every member hears how the disks
@@ -49,8 +49,7 @@ _WORDS = {
 
 
 class DamageRequests:
-    """
-    Handles reports of damage and health, and judges quarantined replicas.
+    """Handles reports of damage and health, and decides on quarantined replicas.
 
     :param leading: the present leadership; raises NotLeader or Unavailable.
     :param leader: the same, or None.
@@ -90,7 +89,7 @@ class DamageRequests:
         return Done()
 
     async def report_corrupt(self, request: m.ReportCorrupt) -> Done:
-        """See ReportCorrupt; only what is recorded at the node is worth reading again."""
+        """Handle a client's report of bad bytes: order the node to verify its replica, if that is recorded there."""
         leader = self._leading()
         node = self._services.roster.find(request.node)
         if node is None:
@@ -118,7 +117,7 @@ class DamageRequests:
         return Done()
 
     async def judge_quarantined(self, peer: PeerInfo, request: m.JudgeQuarantined) -> m.QuarantineJudged:
-        """See JudgeQuarantined: on a state that is confirmed to be the newest.  Raises DFSError."""
+        """Tell a chunk server what to do with its quarantined replicas, by a linearizable read.  Raises DFSError."""
         leader = self._leading()
         roster = self._services.roster
         roster.check_speaker(peer, request.node, request.incarnation)
@@ -132,7 +131,7 @@ class DamageRequests:
 def verify(
     leader: Leader, node: int, file_id: int, index: int, generation: int, is_hint: bool, sha256: bytes = bytes(32)
 ) -> None:
-    """Have a node read its replica again: a client (``is_hint``) or a chunk server saw bad bytes."""
+    """Order a node to verify its replica, because a client (``is_hint``) or a chunk server saw bad bytes."""
     now = leader.services.seconds()
     number = leader.verifications.ask(node, (file_id, index, generation), is_hint, now)
     if number is not None:
@@ -146,8 +145,9 @@ def verify(
 
 @frozen
 class _Found:
-    """``file`` is the name, "" where the file is not (or no more) committed; ``recorded`` is the number under which the
-    very replica that was damaged is recorded, None where it is not; ``length`` that of the replica."""
+    """What the tables record of a damaged replica.  ``file`` is its file's name, or "" if that is not committed (any
+    more).  ``recorded`` is the number under which this very replica is recorded, or None.  ``length`` is the replica's.
+    """
 
     file: str
     recorded: int | None
@@ -155,7 +155,7 @@ class _Found:
 
 
 def find(store: IKeyValueStore, report: m.ReportDamage) -> _Found:
-    """What is recorded of a damaged replica."""
+    """Read what the tables record of a damaged replica."""
     try:
         name = queries.get_file(store, None, report.file_id).name
     except FileNotFound:
@@ -200,6 +200,7 @@ def _verdict_on(
     alive: Collection[int],
     proven: Collection[int],
 ) -> QuarantineVerdict:
+    """Decide whether one quarantined replica is kept, served again, or deleted."""
     if not may_delete(issued, aside.generation):
         return QuarantineVerdict.KEEP
 

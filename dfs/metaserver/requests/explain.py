@@ -83,7 +83,7 @@ class ExplainRequests:
             counting=live,
             need=lack(chunk, views),
             healing=state.healing,
-            sentence="".join(word if isinstance(word, str) else name(word) for word in state.parts),
+            sentence="".join(part if isinstance(part, str) else name(part) for part in state.parts),
             next_ms=max(0, int(state.seconds * 1000)),
             verdicts=tuple(verdicts[:MAX_VERDICTS]),
             others=max(0, len(verdicts) - MAX_VERDICTS),
@@ -99,7 +99,7 @@ class ExplainRequests:
 
 
 def lack(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> str:
-    """What the chunk lacks, by the rule of re-replication."""
+    """Say in words what a chunk lacks, by the rules of re-replication."""
     urgency = urgency_of(chunk, views, placement.Racks(views.values()))
     if chunk.coded is not None and urgency < Need.LEAVING:
         missing = sum(not counting(shard.nodes, views) for shard in chunk.coded.shards)
@@ -114,7 +114,9 @@ def lack(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> str:
 
 
 def node_verdicts(chunk: ChunkCopies, views: Mapping[int, NodeView], name: Callable[[int], str]) -> list[Verdict]:
-    """A verdict on each node: first the holders, then those that could take a replica, then the others."""
+    """Say for each node why it has or lacks a replica of the chunk.  The holders come first, then those that could take
+    one.
+    """
     near = [views[node].rack for node in staying(chunk.others or chunk.nodes, views)]
     holders = {node: index for index, each in chunk.siblings.items() for node in each.nodes}
     holders |= dict.fromkeys(chunk.nodes, chunk.index)
@@ -141,7 +143,7 @@ def node_verdicts(chunk: ChunkCopies, views: Mapping[int, NodeView], name: Calla
 
 
 def _obstacle(view: NodeView, chunk: ChunkCopies) -> str | None:
-    """Why a node cannot be a target at all."""
+    """Why a node cannot receive a replica of the chunk at all, or None if it can."""
     if view.state in REFUSED or view.state in LEAVING:
         return REFUSED[view.state]
     if view.number in chunk.retired:

@@ -42,7 +42,7 @@ class FolderRequests:
         return info if user.may(m.Right.LIST, request.folder) else evolve(info, past=PastUsage())
 
     async def change(self, request: m.RemoveFolder | m.SetFolderProperties) -> m.Done:
-        """The request is the command."""
+        """Remove a folder or set its properties, by proposing the request itself as the command."""
         self._leading()
         return await self._database.propose(request, m.Done)
 
@@ -56,7 +56,9 @@ class FolderRequests:
             leader.wake(PeriodicJob.EXPIRED_FILES)
 
     async def rename(self, request: m.RenameFolder, user: Principal) -> m.FolderRename:
-        """An expiry rule deletes files, so only a user with all rights on the target may bring settings there."""
+        """Begin to rename a folder.  Its settings move along only if the user has all rights on the target, because an
+        expiry rule deletes files.
+        """
         leader = self._leading()
         rights = (m.Right.READ, m.Right.WRITE, m.Right.LIST, m.Right.DELETE)
         if not (user.admin or all(user.may(right, request.target) for right in rights)):
@@ -78,14 +80,15 @@ class FolderRequests:
         return await self._database.propose(request, m.Done)
 
     async def expiry(self, peer: PeerInfo, request: m.GetExpiry) -> m.Expiry:
-        """An older peer would get a rule without its filter, so it does not get that rule.  A refusal would stop its
-        mirrors."""
+        """Return a folder's expiry rules.  A rule with a filter is left out for an older peer, which would not see the
+        filter.  A refusal would stop that peer's mirrors.
+        """
         self._leading()
         found = await self._database.read(expiry.get_expiry, request.folder)
         return m.Expiry(tuple(rule for rule in found.rules if rule.filter is None or peer.level >= FILTER_LEVEL))
 
     async def set_expiry(self, peer: PeerInfo, request: m.SetExpiry) -> m.Done:
-        """An older peer may not replace rules that it cannot see."""
+        """Replace a folder's expiry rules.  An older peer may not replace rules that it cannot see."""
         leader = self._leading()
         if peer.level < FILTER_LEVEL:
             found = await self._database.read(expiry.get_expiry, request.folder)

@@ -19,7 +19,8 @@ FOREIGN_MEMBERS_LIFETIME = 20.0  # seconds; a machine that follows other members
 
 
 class ForkRequests:
-    """
+    """Handles the requests that show the lineage, report evidence of a fork, and end forks.
+
     :param leading: the present leadership; raises NotLeader or Unavailable.
     :param leader: the same, or None.
     """

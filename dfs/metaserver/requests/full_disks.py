@@ -1,4 +1,4 @@
-"""What a writer is told when the disks are full, and the requests that lead out of that.
+"""Chooses the error that a writer gets when the disks are full, and handles the requests that help to free space.
 
 The state machine only sees that too few nodes were chosen.  The leader knows why.  While space is on its way back the
 error is Unavailable, so the writer goes on trying.  Otherwise it is ClusterFull, which is final.
@@ -34,7 +34,9 @@ MAX_ENDED = 256  # uploads in one request
 
 
 async def refusal(leader: Leader, replication: int, length: int) -> DFSError | None:
-    """Why a chunk of this length got too few nodes.  None unless enough disks work for the write quorum."""
+    """The error for a chunk that got too few nodes, if lack of space is the reason.  Otherwise None, as when too few
+    disks work for the write quorum.
+    """
     quorum = leader.write_quorum(replication)
     usable_by_disk = _free_for_uploads(leader)
     if len(usable_by_disk) < quorum:
@@ -69,7 +71,7 @@ async def explained(leader: Leader, replication: int, length: int, granted: m.Up
 
 
 def _free_for_uploads(leader: Leader) -> list[int]:
-    """What uploads may take of each disk that works, as its server last told."""
+    """The bytes that uploads may still take on each working disk, as its server last reported."""
     roster = leader.services.roster
     entries = [roster.entry(view.number) for view in leader.views() if view.state is NodeState.ALIVE]
     return [roster.free_for_uploads(entry) for entry in entries if entry and entry.total]
@@ -96,9 +98,8 @@ async def _full(leader: Leader, message: str, need: Need) -> DFSError:
 
 
 async def _is_returning(leader: Leader) -> bool:
-    """
-    Whether space is about to be freed, as it is right after a file has ended.  A disk that has not reported yet may
-    have room.
+    """Whether space is about to be freed, as it is right after a file was deleted.  A disk that has not reported yet
+    may have free space too.
     """
     leader.pace.note_activity()  # the jobs that give space back may have work now
     await leader.run(PeriodicJob.TABLE_CHANGES)
@@ -118,7 +119,7 @@ class _Shortfall(FileTooLarge):
     """
     A file does not fit on the disks.
 
-    :ivar lacking: bytes of the file that would find no room even without the trash.
+    :ivar lacking: bytes of the file that would not fit even without the trash.
     """
 
     def __init__(self, length: int, fits: int) -> None:
@@ -149,8 +150,9 @@ class SpaceRequests:
         return evolve(use, is_returning=leader.returning.is_expected(now), trash_ended_ms=ended_ms)
 
     async def with_advice(self, error: NoSpace, user: Principal) -> NoSpace:
-        """The error, with what holds the space and the step that frees the most.  Nothing is to be erased for a file
-        that would be refused afterwards too."""
+        """Add to an error what uses the space, and the step that frees the most.  No erasing is advised for a file that
+        would still not fit afterwards.
+        """
         kind = FileTooLarge if isinstance(error, _Shortfall) else type(error)
         if user.name == GUEST.name and not user.admin:  # anybody may write to a public bucket
             return kind(FULL, m.SpaceUse(remedy=Remedy.ASK_ADMIN).advice)

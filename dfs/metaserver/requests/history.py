@@ -1,4 +1,6 @@
-"""Requests about the past; see dfs.protocol.messages.history."""
+"""Handles the requests about a folder's past: moments, snapshots, versions, locks and the change feed; see
+dfs.protocol.messages.history.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Chunk servers list what they hold, and the records are corrected.
+"""Compares the inventories that chunk servers send with the tables, and corrects the records (anti-entropy).
 
 A replica that is missing is taken off the record only under the very number that was recorded; one that is held and
 unknown is counted and left alone.  A node sends digests of ranges first, and lists only the ranges that differ from the
@@ -57,8 +57,9 @@ class InventoryRequests:
         self._leading = leading
 
     async def compare(self, peer: PeerInfo, request: CompareInventory) -> InventoryDiffers:
-        """See CompareInventory: which ranges the node has to list.  Each range that must be read is one question, and
-        clients come first.  Raises DFSError."""
+        """Compare a node's digests of ranges with the tables, and answer which ranges it has to list.  Each range that
+        must be read is a query of its own, and clients come first.  Raises DFSError.
+        """
         leader, turn = self._begin(peer, request)
         began = self._services.seconds()
         traffic = self._database.traffic
@@ -93,7 +94,9 @@ class InventoryRequests:
         return InventoryDiffers(tuple(at for at in range(len(ranges)) if at not in equal))
 
     async def _equal_by_sums(self, node: int, starts: Sequence[bytes], ranges: Sequence[RangeDigest]) -> set[int]:
-        """The positions of the ranges that are seen to be equal without reading them.  A run that differs is halved."""
+        """Find the positions of the ranges that the stored sums show to be equal, without reading them.  A run of
+        ranges that differs is halved.
+        """
         equal: set[int] = set()
         is_ascending = all(start < end for start, end in pairwise(starts))
         if not is_ascending or _count(ranges) < MIN_SUMMED:
@@ -121,8 +124,9 @@ class InventoryRequests:
         return self._services.machine.replica_sums.are_recorded(store, node, after, digest)
 
     async def take(self, peer: PeerInfo, page: Inventory) -> InventoryTaken:
-        """See Inventory: compare a page, a bounded part of it at a time, and propose the differences.  Raises
-        DFSError."""
+        """Compare a page of an inventory with the tables, a bounded part at a time, and propose the corrections.
+        Raises DFSError.
+        """
         leader, turn = self._begin(peer, page)
         missing = added = unknown = 0
         after: bytes | None = None

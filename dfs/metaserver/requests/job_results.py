@@ -1,4 +1,4 @@
-"""How the jobs of chunk servers ended, as their heartbeats report it.
+"""Records the results of jobs, which chunk servers report in their heartbeats.
 
 A copy counts when AddReplicas has recorded it, with the checksum that was committed.  Where the outcome could not
 be recorded the heartbeat fails, and the node reports it again.
@@ -81,7 +81,7 @@ async def _recoded(leader: Leader, results: Sequence[JobResult]) -> None:
 
 
 async def _copied(leader: Leader, node: int, results: Sequence[JobResult]) -> None:
-    """A source reports on copies, or a node on replicas that it is to serve again."""
+    """Record the results of copies that a source reports, and of replicas that a node was to restore."""
     is_recorded = await _record_copies(leader, [result for result in results if result.code == 0])
     leader.check()
     now = leader.services.seconds()
@@ -108,8 +108,9 @@ async def _record_copies(leader: Leader, results: Sequence[JobResult]) -> bool:
 
 
 def _commits(store: IKeyValueStore, results: Sequence[JobResult]) -> tuple[ChunkCommit, ...]:
-    """What to record of copies that became durable: with the checksums that were committed.  A copy whose file has
-    ended and was collected meanwhile has none, and becomes garbage."""
+    """Build the records of finished copies, with the checksums that were committed.  A copy whose file was deleted and
+    collected meanwhile has no checksum, and becomes garbage.
+    """
     commits = []
     for result in results:
         chunk = queries.chunk(store, result.file_id, result.index)
@@ -120,9 +121,10 @@ def _commits(store: IKeyValueStore, results: Sequence[JobResult]) -> tuple[Chunk
 
 
 async def _verified(leader: Leader, node: int, result: JobResult) -> None:
-    """A node read its replica, because of reported damage or before a trim.  If it is corrupt or missing it is taken
-    off the record, and the planner replaces it; but only where the record is no newer than the look, for the report may
-    come late.  The bytes stay in the node's quarantine."""
+    """Handle the result of a verification, which follows reported damage or precedes a trim.  A corrupt or missing
+    replica is taken off the record, and the planner replaces it.  The report may come late, so a newer record stays.
+    The bytes stay in the node's quarantine.
+    """
     leader.verifications.answered(node, (result.file_id, result.index, result.generation))
     if leader.trims.verified(result.job, result.code == 0):
         leader.wake(PeriodicJob.TRIMS)
@@ -137,7 +139,7 @@ async def _verified(leader: Leader, node: int, result: JobResult) -> None:
 
 
 def _trimmed(leader: Leader, node: int, result: JobResult) -> None:
-    """A node gave a surplus or outdated replica up, or refused to."""
+    """Handle a node's report that it has removed a surplus or stale replica, or has refused to."""
     stale = leader.stale.ended(result.job)
     if stale is not None and result.code == 0:
         leader.activity.add(EventKind.TRIMMED, node, stale.length, "stale generation")

@@ -1,4 +1,4 @@
-"""Tickets, and how a new key ring spreads.
+"""Issues tickets for chunk servers, and spreads a new key ring after a key rotation.
 
 Rings stay out of the log, which is copied and backed up.  `dfs key` gives a ring to the leader; members ask each other
 for a newer one, and chunk servers ask when the answer to a heartbeat names one.  So a node that was down catches up by
@@ -74,7 +74,9 @@ class KeyRequests:
         )
 
     async def _ask_members(self) -> dict[str, int]:
-        """Take the newest ring; the versions of those that answered, and ours."""
+        """Ask the other members for a newer key ring, and take it.  Returns the ring version of each that answered, and
+        our own.
+        """
         answers = await self._services.peers.ask_all(m.GetRing(self._keys.version), m.NewerRing)
         for answer in answers.values():
             await self._rings.take(answer.ring)

@@ -1,4 +1,6 @@
-"""Invitations, and the certificate authority; see dfs.protocol.messages.machines."""
+"""Handles the requests of machines that join by invitation, and for the certificate authority; see
+dfs.protocol.messages.machines.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +38,9 @@ class MachineRequests:
         self._authority: tuple[Ring, bytes] | None = None
 
     async def join(self, peer: PeerInfo, request: m.Join) -> m.Joined:
-        """The invitation is ended through the log before the keys leave, so only one machine gets them."""
+        """Give an invited machine the cluster's keys and a unique name.  The invitation is revoked through the log
+        before the keys leave, so only one machine gets them.
+        """
         services = self._services
         self._leading()
         account = None if peer.token else services.machine.accounts.by_name.get(peer.user)

@@ -1,4 +1,4 @@
-"""What operators ask about the metadata members: list, add, promote, remove, hand leadership over.
+"""Handles an operator's requests about the metadata members: list, add, promote, remove, and transfer the leadership.
 
 Raft refuses what is unsafe (one change at a time, a learner before a voter, never below a quorum); here names and
 addresses are checked.  A change that was made already is answered like a new one, so a command whose answer was lost
@@ -44,7 +44,7 @@ ANNOUNCE_SECONDS = 12.0
 
 
 def role_of(status: RaftStatus) -> str:
-    """The word of `dfs status` for a member."""
+    """The role of a member as `dfs status` shows it, such as "leader", "learner" or "removed"."""
     if status.removed:
         return "removed"
     return "learner" if status.node in status.learners else status.role
@@ -94,16 +94,18 @@ class MemberRequests:
             raise not_leader(status.leader, self._services.members)
 
     async def _check_pinned(self, name: str) -> None:
-        """A voter's incarnation must be recorded before it votes: if its folder were lost before, it could vote twice.
-        Raises Unavailable."""
+        """Raise NotReady unless a member's incarnation is pinned.  It must be before the member votes, or after a loss
+        of its folder it could vote twice.
+        """
         if self._services.members.get(name) is not None and name not in await self._services.database.read_stale(
             pinned
         ):
             raise NotReady(f"the version of {name} is not known yet", hint="try again in a few seconds")
 
     async def _check_understands(self, name: str) -> None:
-        """A voter that does not know the commands of the others stops at the first one, and the majority may be lost
-        with it.  Raises BadRequest, Unavailable."""
+        """Refuse to promote a member below the cluster's feature level.  It would stop at the first command that it
+        does not know, and the majority might be lost with it.  Raises BadRequest, Unavailable.
+        """
         needed = level_of(await self._services.database.read_stale(pinned))
         if needed <= OLDEST_LEVEL or self._services.members.get(name) is None:
             return
@@ -111,8 +113,9 @@ class MemberRequests:
             raise BadRequest(f"{name} runs an older version than the others", hint="upgrade it, then promote it")
 
     def _check_others_announced(self, name: str) -> None:
-        """Chunk servers and clients ask now and then who the members are.  If the last one that they know is removed
-        before that, nobody can tell them.  Raises Unavailable."""
+        """Refuse to remove a member while all the others are too new for chunk servers and clients to know them.  Those
+        ask only now and then, and could not find the cluster again.  Raises Unavailable.
+        """
         members = self._services.members
         now = self._services.seconds()
         others = [each for each in members if each != name]
@@ -122,7 +125,9 @@ class MemberRequests:
             )
 
     def _check_address(self, name: str, address: str) -> None:
-        """The address of a removed member is free, although the leader may still try to tell it of its removal."""
+        """Raise BadRequest if another member has this address.  That of a removed member is free, although the leader
+        may still try to notify it of its removal.
+        """
         others = (each for each in self._raft.configuration().members if each != name)
         holder = next((each for each in others if self._services.members.get(each) == address), None)
         if holder is not None:

@@ -1,4 +1,6 @@
-"""What monitoring asks: the counters of this server and of the gateways, and what the console draws."""
+"""Handles the requests of monitoring: the counters of this server and of the gateways, and the figures that the console
+draws.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +37,9 @@ GATEWAY_MEMORY = 86400.0
 
 
 def _proxy_alarms(reports: list[ReportGateway]) -> dict[str, str]:
-    """One alarm for all gateways, since they usually stand behind the same proxies."""
+    """The alarm about requests through unnamed proxies.  There is one for all gateways, since they usually stand behind
+    the same proxies.
+    """
     proxies = sorted({proxy for report in reports for proxy in report.unknown_proxies})[:MAX_PROXIES]
     if not proxies:
         return {}
@@ -44,9 +48,10 @@ def _proxy_alarms(reports: list[ReportGateway]) -> dict[str, str]:
 
 
 def _aged(report: ReportGateway, age: float) -> ReportGateway:
-    """A report with its uptime moved on by the time for which the gateway has had no news.
+    """A gateway's report, with its uptime advanced by the time for which the gateway had nothing new to report.
 
-    Rates are taken between two uptimes.  Without this, an idle gateway would have none instead of zero."""
+    Rates are taken between two uptimes.  Without this, an idle gateway would have none instead of zero.
+    """
     unchanged_for = max(0.0, min(age, IDLE_REPORT_INTERVAL) - REPORT_INTERVAL)
     uptime_ms = report.metrics.uptime_ms + int(1000 * unchanged_for)
     return evolve(report, metrics=evolve(report.metrics, uptime_ms=uptime_ms))
@@ -99,13 +104,15 @@ class MetricsRequests:
         return Done()
 
     def _has_disks(self, gateway: str) -> bool:
-        """Whether its machine has a chunk server.  A gateway's name has no brackets around an IPv6 address."""
+        """Whether a gateway's machine has a chunk server.  A gateway's name has no brackets around an IPv6 address."""
         roster = self._services.roster
         host = gateway.rpartition(":")[0]
         return any(entry and entry.record.machine.strip("[]") == host for entry in map(roster.entry, roster.numbers()))
 
     def _is_gone(self, gateway: str, silence: float) -> bool:
-        """A silent gateway leaves with the last chunk server of its machine."""
+        """Whether to forget a silent gateway: after GATEWAY_MEMORY, or once the last chunk server of its machine was
+        removed.
+        """
         has_left = silence >= GATEWAY_SILENCE and gateway in self._beside_disks and not self._has_disks(gateway)
         return has_left or silence >= GATEWAY_MEMORY
 
@@ -151,7 +158,7 @@ class MetricsRequests:
         return found
 
     async def record_space(self, request: RecordSpace) -> Done:
-        """The sample waits in memory until the disks are awake anyway."""
+        """Queue a sample of the used space.  It waits in memory until the disks are awake anyway."""
         leader = self._leading()
         leader.space_samples.append(request.sample)
         leader.periodic[

@@ -53,7 +53,9 @@ class MirrorRequests:
         return await self._sealer.piece(request, accounts, notify.targets, record.public_key)
 
     async def unprotected(self, request: m.ListUnprotected, user: Principal) -> m.Unprotected:
-        """Other requests get their turn between two pages."""
+        """List the buckets that have no finished backup by a mirror.  They are read in pages, so that other requests
+        get their turn in between.
+        """
         self._leading()
         found, start = await self._database.read(unprotected.page, user, "")
         while start is not None and len(found) <= m.MAX_UNPROTECTED:

@@ -1,4 +1,6 @@
-"""Requests about multipart uploads and recipes.  The bytes of both come by an ordinary upload."""
+"""Handles the requests about multipart uploads, and about the recipes that describe composed files.  The bytes of both
+come by an ordinary upload.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +74,8 @@ class MultipartRequests:
         return m.Recovered((await self._database.propose(request, Changed)).count > 0)
 
     async def _propose(self, command: type[commands.Command], request: object, answer: type[Answer]) -> Answer:
-        """The command is the request with the time at which it came."""
+        """Propose the request as a command with the present wall time, unless the metadata members are short of
+        space."""
         leader = self._leading()
         await full_disks.check_members(leader)
         return await self._database.propose(filled(command, request, wall_ms=self._services.wall_ms()), answer)

@@ -1,4 +1,4 @@
-"""What operators ask about chunk servers: their states, rebalancing, redundancy, events.
+"""Handles an operator's requests about chunk servers: their states, rebalancing, redundancy and events.
 
 Everything that changes something is one command; a dry run only answers what would follow.
 """
@@ -100,7 +100,7 @@ class NodeRequests:
     async def change_node(self, request: ChangeNode) -> NodeAnswer:
         """Change the state of a chunk server.  Raises BadRequest where it is not possible."""
         leader = self._leading()
-        await leader.run(PeriodicJob.TABLE_CHANGES)  # so that the request is judged by the present state
+        await leader.run(PeriodicJob.TABLE_CHANGES)  # so that the request is checked against the present state
         number, entry = self._find(leader, request)
         messages = await self._consequences(leader, number, entry, request)
         if request.change is NodeChange.REMOVE_WITH_UNKNOWN and not request.dry_run:
@@ -119,8 +119,9 @@ class NodeRequests:
         return NodeAnswer(info, messages)
 
     def _find(self, leader: Leader, request: ChangeNode) -> tuple[int, ChunkServerEntry]:
-        """The node of that name.  Raises FileNotFound where there is none, BadRequest where several had the name and
-        any of them may be meant."""
+        """Find the node that a request names.  Raises FileNotFound if there is none, and BadRequest if several nodes
+        had the name and any of them may be meant.
+        """
         roster = self._services.roster
         found = [(number, entry) for number in roster.find_all(request.name) if (entry := roster.entry(number))]
         if not found:
@@ -147,7 +148,7 @@ class NodeRequests:
     async def _consequences(
         self, leader: Leader, number: int, entry: ChunkServerEntry, request: ChangeNode
     ) -> tuple[str, ...]:
-        """What will happen, in sentences.  Raises BadRequest."""
+        """Describe to the operator what a change of a node will do.  Raises BadRequest."""
         name = entry.record.name
         match request.change:
             case NodeChange.DRAIN:
@@ -165,7 +166,10 @@ class NodeRequests:
                 return _removal_consequences(leader, number, entry, request.change is NodeChange.REMOVE_WITH_UNKNOWN)
 
     def _drain_consequences(self, leader: Leader, number: int, entry: ChunkServerEntry, wanted: int) -> tuple[str, ...]:
-        """:param wanted: copies of some chunk that it holds."""
+        """Describe what a drain will copy, or why it cannot finish.
+
+        :param wanted: the most copies that any chunk on the node wants.
+        """
         views = {view.number: view for view in leader.views() if view.number != number}
         record = entry.record
         places = len(staying(list(views), views))
@@ -221,7 +225,7 @@ class NodeRequests:
         return redundancy(planner.debt(), planner.work(), meter.rate(now), meter.usual, limits, paused)
 
     def _paused(self, leader: Leader, balance_setting: EventsAndBalance, head: Head | None) -> tuple[str, ...]:
-        """What is paused, and why."""
+        """List the background work that is paused or waiting, with the reasons, for the status."""
         found = []
         if balance_setting.balancing == Balancing.PAUSED:
             found.append("rebalancing is paused: dfs rebalance --resume")
@@ -280,7 +284,7 @@ def _removal_consequences(leader: Leader, number: int, entry: ChunkServerEntry, 
 
 
 def _wished(request: Rebalance, balance_setting: EventsAndBalance) -> tuple[int, int]:
-    """(balancing, threshold) after the request.  Raises BadRequest."""
+    """The state of rebalancing and its threshold, as they will be after the request.  Raises BadRequest."""
     match request.action:
         case RebalanceAction.START:
             if not 1 <= request.threshold <= MAX_THRESHOLD:

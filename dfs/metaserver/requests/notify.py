@@ -27,7 +27,7 @@ SENDER_SILENCE = 15.0
 
 @frozen
 class _Sender:
-    """A gateway, by its last poll."""
+    """A gateway that sends notifications or could do so, with its last poll."""
 
     poll: m.PollNotifications
     level: int
@@ -42,7 +42,7 @@ class _Sender:
         return max(HEARTBEAT_LEVEL - 1, min(self.level, EVENTS_LEVEL)), bool(self.poll.deliveries)
 
     def delivery(self, target: m.NotifyTarget) -> m.Delivery:
-        """What became of its last attempt to notify a target."""
+        """The outcome of this gateway's last attempt to notify a target."""
         if target.is_heartbeat and self.level < HEARTBEAT_LEVEL:
             return m.Delivery(target, f"the gateway {self.poll.gateway} is too old to send heartbeats")
         if target.name and self.level < EVENTS_LEVEL:
@@ -51,9 +51,11 @@ class _Sender:
 
 
 def _with_skipped(delivery: m.Delivery, progress: list[subscriptions.Progress], now_ms: int) -> m.Delivery:
-    """Add the last event that was passed over.  The sender may still report that one as stuck."""
-    marks = [each.skipped for each in progress if each.target == delivery.target.name and each.skipped]
-    recent = [each for each in marks if each.is_recent(now_ms)]
+    """Add to a delivery the last event that was skipped for its target.  The sender may still report that event as
+    stuck.
+    """
+    skipped = [each.skipped for each in progress if each.target == delivery.target.name and each.skipped]
+    recent = [each for each in skipped if each.is_recent(now_ms)]
     if not recent:
         return delivery
     is_stuck = all(each.last != delivery.stuck for each in recent)
@@ -77,7 +79,9 @@ class NotifyRequests:
         self._targets = Cached(services.database, schema.NOTIFY_TARGETS.get)
 
     async def change(self, peer: PeerInfo, request: m.ChangeNotifyTarget) -> m.Done:
-        """A command runs on the gateway's machine, so being an admin of the files is not enough to add one."""
+        """Add or remove a target of notifications.  A command runs on the gateway's machine, so adding one takes the
+        cluster's key, and not just an admin.
+        """
         self._leading()
         if request.target.is_command and not request.remove and not (peer.trusted or peer.key < FIRST_USER_KEY):
             raise PermissionDenied(
@@ -100,7 +104,9 @@ class NotifyRequests:
         return await self._services.database.propose(request, m.Done)
 
     async def skip_event(self, request: m.SkipEvent) -> m.Done:
-        """Status names only the last such event, and the audit log keeps them all."""
+        """Record that an event was skipped.  The status names only the last such event, and the audit log keeps them
+        all.
+        """
         self._leading()
         return await self._services.database.propose(request, m.Done, request)
 
@@ -109,7 +115,9 @@ class NotifyRequests:
         return await self._services.database.read(subscriptions.of_folder, request.folder)
 
     async def backlog(self, request: m.GetBacklog) -> m.Backlog:
-        """The sender asks twice a second.  A cluster at rest reads nothing for that."""
+        """List the buckets with events that wait for a target.  The sender asks twice a second, so the answer comes
+        from a cache while the cluster is idle.
+        """
         self._leading()
         found = await self._progress.read_stale()
         return m.Backlog(tuple(each.folder for each in found if each.target == request.target and each.waiting))
@@ -122,7 +130,9 @@ class NotifyRequests:
         return await self._polled(peer, request.poll)
 
     async def _polled(self, peer: PeerInfo, poll: m.PollNotifications) -> m.Notifications:
-        """The first gateway that polls is the sender until it falls silent, or until a better one polls."""
+        """Answer a gateway's poll, and elect the sender.  The first gateway that polls is the sender until it falls
+        silent, or one of higher rank polls.
+        """
         candidate = _Sender(poll, peer.level, self._services.seconds())
         if self._sender_name() in (None, poll.gateway) or candidate.rank > self._sender.rank:
             self._sender = candidate
@@ -135,7 +145,9 @@ class NotifyRequests:
         return self._sender.poll.gateway if is_recent else None
 
     async def _notifications(self, peer: PeerInfo) -> m.Notifications:
-        """An older peer gets only the kinds that it knows.  It would take others for webhooks, and post problems."""
+        """List the targets with their deliveries, and name the sender.  An older peer gets only the kinds of target
+        that it knows, because it would take others for webhooks and post problems to them.
+        """
         stored = await self._targets.read_stale() or NotifyRecord()
         targets = [each for each in stored.targets if peer.level >= HEARTBEAT_LEVEL or not each.is_heartbeat]
         targets = [each for each in targets if peer.level >= EVENTS_LEVEL or not each.name]

@@ -23,7 +23,7 @@ from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, capacity_for
 from dfs.protocol.values import BLOCK, NodeState
 
 MAX_BACKLOG = 1000  # chunks that wait for their conversion before writers are asked to help
-AUTOMATIC_SHARE = 0.9  # of each disk's room, for a scheme that no person has chosen; uploads get the rest
+AUTOMATIC_SHARE = 0.9  # of each disk's free space, for a scheme that no person has chosen; uploads get the rest
 MIN_LARGE_CHUNKS = 32  # large chunks that must fit on a disk
 
 
@@ -40,7 +40,9 @@ class PolicyRequests:
         self._leading = leading
 
     async def get(self, peer: PeerInfo, request: m.GetPolicy) -> m.FolderPolicy:
-        """Every writer asks this, so a cluster without policies answers without a read."""
+        """Return a folder's redundancy policy.  Every writer asks this, so a cluster without policies answers without a
+        read.
+        """
         leader = self._leading()
         state = leader.conversions
         if state.has_policies is False:
@@ -55,7 +57,7 @@ class PolicyRequests:
         return m.Done()
 
     async def set(self, request: m.SetPolicy) -> m.Done:
-        """Set a folder's redundancy policy.  Raises BadRequest for too few disks or too little room."""
+        """Set a folder's redundancy policy.  Raises BadRequest for too few disks or too little free space."""
         leader = self._leading()
         if request.policy is not None:
             self._check(leader, request.policy)
@@ -74,7 +76,9 @@ class PolicyRequests:
             raise BadRequest(f"{policy.scheme} would need {least} pieces on one machine, not {policy.per_machine}")
 
     async def _check_free_space(self, leader: Leader, request: m.SetPolicy) -> None:
-        """A scheme that takes less space is never refused, because each chunk that is converted helps."""
+        """Refuse a policy under which the folder's files would not fit.  A scheme that takes less space is never
+        refused, because each converted chunk helps.
+        """
         policy = request.policy
         if policy is None and request.folder:
             policy = (await self._database.read_stale(conversions.policy_of, "")).policy
@@ -85,8 +89,9 @@ class PolicyRequests:
                 raise does_not_fit(policy.scheme, excess)
 
     async def _stored(self, leader: Leader, folder: str) -> tuple[Scheme, int]:
-        """The present scheme of a folder, and about how many bytes follow it.  The sizes of files count shared bytes
-        several times, so what the disks hold is a second bound."""
+        """The present scheme of a folder, and about how many bytes are stored under its policy.  The sizes of files
+        count shared bytes several times, so what the disks hold is a second bound.
+        """
         policy = (await self._database.read_stale(conversions.policy_of, folder)).policy
         scheme = policy.scheme if policy else Scheme.copies(max(1, min(DEFAULT_COPIES, sum(machines(leader)))))
         others = [each.folder for each in await leader.policies()]
@@ -119,8 +124,9 @@ class PolicyRequests:
 
 
 def _large_chunk(leader: Leader, scheme: Scheme) -> int:
-    """The chunk size for long files, or 0.  A disk takes large chunks only while it has 64 MiB of room, so they are not
-    advised where the disks are small or nearly full."""
+    """The chunk size to advise for long files, or 0 for the usual one.  A disk takes large chunks only while it has 64
+    MiB free, so they are not advised where the disks are small or nearly full.
+    """
     roster = leader.services.roster
     size = leader.services.config.large_chunk
     serving = (number for number in roster.numbers() if leader.state(number) is not NodeState.DEAD)
@@ -129,8 +135,8 @@ def _large_chunk(leader: Leader, scheme: Scheme) -> int:
         return 0
     if size >= (row := scheme.data * BLOCK):
         size = -(-size // row) * row  # shards of whole blocks are coded without a copy
-    roomy = sum(roster.free_for_uploads(entry) >= MIN_LARGE_CHUNKS * size for entry in entries)
-    return size if roomy >= max(1, min(scheme.pieces, sum(bool(entry.total) for entry in entries))) else 0
+    with_space = sum(roster.free_for_uploads(entry) >= MIN_LARGE_CHUNKS * size for entry in entries)
+    return size if with_space >= max(1, min(scheme.pieces, sum(bool(entry.total) for entry in entries))) else 0
 
 
 def _healing(leader: Leader) -> m.HealingLeft:
@@ -143,8 +149,9 @@ def _healing(leader: Leader) -> m.HealingLeft:
 
 
 def _excess(leader: Leader, former: Scheme, size: int, scheme: Scheme, usable: float = 1.0) -> int:
-    """How many of ``size`` bytes would find no room in this share of each disk, if they gave up the space that they
-    take now.  Raises NotReady if that depends on disks that have not yet reported to this leader."""
+    """How many of ``size`` bytes would not fit after a conversion from ``former`` to ``scheme``, in the share
+    ``usable`` of each disk.  Raises NotReady if that depends on disks that have not yet reported to this leader.
+    """
     roster = leader.services.roster
     views = leader.views()
     share = size * former.overhead / max(1, sum(view.held for view in views))
@@ -167,7 +174,9 @@ def machines(leader: Leader) -> tuple[int, ...]:
 
 
 def for_older_client(answer: object, level: int) -> object:
-    """The answer for a client that would take some coded chunks for lost or corrupt.  Raises VersionMismatch."""
+    """Keep coded chunks out of the answer to a client that would take them for lost or corrupt.  Raises VersionMismatch
+    if the answer cannot do without them.
+    """
 
     def is_beyond(chunk: m.ChunkInfo | m.SurveyedChunk | None) -> bool:
         if chunk is None or chunk.stripe is None:

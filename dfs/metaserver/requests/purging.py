@@ -1,4 +1,5 @@
-"""A file that leaves the trash early takes all its stand-ins along, because they hold the same bytes.
+"""Purges a file's stand-ins when the file leaves the trash early.  Stand-ins are its former states, and hold the same
+bytes.
 
 The log entry that purges the file ends only the newest MAX_CHAIN of them.  The leader ends the others in further
 entries.  If it dies before that, or a fork is open, they stay until their time in the trash is over.
@@ -22,7 +23,9 @@ MAX_STAND_INS = 256  # stand-ins in one log entry
 
 @asynccontextmanager
 async def with_stand_ins(database: Database, file_ids: Iterable[int | None]) -> AsyncIterator[None]:
-    """Around the proposal that deletes the files with these ids.  Raises DFSError."""
+    """Wrap the proposal that deletes these files, and afterwards purge the stand-ins that it has left.  Raises
+    DFSError.
+    """
     by_id = [file_id for file_id in file_ids if file_id]
     left = await database.read_stale(_beyond_chain, by_id) if by_id else {}
     yield
@@ -52,7 +55,9 @@ def _is_purged(store: IKeyValueStore, file_id: int) -> bool:
 
 
 def _stand_ins(store: IKeyValueStore, file_id: int, limit: int) -> tuple[tuple[int, ...], int]:
-    """This stand-in and older ones, at most ``limit``; and the next one after them, or 0."""
+    """Follow a chain of stand-ins from this one to older ones.  Returns at most ``limit`` ids, and the next id after
+    them, or 0.
+    """
     found: list[int] = []
     while file_id and (file := FILES.get(store, file_id)) and file.past.is_stand_in:
         if len(found) == limit:

@@ -1,4 +1,4 @@
-"""Requests about the audit log, and why a request is refused; see dfs.protocol.messages.audit."""
+"""Handles the requests about the audit log, and explains why a request is refused; see dfs.protocol.messages.audit."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class RightsRequests:
         self._keys = UserKeys(services)
 
     async def check(self, request: m.CheckAccess, user: Principal) -> m.Decision:
-        """The guard's decision for a request through a gateway."""
+        """Say whether a user's request through a gateway would be allowed, and why."""
         if request.user and not user.admin:
             hint = f"ask about {user.name}; the answer is for the key that you are logged in with"
             raise PermissionDenied("permission denied: only an admin may ask about other users and keys", hint)
@@ -78,5 +78,6 @@ class RightsRequests:
         return await self._audit.read(request)
 
     async def list_changes(self, request: m.ListAuditedChanges) -> m.AuditedChangePage:
-        """It needs no leader, so the log can be read on a bad day too."""
+        """List the audited changes in this member's tables.  This needs no leader, so it also works during an
+        outage."""
         return await self._services.database.read_stale(list_changes, request.position)

@@ -1,4 +1,4 @@
-"""What clients ask to tell how safe the files are, and what `dfs serve` reports of its disks."""
+"""Handles the request that tells how safe the files are, and the reports of `dfs serve` on its disks."""
 
 from __future__ import annotations
 
@@ -71,7 +71,9 @@ def _troubles(report: m.ReportDisks) -> tuple[object, ...]:
 
 
 def _give_up_missing(leader: Leader, report: m.ReportDisks) -> None:
-    """A recovery has decided that the missing disks are lost.  So its first leader does not wait for them again."""
+    """After a recovery, expire the timeout of the disks that a machine no longer has.  The recovery has decided that
+    they are lost, so its first leader does not wait for them again.
+    """
     if leader.term < EPOCH or leader.term % EPOCH > 1 or len(report.present) == m.MAX_LABELS:
         return
     roster = leader.services.roster
@@ -84,7 +86,8 @@ def _give_up_missing(leader: Leader, report: m.ReportDisks) -> None:
 
 
 async def _count(leader: Leader, labels: Mapping[str, m.DiskLabel], recount: bool, until: float) -> None:
-    """Begin a count if one is due.  Wait for its first step, and with ``recount`` for its end if that comes in time."""
+    """Begin a census if one is due.  Wait for its first step, and with ``recount`` for its end if that comes in
+    time."""
     if await leader.census.begin_if_due(_places(leader, labels), recount):
         await leader.run(PeriodicJob.CENSUS)
     if recount:
@@ -94,7 +97,9 @@ async def _count(leader: Leader, labels: Mapping[str, m.DiskLabel], recount: boo
 
 
 def _places(leader: Leader, labels: Mapping[str, m.DiskLabel]) -> dict[int, FailureDomains]:
-    """The chunk servers that are not lost.  Those of one machine that have not told their drive may share one."""
+    """The failure domains (drive and machine) of each chunk server that is not lost.  Servers of one machine that have
+    not reported their drive may share one.
+    """
     roster = leader.services.roster
     now = leader.services.seconds()
     places = {}

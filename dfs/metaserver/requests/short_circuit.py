@@ -1,4 +1,5 @@
-"""The short circuits for a client on this machine, if the chunk servers run in this process (doc/adr/short-circuit.md).
+"""Short-circuit reads and writes for a client on this machine, if the chunk servers run in this process
+(doc/adr/short-circuit.md).
 
 A reader is told where the bytes of a file lie.  A writer has left its bytes in shared memory, and the leader does its
 part: it asks each chunk server to store them, and commits the files.  Only addresses and checksums pass here.
@@ -39,8 +40,7 @@ Chunk = tuple[ChunkRef, m.SharedChunk, Description]
 
 
 class ShortCircuitRequests:
-    """
-    Handles the shortcuts for local clients: the places of replicas, and puts from shared memory.
+    """Handles the short circuits for local clients: the locations of replicas on disk, and puts from shared memory.
 
     :param leading: the present leadership; raises NotLeader or Unavailable.
     """
@@ -55,7 +55,9 @@ class ShortCircuitRequests:
         self._reserved = reserved
 
     def offer(self, request: object, answer: object) -> object:
-        """The answer for a client on this machine that knows the short circuits."""
+        """Add to an answer what a client on this machine needs for a short circuit: where replicas lie on disk, or
+        leave to write through shared memory.
+        """
         if self._servers and isinstance(answer, m.FilesOpened):
             return m.FilesOpened(tuple(map(self._located, answer.files)))
         if isinstance(request, m.ReserveUploads) and isinstance(answer, m.UploadsGranted):
@@ -93,7 +95,9 @@ class ShortCircuitRequests:
         return None
 
     async def store_files(self, peer: PeerInfo, request: m.StoreFiles) -> m.FilesStored:
-        """The answer always comes from the log, which may remember that of an earlier try.  Raises BadRequest."""
+        """Store and commit a batch of small files from shared memory.  The answer always comes from the log, which may
+        remember that of an earlier try.  Raises BadRequest.
+        """
         leader = self._leading()
         scheme = request.scheme
         sizes = [upload.size for upload in request.uploads]
@@ -128,7 +132,9 @@ class ShortCircuitRequests:
         return evolve(stored, has_failed=True) if chunks and not (copies or shards) else stored
 
     async def store_chunk(self, peer: PeerInfo, request: m.StoreChunk) -> m.CommitOutcomes:
-        """Targets, scheme and label come from the upload's records.  Raises BadRequest."""
+        """Store and commit one chunk of an upload from shared memory.  Targets, scheme and label come from the upload's
+        records.  Raises BadRequest.
+        """
         leader = self._leading()
         database = self._services.database
         roster = self._services.roster
@@ -158,7 +164,9 @@ class ShortCircuitRequests:
     async def _store(
         self, memory: str, targets: Sequence[Target], scheme: Scheme | None, chunks: Sequence[Chunk], is_batch: bool
     ) -> tuple[Sequence[m.ChunkCommit], Sequence[m.CodedCommit]]:
-        """The commits of the chunks, as copies or as shards.  There are none unless all is durable in time."""
+        """Have the chunk servers store chunks from shared memory.  Returns their commits, as copies or as shards, or
+        none unless all are durable in time.
+        """
         servers: list[IShortCircuit] = [
             found for to in targets if (found := self._servers.get((self._cluster, to.name)))
         ]
@@ -173,7 +181,9 @@ class ShortCircuitRequests:
         timer = self._reactor.callLater(DISK_TIMEOUT if is_batch else 2 * DISK_TIMEOUT, ended.callback, None)
 
         def go_on(result: Sequence[Sequence[int]] | Failure) -> None:
-            """This runs in a chunk server's turn of the reactor.  The timer brings the work back into this server's."""
+            """Keep the result of the puts, and fire the timer at once.  This runs in a chunk server's turn of the
+            reactor, and the timer brings the work back into this server's.
+            """
             if isinstance(result, Failure) and not result.value.subFailure.check(DFSError):  # type: ignore[union-attr]
                 _log.failure("a put from shared memory failed", result)
             outcome.append(result)
@@ -202,7 +212,7 @@ class ShortCircuitRequests:
 
 
 def _check(chunk: m.SharedChunk, scheme: Scheme | None) -> None:
-    """Raises BadRequest unless the checksums fit the length and the scheme."""
+    """Raise BadRequest unless a chunk's checksums fit its length and the scheme."""
     if scheme is not None:
         scheme.check()
     hashes = [piece.sha256 for piece in chunk.pieces]
@@ -215,7 +225,7 @@ def _check(chunk: m.SharedChunk, scheme: Scheme | None) -> None:
 def _replicas(
     ref: ChunkRef, chunk: m.SharedChunk, said: Description, scheme: Scheme | None, count: int
 ) -> list[SharedReplica]:
-    """What each of ``count`` targets is to store."""
+    """The replica or shard of a chunk that each of ``count`` targets is to store."""
     if scheme is None:
         piece = chunk.pieces[0]
         is_long = chunk.length > MAX_SMALL

@@ -1,4 +1,6 @@
-"""Requests about providers and temporary keys; see dfs.protocol.messages.sign_on.  Who may ask was checked before."""
+"""Handles the requests about identity providers and temporary keys; see dfs.protocol.messages.sign_on.  The caller's
+rights were checked before.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +55,9 @@ class SignOnRequests:
         return await self._services.database.propose(command, m.Done)
 
     def _with_revisions(self, provider: m.Provider, former: m.Provider | None) -> m.Provider:
-        """Number the rules that those who are signed in by the ``former`` rules were not tried against."""
+        """Give a new revision to each of a provider's rules whose condition ``former`` lacks.  People who are already
+        signed in were not checked against those rules.
+        """
         known = {rule.condition: rule.revision for rule in former.rules} if former else {}
         revision = max(self._services.wall_ms(), max(known.values(), default=0) + 1) if former else 0
         rules = tuple(evolve(rule, revision=known.get(rule.condition, revision)) for rule in provider.rules)

@@ -1,4 +1,4 @@
-"""Counts what holds the space, and finds the one step that would free the most."""
+"""Counts what uses the cluster's space, and finds the one step that would free the most."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ MIN_GAIN_DIVISOR = 100
 
 @frozen
 class Unfinished:
-    """An upload, with the epoch of its writer; or a multipart upload, which has none."""
+    """An unfinished upload.  ``epoch`` is that of its writer, or None for a multipart upload."""
 
     id: int
     epoch: int | None
@@ -64,7 +64,9 @@ async def _parts_length(leader: Leader, upload_id: int) -> int:
 
 
 class SpaceCount:
-    """Counts on demand, one count at a time.  A count is used again while the job rests."""
+    """Counts the use of space on demand, one count at a time.  A result is reused for a rest period that grows with the
+    time it took.
+    """
 
     def __init__(self) -> None:
         self._lock = Lock()
@@ -120,7 +122,9 @@ async def _count(leader: Leader) -> SpaceUse:
 
 
 def _drop(past: space.FolderPast, with_locked: bool = False) -> tuple[int, Remedy, str]:
-    """What `dfs history drop` would free in a folder, without or with what a lock may keep."""
+    """The bytes that `dfs history drop` would free in a folder, with the remedy and the folder.  ``with_locked``
+    includes what a lock may keep.
+    """
     usage = past.usage
     if (past.has_locked_snapshots and not with_locked) or not past.folder:
         return 0, Remedy.DROP_HISTORY, ""
@@ -143,13 +147,16 @@ def _if_enough(use: SpaceUse, leader: Leader) -> SpaceUse:
 
 
 def _path(leader: Leader, folder: str) -> str:
-    """Where to look for other programs' files.  Under `dfs serve` that is beside the server's folder, not in it."""
+    """The path at which the owner should look for other programs' files.  Under `dfs serve` that is beside the server's
+    folder, not in it.
+    """
     return disk_path(folder) if any(map(disk_of, leader.services.members)) else folder
 
 
 def _full_members(leader: Leader) -> tuple[FilledDisk, ...]:
-    """The members for whose sake new files are refused, and which deleting in dfs cannot help: no chunk server shares
-    their disks, or the metadata is read-only."""
+    """The members whose full disks block new files, and which deleting in dfs cannot help: no chunk server shares their
+    disks, or the metadata is read-only.
+    """
     services = leader.services
     members = leader.disk_space
     shared = {entry.device for entry in map(services.roster.entry, services.roster.numbers()) if entry and entry.disk}
@@ -177,8 +184,9 @@ def _with_other_files(use: SpaceUse, leader: Leader) -> SpaceUse:
 
 
 def _other_files(leader: Leader, numbers: list[int]) -> Counter[FilledDisk]:
-    """By disk, about how much of a nearly full file system is not ours.  It is left out where it could be the
-    file system's own needs, the metadata member, or gaps in segments."""
+    """Estimate how many bytes other programs use on each nearly full disk.  A disk is left out if they could be the
+    file system's own needs, the metadata member, or gaps in segments.
+    """
     roster = leader.services.roster
     entries = [entry for number in numbers if (entry := roster.entry(number)) and entry.disk and entry.total]
     ours = Counter[tuple[str, int]]()

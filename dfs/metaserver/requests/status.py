@@ -1,7 +1,7 @@
 """The status of the cluster, answered at once by any member, also during an election or with a slow disk.
 
 The tables are read in every second in which something was applied, and the result is kept; a request asks for a fresh
-one but waits only a moment for it.  The roster, the members' identities and the disks' marks are updated from it.
+one but waits only a moment for it.  The roster, the members' identities and the disks' watermarks are updated from it.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ NO_DEBT = Debt(chunks=0, bytes=0, single=0, lost=0, unplaceable=0, scanning=Fals
 
 @frozen
 class View:
-    """The tables at one index."""
+    """What the status needs from the tables, read at one log index."""
 
     head: Head
     state_hash: bytes
@@ -136,7 +136,9 @@ class StatusRequests:
         self._refresh()
 
     def _update_behind_alarms(self, raft: RaftStatus) -> None:
-        """Members that need a snapshot and do not get one fall behind, or stop everything: that is an alarm (S33)."""
+        """Raise an alarm for each member that needs a snapshot and does not get one.  Such members fall behind, or stop
+        everything (S33).
+        """
         now = {
             each.name: f"{each.name} is behind, and sending it the metadata keeps failing: {each.trouble}"
             for each in raft.progress
@@ -147,7 +149,9 @@ class StatusRequests:
         self._services.alarms.replace(ProblemKind.METADATA_BEHIND, now)
 
     def _update_no_leader_alarm(self, raft: RaftStatus) -> None:
-        """An election takes a moment; what takes longer needs an operator, who may see this server alone."""
+        """Raise an alarm if there has been no leader for longer than an election takes.  The operator may be able to
+        reach only this server.
+        """
         now = self._services.seconds()
         if raft.leader is not None or self._led_at is None:
             self._led_at = now
@@ -166,7 +170,9 @@ class StatusRequests:
         return Done()
 
     async def report_outage(self, report: ReportOutage) -> Done:
-        """Any member takes it, because there is no leader."""
+        """Remember a machine's report of an outage, for the status.  Any member takes it, because there is no leader
+        then.
+        """
         host = report.outage.host
         if host in self._outages or len(self._outages) < MAX_OUTAGES:
             self._outages[host] = self._services.seconds(), report.outage
@@ -183,7 +189,7 @@ class StatusRequests:
         self._stopped.pop(name, None)
 
     def _update_stopped_alarms(self, raft: RaftStatus) -> None:
-        """A member that stopped on an error is an alarm until it runs again or is removed."""
+        """Keep an alarm for each member that stopped on an error, until it runs again or is removed."""
         self._stopped = {name: why for name, why in self._stopped.items() if name in (*raft.members, *raft.learners)}
         self._services.alarms.replace(ProblemKind.MEMBER, self._stopped)
 
@@ -228,7 +234,9 @@ class StatusRequests:
         return View(machine.head, machine.state_hash(), tuple(nodes), members(store), length, labels)
 
     async def status(self, _: GetStatus, user: Principal) -> Status:
-        """A gateway gets all alarms, because it sends the notifications."""
+        """Return the cluster's status as this member sees it.  A gateway gets all alarms, because it sends the
+        notifications.
+        """
         if self._view is None or self._services.seconds() - self._read_at > FRESH_SECONDS:
             await self._wait_for_view()
         raft = self._raft()
@@ -261,7 +269,7 @@ class StatusRequests:
         )
 
     def _members(self, raft: RaftStatus) -> tuple[MetaMember, ...]:
-        """The members; a server that joins and knows nothing yet names those of its flags."""
+        """List the members for the status.  A server that is joining and knows none yet lists those of its flags."""
         known = self._services.members
         belong = sorted((*raft.members, *raft.learners)) or list(known)
         leader = self._leader()
@@ -269,7 +277,7 @@ class StatusRequests:
         return tuple(MetaMember(name, known.get(name, ""), disks.get(name)) for name in belong)
 
     async def checkpoints(self, _: GetCheckpoints) -> Checkpoints:
-        """See GetCheckpoints."""
+        """Return this member's latest state hashes, for the leader to compare."""
         found = await self._services.database.read_stale(
             lambda _: self._services.machine.latest_hashes(MAX_CHECKPOINTS)
         )
@@ -283,7 +291,7 @@ class StatusRequests:
         return tuple(roster.info(number, opinion(number)) for number in sorted(roster.numbers()))
 
     async def _wait_for_view(self) -> None:
-        """A fresh view, or a moment, whichever comes first."""
+        """Read the tables again, but wait at most FRESH_VIEW_TIMEOUT for that."""
         waiter: Deferred[None] = Deferred()
         self._waiting.append(waiter)
         self._refresh()

@@ -1,4 +1,5 @@
-"""Requests of writers: the leader chooses the nodes, the command carries the choice, the answer is signed.
+"""Handles the requests of writers: the leader chooses the nodes, a command records the choice, and the answer carries
+signed grants.
 
 Mutations that carry an Operation take effect once however often they are sent (S26); AllocateChunks and ReplaceChunk
 answer the same when asked again.
@@ -126,7 +127,7 @@ class UploadRequests:
         length = min(upload.chunk_size, upload.size or MAX_CHUNK_SIZE, MAX_CHUNK_SIZE)
         nodes = reservation.chunk(request.index, upload.replication, length, avoid, request.preference)
         if len(nodes) < _quorum(leader, upload):  # better a node that failed before than none
-            reservation.answered(())  # or the first draw would take the last room from the second
+            reservation.answered(())  # or the first draw would take the last free space from the second
             nodes = reservation.chunk(request.index, upload.replication, length, (), request.preference)
         command = filled(commands.ReplaceChunk, request, nodes=nodes)
         placed = await self._placed(leader, reservation, command, Placements, upload)
@@ -139,7 +140,7 @@ class UploadRequests:
         return await self._database.propose(request.chunk, m.CommitOutcomes)
 
     async def renew(self, request: m.RenewLease) -> Lease:
-        """See RenewLease: from memory, unless the table knows no such upload or another epoch."""
+        """Renew an upload's lease in memory.  The tables are read only if the lease is unknown or has another epoch."""
         leader = self._leading()
         try:
             return Lease(leader.leases.renew(request.file_id, request.epoch, leader.now_ms()))
@@ -232,7 +233,7 @@ class UploadRequests:
     # ---- parts of these
 
     async def _with_quorum(self, leader: Leader, file_id: int, upload: UploadRecord) -> UploadRecord:
-        """The upload, with a lower write quorum if disks have died since it began."""
+        """Lower an upload's write quorum if disks have died since it began, and return its record."""
         command = commands.LowerQuorum(file_id, leader.write_quorum(upload.replication))
         is_lower = command.quorum < min(upload.quorum, self._services.config.write_quorum.of(upload.replication))
         if not is_lower:
@@ -260,7 +261,9 @@ class UploadRequests:
         answer: type[Placed],
         upload: UploadRecord | m.CreateUpload | None,
     ) -> Placed:
-        """The answer of a command that carries placements; nodes that it did not take are given back."""
+        """Propose a command that carries placements, and return its answer.  Reserved nodes that it did not use are
+        released.
+        """
         taken: tuple[m.Placement, ...] = ()
         try:
             placed = await self._database.propose(command, answer)
@@ -298,7 +301,7 @@ def _granted(
 def _signed(
     leader: Leader, peer: PeerInfo, file_id: int, upload: m.CreateUpload | UploadRecord, placed: Placed
 ) -> tuple[Placement, ...]:
-    """The placements, with grants for replicas that carry the file's label."""
+    """Add grants to an upload's placements, valid for replicas that carry the file's label."""
     label = Label(label_name(upload.name, upload.part), upload.size, upload.chunk_size, upload.replication)
     placements = placed.placements
     if isinstance(upload, UploadRecord) and (quorum := _quorum(leader, upload)) > upload.quorum:
@@ -316,9 +319,8 @@ def _quorum(leader: Leader, upload: UploadRecord) -> int:
 
 
 def check_receipts(keys: KeyRing, request: m.CommitShards) -> None:
-    """
-    Verify the receipts of a coded chunk.  Raises BadRequest; Forbidden unless the server of each shard has signed what
-    the writer says of it.
+    """Verify the receipts of a coded chunk.  Raises BadRequest, or Forbidden unless the server of each shard has signed
+    what the writer says of it.
     """
     chunk = request.chunk
     check_commit(chunk)
@@ -330,7 +332,7 @@ def check_receipts(keys: KeyRing, request: m.CommitShards) -> None:
 
 
 def check_replication(replication: int) -> None:
-    """Raises BadRequest unless ``replication`` is from 1 to MAX_REPLICATION."""
+    """Raise BadRequest unless ``replication`` is from 1 to MAX_REPLICATION."""
     if not 1 <= replication <= MAX_REPLICATION:
         raise BadRequest(f"replication {replication} is not from 1 to {MAX_REPLICATION}")
 

@@ -1,4 +1,6 @@
-"""Requests about users and their keys; see dfs.protocol.messages.users.  Who may ask was checked before."""
+"""Handles the requests about users and their keys; see dfs.protocol.messages.users.  The caller's rights were checked
+before.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +38,9 @@ SIGNING_DAYS = range(-7, 2)
 
 
 def _check_statements(request: object) -> None:
-    """This is no rule of the state machine, since Python's versions may read an address or a time differently."""
+    """Check the statements of a request's policy against their limits.  The state machine does not, since versions of
+    Python may parse an address or a time differently.
+    """
     settings = getattr(request, "settings", None)
     policy = settings.own_policy if settings else getattr(request, "policy", None)
     if policy:
@@ -67,7 +71,7 @@ class UserRequests:
         return m.Access(shown, accounts.protected, accounts.at_rest, () if user.admin else user.describe())
 
     async def list_users(self, peer: PeerInfo, request: m.ListUsers) -> m.AccountPage:
-        """A page ends early where it has many keys, so that it fits a message."""
+        """List a page of users.  A page with many keys ends early, so that it fits a message."""
         accounts = await self._accounts()
         count = 0
         by_name = {request.only: accounts.by_name[request.only]} if request.only in accounts.by_name else {}
@@ -116,7 +120,9 @@ class UserRequests:
         return m.NewKey(key.info.number, self._keys.unseal(key))
 
     async def restore_account(self, request: m.RestoreAccount) -> m.Done:
-        """A key keeps its number and its secrets, so applications go on with it."""
+        """Restore a saved user or one of its keys.  A key keeps its number and its secrets, so applications can go on
+        using it.
+        """
         self._leading()
         command = commands.RestoreAccount(request.operation, request.user, request.terms, None, None)
         if (saved := request.key) is not None:
@@ -132,7 +138,9 @@ class UserRequests:
         return await self._database.propose(command, m.Done)
 
     def _with_statements(self, settings: m.KeySettings, former: m.KeyInfo | None) -> m.KeySettings:
-        """A client of 0.4.0 sends a key's policy back without its statements when it changes anything else."""
+        """Put the stored statements back into a key's policy.  A client of 0.4.0 sends the policy back without them
+        when it changes anything else.
+        """
         stored = self._services.machine.accounts.policies.get(former.terms.policy) if former else None
         is_cut = stored is not None and stored.text and settings.own_policy == evolve(stored, statements=())
         return evolve(settings, own_policy=stored) if is_cut else settings
@@ -144,7 +152,7 @@ class UserRequests:
     async def change(
         self, request: m.ChangeUser | m.RevokeKeys | m.Protect | m.ChangeTerms | m.ChangeKey | m.SetNamedPolicy
     ) -> m.Done:
-        """The request is the command."""
+        """Change a user, a key or a policy, by proposing the request itself as the command."""
         self._leading()
         _check_statements(request)
         if isinstance(request, m.ChangeKey):
@@ -152,7 +160,9 @@ class UserRequests:
         return await self._database.propose(request, m.Done)
 
     async def set_public(self, peer: PeerInfo, request: m.SetPublic) -> m.Done:
-        """An older client sees neither statements nor a block, so its ``former`` is compared with what it can see."""
+        """Set a bucket's public access.  An older client sees neither statements nor a public access block, so its
+        ``former`` is compared only with what it can see.
+        """
         self._leading()
         _check_statements(request)
         if request.former is not None and peer.level < STATEMENTS_LEVEL:
@@ -172,7 +182,7 @@ class UserRequests:
         return m.Guests(self._guests.merged(theirs, self._services.seconds()))
 
     async def signing_key(self, request: m.GetSigningKey | m.GetChosenSigningKey, user: Principal) -> m.SigningKey:
-        """The key that signs for one day, which tells nothing of the secret."""
+        """Derive the Signature Version 4 key of an access key for one day.  It reveals nothing of the secret."""
         await self._accounts()
         is_given = isinstance(request, m.GetSigningKey)
         access_key = access_key_id(request.key) if isinstance(request, m.GetSigningKey) else request.access_key
