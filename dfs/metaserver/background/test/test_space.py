@@ -18,7 +18,7 @@ TOTAL = 1 << 40
 MARKS = watermarks_of(TOTAL)
 
 
-class RoomTests(SynchronousTestCase):
+class FreeSpaceTests(SynchronousTestCase):
     def waiting(self, missing):
         """The names that still wait, where the only disk is so many chunks below the mark of the trash."""
         bench = Bench()
@@ -30,7 +30,7 @@ class RoomTests(SynchronousTestCase):
             bench.time_ms += 1
         store = bench.machine.store
         database = SimpleNamespace(
-            look=lambda query, *arguments: succeed(query(store, *arguments)),
+            read_stale=lambda query, *arguments: succeed(query(store, *arguments)),
             propose=lambda command, _: succeed(bench.do(command)),
         )
         disk = SimpleNamespace(total=TOTAL, used=5 * CHUNK, available=MARKS.trash - missing * CHUNK)

@@ -135,7 +135,7 @@ class CensusTests(SafetyCase):
         """The next leader goes on with a long count, and the one after it has its result without counting."""
         pages, count_page = [], census.count_page
         self.patch(taker, "count_page", lambda *words: pages.append(words[1]) or count_page(*words))
-        for name, value in (("PAGES", 1), ("WAIT", 0.0), ("KEEP_EVERY", 0.5)):
+        for name, value in (("PAGES", 1), ("RECOUNT_TIMEOUT", 0.0), ("KEEP_EVERY", 0.5)):
             self.patch(taker, name, value)
         self.patch(census, "PAGE_ROWS", 1)
         for number in range(16):
@@ -203,7 +203,7 @@ class CensusTests(SafetyCase):
 
     def test_pause_earns_no_rest(self):
         """A count that waited long for a request to the next leader rests only for the work that it has done."""
-        for name, value in (("PAGES", 1), ("WAIT", 0.0), ("KEEP_EVERY", 0.5)):
+        for name, value in (("PAGES", 1), ("RECOUNT_TIMEOUT", 0.0), ("KEEP_EVERY", 0.5)):
             self.patch(taker, name, value)
         self.patch(rest, "MAX_CREDIT", 0.0)
         self.patch(census, "PAGE_ROWS", 1)

@@ -28,7 +28,7 @@ class SentenceTests(SynchronousTestCase):
         self.patch(full_disks, "Margins", lambda *_: Fake(for_writer=lambda need: False))
         self.patch(full_disks, "_is_returning", lambda leader: succeed(True))
         leader = Fake(disk_space=Fake(is_read_only=False), services=Fake(roster=None), views=list, is_forked=False)
-        leader.head = Fake(look=lambda: succeed(None))
+        leader.head = Fake(read_stale=lambda: succeed(None))
         for is_erasing in (True, False):
             leader.garbage = Fake(busy=is_erasing.__bool__)
             error = self.successResultOf(Deferred.fromCoroutine(full_disks._full(leader, full_disks.FULL, Need(1))))
