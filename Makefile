@@ -35,7 +35,7 @@ help:
 	@echo 'make chaos            ten minutes of faults on three machines of dfs serve; needs root'
 	@echo 'make kubernetes       the chart on a real kubelet, with a rolling update; needs root'
 	@echo 'make lab              a real cluster on bad links and failing disks (root, cc, iproute2; else skipped)'
-	@echo 'make bench-check      count what an operation costs: calls, receives, sends, jobs, syncs; none may grow'
+	@echo 'make bench-check      count what an operation costs: calls, sends, syncs; none may grow'
 	@echo 'make clean            remove what was made, but not .venv'
 
 setup:

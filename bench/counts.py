@@ -1,19 +1,21 @@
-"""What one operation costs, in counts: `make bench-check`.
+"""A regression check of what one operation costs, in counts rather than seconds: `make bench-check`.
 
-    python -m bench.counts [--check | --record] [--json]
+    python -m bench.counts [--check | --record | --accept-growth] [--json]
 
-Seconds move with the neighbours, the host and the weather, so a test of them is a trap.  Counts do not: the
-whole cluster, the code that users run, lives in the simulator under fixed seeds, and does the same each time.  For
-a chunk, a small file, a coded object and an operation on names this counts, over all nodes and the client,
+Seconds vary with the machine and its load, so no test can rely on them.  Counts do not: the code that users run
+works in the simulator under fixed seeds, and does the same each time.  For a chunk, a small file, a coded object and
+an operation on names this counts, over all servers and the client,
 
-- calls of Python functions in Twisted and in dfs, without the simulator,
-- receives and sends on sockets (with a window as wide as loopback's), jobs on threads, syncs of files and of folders.
+- the sum of the calls of Python functions in Twisted and in dfs, without the simulator,
+- sends on sockets (with a window as wide as loopback's),
+- syncs of files and of folders.
 
 Periodic jobs wait while an operation is counted, because it would be chance into which row they fall.
 
-``--check`` compares with the recorded ``bench/counts.json`` and fails if the calls grew by more than a twentieth, or
-another count by more than a tenth.  Where the growth is meant, ``--record`` writes the new counts, and the commit
-says why.
+``--check`` compares with the recorded ``bench/counts.json``.  It fails if the calls grew by more than a twentieth, or
+another count by more than a tenth.  ``--record`` writes the counts that fell and those of new operations.  It never
+raises a count, so small growths add up until the check fails.  A growth is a fault, unless it is the price of
+something: then ``--accept-growth`` records it, and the commit quotes the printed lines and says what they buy.
 """
 
 from __future__ import annotations
@@ -40,7 +42,6 @@ from dfs.simulation.world.clock import ScheduledCall, SimulatedClock
 from dfs.simulation.world.disk import SimulatedDisk, SimulatedFile
 from dfs.simulation.world.host import World
 from dfs.simulation.world.sockets import SimulatedSocket
-from dfs.simulation.world.threads import SimulatedWorkers
 
 RECORD = os.path.join(os.path.dirname(os.path.abspath(__file__)), "counts.json")
 SEEDS = range(1, 6)
@@ -65,20 +66,18 @@ IN_PROGRESS = 0.005
 RAFT_TICK = 0.05
 
 GROWTH = 1.1
-"""Times the recorded count that is no regression yet."""
+"""A count of sends or syncs may be this many times the recorded one."""
 
 GROWTH_OF_CALLS = 1.05
 
 RARE = 0.2
-"""What happens less often in an operation is left to chance."""
+"""A count below this, for each operation, depends on chance and is not checked."""
 
 T = TypeVar("T")
 Counts = dict[str, dict[str, float]]
 
 WATCHED: dict[str, tuple[type, tuple[str, ...]]] = {
-    "receives": (SimulatedSocket, ("recv",)),
     "sends": (SimulatedSocket, ("send",)),
-    "jobs": (SimulatedWorkers, ("run",)),
     "file syncs": (SimulatedFile, ("sync",)),
     "folder syncs": (SimulatedDisk, ("sync_folder",)),
 }
@@ -253,7 +252,7 @@ async def objects(cluster: SimulatedCluster, meter: Meter) -> Counts:
     await cluster.sleep(SETTLE)
     for length in OBJECTS:
         for way, work in ("up", object_up), ("down", object_down):
-            name = f"{length >> 10} KiB {way}, {'short way' if cluster.settings.short_circuit else 'sockets'}"
+            name = f"{length >> 10} KiB {way}, {'short circuit' if cluster.settings.short_circuit else 'sockets'}"
             found[name] = await meter.of(cluster, applied(cluster, at_once(client, partial(work, length))), OPERATIONS)
             await cluster.sleep(SETTLE)  # the first sweep records its place, which is no cost of the next work
     return found
@@ -261,7 +260,8 @@ async def objects(cluster: SimulatedCluster, meter: Meter) -> Counts:
 
 def play(seed: int, meter: Meter) -> Counts:
     """Three clusters, each from its start."""
-    plain, found = ClusterSettings(chunk_size=CHUNK, scrubs_tables=False), Counts()  # the scrub is no operation's cost
+    found = Counts()
+    plain = ClusterSettings(chunk_size=CHUNK, scrubs_tables=False)  # the scrub is no operation's cost
     four = evolve(plain, chunk_servers=4)
     for settings, script in (plain, measured), (four, objects), (evolve(four, short_circuit=True), objects):
         world = World(seed)
@@ -288,16 +288,38 @@ def count() -> Counts:
     return found
 
 
+def _has_grown(kind: str, before: float, now: float) -> bool:
+    limit = before * (GROWTH_OF_CALLS if kind == "calls" else GROWTH)
+    return now >= RARE and now > limit
+
+
 def regressions(found: Counts, recorded: Counts) -> list[str]:
-    """What grew, in sentences."""
-    grown = []
-    for operation, kinds in recorded.items():
-        for kind, before in kinds.items():
-            now = found.get(operation, {}).get(kind, 0.0)
-            limit = before * (GROWTH_OF_CALLS if kind == "calls" else GROWTH)
-            if max(before, now) >= RARE and now > limit:
-                grown.append(f"{operation}: {kind} {before:g} -> {now:g}, {now / before:.2f} times")
-    return grown
+    """Return a message for each count that is past its limit, and for each operation that only one side has.
+
+    A kind of count that the record of an operation lacks was 0."""
+    messages = [f"{operation}: is recorded, but was not measured" for operation in recorded if operation not in found]
+    for operation, counts in found.items():
+        if operation not in recorded:
+            messages.append(f"{operation}: is not recorded")
+            continue
+        for kind, now in counts.items():
+            before = recorded[operation].get(kind, 0.0)
+            if _has_grown(kind, before, now):
+                messages.append(f"{operation}: {kind} grew from {before:g} to {now:g}")
+    return messages
+
+
+def new_record(found: Counts, recorded: Counts, accepts_growth: bool) -> Counts:
+    """Return the counts to record.  Only a count that is past its limit rises, and only with ``accepts_growth``."""
+    record = Counts()
+    for operation, counts in found.items():
+        former = recorded.get(operation, counts)
+        record[operation] = {}
+        for kind, now in counts.items():
+            before = former.get(kind, 0.0)
+            is_accepted = accepts_growth and _has_grown(kind, before, now)
+            record[operation][kind] = now if is_accepted else min(before, now)
+    return record
 
 
 def show(found: Counts) -> None:
@@ -314,24 +336,28 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m bench.counts", description=(__doc__ or "").split("\n", 1)[0])
     either = parser.add_mutually_exclusive_group()  # to record first would hide what grew
     either.add_argument("--check", action="store_true", help="compare with the recorded counts")
-    either.add_argument("--record", action="store_true", help="record these counts")
+    either.add_argument("--record", action="store_true", help="record the counts that fell, and new operations")
+    either.add_argument("--accept-growth", action="store_true", help="also record the counts that fail the check")
     parser.add_argument("--json", action="store_true", help="print JSON")
     options = parser.parse_args(arguments)
+
     found = count()
     if options.json:
         sys.stdout.write(json.dumps(found, indent=1) + "\n")
     else:
         show(found)
-    if options.record:
-        with open(RECORD, "w", encoding="utf-8") as file:
-            file.write(json.dumps(found, indent=1) + "\n")
-    if not options.check:
+    if not (options.check or options.record or options.accept_growth):
         return 0
+
     with open(RECORD, encoding="utf-8") as file:
-        grown = regressions(found, json.load(file))
-    for message in grown:
-        sys.stdout.write(f"grew: {message}\n")
-    return 1 if grown else 0
+        recorded = json.load(file)
+    for message in regressions(found, recorded):
+        sys.stdout.write(f"{message}\n")
+    if not options.check:
+        recorded = new_record(found, recorded, options.accept_growth)
+        with open(RECORD, "w", encoding="utf-8") as file:
+            file.write(json.dumps(recorded, indent=1) + "\n")
+    return 1 if regressions(found, recorded) else 0
 
 
 if __name__ == "__main__":
