@@ -63,7 +63,8 @@ class Trial(ServeCluster):
     """The bucket ``told`` has a rule, and ``plain`` has none."""
 
     def prepare(self) -> None:
-        (self.port,), self.log = free_ports(1), Path(self.folder, "events")
+        (self.port,) = free_ports(1)
+        self.log = Path(self.folder, "events")
         self.start_receiver()
         self.dfs("notify", "add", f"http://127.0.0.1:{self.port}/", "--name", "app")
         for bucket in ("told", "plain"):
@@ -92,7 +93,8 @@ class Trial(ServeCluster):
         repeated = 0
         with self.log.open("rb") as file:
             for document in map(json.loads, file):
-                name, item = document["Key"], document["Records"][0]["s3"]["object"]
+                name = document["Key"]
+                item = document["Records"][0]["s3"]["object"]
                 if (name, item["sequencer"]) in seen:
                     repeated += 1
                 else:
@@ -145,7 +147,8 @@ def faults(trial: Trial, changes: int) -> bool:
     acts = [kill_sender, kill_leader, kill_receiver, kill_leader, kill_sender, trial.start_receiver]
     acts += [kill_sender, kill_leader]
     with trial.client() as fs, ThreadPoolExecutor(WRITERS) as pool:
-        began, writers = time.monotonic(), [pool.submit(write, writer) for writer in range(WRITERS)]
+        began = time.monotonic()
+        writers = [pool.submit(write, writer) for writer in range(WRITERS)]
         for number, act in enumerate(acts, 1):
             while sum(done) < number * changes // (len(acts) + 1) and not all(each.done() for each in writers):
                 pause(0.1)
@@ -153,7 +156,8 @@ def faults(trial: Trial, changes: int) -> bool:
             act()
         for writer in writers:
             writer.result()
-        seconds, lag = time.monotonic() - began, trial.catch_up(fs)
+        seconds = time.monotonic() - began
+        lag = trial.catch_up(fs)
     arrived, repeated = trial.arrivals()
     wrong = [name for name in (f"told/{number}" for number in range(NAMES)) if arrived[name] != sizes]
     print(f"{sum(done):,} changes in {seconds:.0f} s; the last event came {lag:.1f} s after them")
@@ -184,7 +188,8 @@ def rate(trial: Trial, rounds: int, count: int) -> bool:
     with trial.client() as fs:
         for client in (plain_sockets, boto3):
             rates: dict[str, list[float]] = {"plain": [], "told": []}
-            lags, cpu = [], dict.fromkeys(rates, 0.0)
+            lags = []
+            cpu = dict.fromkeys(rates, 0.0)
             for turn in range(rounds + 1):  # the first one warms up
                 for bucket in sorted(rates, reverse=bool(turn % 2)):
                     before = trial.cpu_seconds()

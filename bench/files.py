@@ -81,7 +81,9 @@ def timed(work: Callable[[], None], memory: int) -> float:
 def round_trip(client: Command | Mounts, name: str, count: int, size: int) -> tuple[float, float]:
     """The seconds to write a folder of new files, and to read it.  Raises AssertionError if a byte differs."""
     with TemporaryDirectory(prefix="dfs-files-") as folder:
-        source, back, names = Path(folder, "source"), Path(folder, "back"), list(map(str, range(count)))
+        source = Path(folder, "source")
+        back = Path(folder, "back")
+        names = list(map(str, range(count)))
         source.mkdir()
         for each in names:
             (source / each).write_bytes(os.urandom(size))

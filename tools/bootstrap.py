@@ -45,9 +45,15 @@ def run(arguments: list[str], timeout: float, **environ: str) -> bool:
         log.flush()
         try:
             done = subprocess.run(
-                arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log, timeout=timeout, check=False,
-                cwd=ROOT, env={**os.environ, "PYTHONDONTWRITEBYTECODE": "", **environ},
-            )  # fmt: skip
+                arguments,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                timeout=timeout,
+                check=False,
+                cwd=ROOT,
+                env={**os.environ, "PYTHONDONTWRITEBYTECODE": "", **environ},
+            )
         except (OSError, subprocess.TimeoutExpired) as error:
             log.write(f"{error}\n")
             return False

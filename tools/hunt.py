@@ -104,9 +104,14 @@ def violations_of_serve(tree: Path, seeds: str) -> list[dict[str, Any]]:
 def python(tree: Path, *arguments: str) -> str:
     """What a Python command prints that runs in the tree."""
     return subprocess.run(
-        [sys.executable, *arguments], cwd=tree, env={"PYTHONPATH": str(tree)}, capture_output=True, text=True,
-        check=False, timeout=TIMEOUT,
-    ).stdout  # fmt: skip
+        [sys.executable, *arguments],
+        cwd=tree,
+        env={"PYTHONPATH": str(tree)},
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=TIMEOUT,
+    ).stdout
 
 
 def all_seeds(tree: Path, seeds: int) -> Iterable[Sequence[str]]:

@@ -54,7 +54,8 @@ class LineReporter(Reporter):
         self._outcome = "passed"
         self._detail = ""
         case = getattr(method, "_originalTest", method)  # trial wraps a SynchronousTestCase
-        self._began, self._cpu_before = time.perf_counter(), cpu_time()
+        self._began = time.perf_counter()
+        self._cpu_before = cpu_time()
         if name := never_run(case):
             self._reported(method, "failed", f"{name} is a coroutine or generator, which this class does not run")
 

@@ -96,9 +96,14 @@ def execute(arguments: list[str], log: Path, timeout: float, cwd: Path = ROOT) -
     log.parent.mkdir(parents=True, exist_ok=True)
     with log.open("w", encoding="utf-8") as output:
         process = subprocess.Popen(
-            arguments, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, cwd=cwd,
-            env=environment(cwd), preexec_fn=lead_session,
-        )  # fmt: skip
+            arguments,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=subprocess.STDOUT,
+            cwd=cwd,
+            env=environment(cwd),
+            preexec_fn=lead_session,
+        )
         try:
             return process.wait(timeout)
         except subprocess.TimeoutExpired:

@@ -101,11 +101,13 @@ class Client:
         """``work`` returns the answer, if the act has one."""
         began = time.monotonic()
         try:
-            outcome, answer = Outcome.DONE, self._at_any_gateway(work)
+            outcome = Outcome.DONE
+            answer = self._at_any_gateway(work)
         except (DFSError, exceptions.ClientError, *BROKEN) as error:
             if (known := outcome_of(act, error)) is None:
                 raise
-            outcome, answer = known, f"{type(error).__name__}: {error}"
+            outcome = known
+            answer = f"{type(error).__name__}: {error}"
         text = answer if isinstance(answer, str) else ""
         entry = Entry(self.name, act, name, subject, outcome, text, began, time.monotonic())
         self._journal.write(entry.line())

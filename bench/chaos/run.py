@@ -53,7 +53,8 @@ def run(
     began = time.monotonic()
     with Cluster() as cluster:
         cluster.make_hosts()
-        folder, faults = Path(cluster.folder), Faults(cluster, seed, say, kinds, longest)
+        folder = Path(cluster.folder)
+        faults = Faults(cluster, seed, say, kinds, longest)
         try:
             cluster.build()
             _torment(cluster, faults, seed, minutes)

@@ -75,7 +75,8 @@ def main() -> None:
         image = cleanup.enter_context(open(disk.image, "rb"))
         processes.started(nodes[new], processes.start(layout, nodes[new]), 120.0)
         wait_until(lambda: any(data.glob("chunks/*/*/*")) or any(data.glob("segments/*")), 0.05)
-        before, began = disk.counts(), time.monotonic()
+        before = disk.counts()
+        began = time.monotonic()
         spent = before - before
         seconds = 0.0
         while time.monotonic() - began < seconds + 8 or int(told(new)["chunks"]) < pieces:
@@ -83,7 +84,8 @@ def main() -> None:
                 pause(0.1)
                 os.fdatasync(image.fileno())  # else the emulator's dirty pages make the server do without syncfs
                 if (now := disk.counts() - before).bytes_written > spent.bytes_written + (1 << 17):  # more than a probe
-                    spent, seconds = now, time.monotonic() - began
+                    spent = now
+                    seconds = time.monotonic() - began
     busy_rate = length / spent.busy
     print(f"{pieces} pieces of {length // pieces} bytes: {spent.flushes / pieces:.2f} flushes a piece")
     print(f"{1000 * spent.busy / pieces:.1f} ms of the disk a piece; {spent.bytes_read / length:.0%} were read back")

@@ -89,7 +89,8 @@ class SpinningDisk(LoopDisk):
         :param stall_every: the mean time from one stall to the next, or 0.  A stall holds a flush for 2 to 8 s.
         """
         self._panel.rate = rate
-        self._panel.seek, self._panel.stall_every = round(seek * MICROSECONDS), round(stall_every * MICROSECONDS)
+        self._panel.seek = round(seek * MICROSECONDS)
+        self._panel.stall_every = round(stall_every * MICROSECONDS)
 
     def spin_down(self, spin_up: float = 12) -> None:
         """The next request of any kind waits for so many seconds."""

@@ -55,12 +55,14 @@ def main() -> int:
         return 0
     os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})  # the guest's processes only ever wait for each other
     with tempfile.TemporaryDirectory(prefix="dfs-uml-") as folder:
-        load, command = shlex.join([sys.executable, "-c", LOAD, str(module)]), shlex.join(sys.argv[1:] or TESTS)
+        load = shlex.join([sys.executable, "-c", LOAD, str(module)])
+        command = shlex.join(sys.argv[1:] or TESTS)
         init = Path(folder, "init")
         init.write_text(INIT.format(path=PATH, load=load, folder=shlex.quote(str(Path.cwd())), command=command))
         init.chmod(0o700)
         options = ["mem=1536M", "rootfstype=hostfs", "ro", f"init={init}", f"uml_dir={folder}", "quiet"]
-        code, environment = 1, os.environ | amx_support(folder)
+        code = 1
+        environment = os.environ | amx_support(folder)
         with subprocess.Popen(
             ["timeout", str(TIMEOUT), KERNEL, *options, "con=null", "con0=null,fd:1"], stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", env=environment,

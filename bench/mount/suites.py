@@ -51,7 +51,8 @@ def pjdfstest(path: Path, folder: Path, groups: list[str]) -> bool:
     is_right = bool(tests)
     with ThreadPoolExecutor(4) as pool:  # they sleep much
         for test, output in zip(tests, pool.map(run, tests), strict=True):
-            name, checks = f"{test.parent.name}/{test.stem}", re.findall(r"^(?:not )?ok.*", output, re.MULTILINE)
+            name = f"{test.parent.name}/{test.stem}"
+            checks = re.findall(r"^(?:not )?ok.*", output, re.MULTILINE)
             failures = [line for line in checks if line.startswith("not")]
             known, why = EXCEPTIONS.get(name, (0, ""))
             if len(failures) != known or f"1..{len(checks)}\n" not in output:

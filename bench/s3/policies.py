@@ -69,9 +69,14 @@ EXPLAINED = ("a listing is cut down", "a denial hides names", "a denial of one l
 
 
 def send(
-    side: Side, keys: tuple[str, str], method: str, target: str, body: bytes = b"", source: str = "127.0.0.1",
+    side: Side,
+    keys: tuple[str, str],
+    method: str,
+    target: str,
+    body: bytes = b"",
+    source: str = "127.0.0.1",
     **headers: str,
-) -> tuple[int, str]:  # fmt: skip
+) -> tuple[int, str]:
     if body:
         headers["Content-MD5"] = b64encode(md5(body, usedforsecurity=False).digest()).decode()
     request = AWSRequest(method, side.url + target, headers, body)
@@ -121,7 +126,8 @@ def ask(side: Side, random: Random) -> tuple[str, frozenset[str] | None]:
     kind = random.choice([*REQUESTS])
     bucket = random.choice(("box", *BUCKETS))
     key = random.choice([*OBJECTS])
-    (method, query, body), path = REQUESTS[kind], f"/{bucket}" if kind in OF_BUCKETS else f"/{bucket}/{key}"
+    method, query, body = REQUESTS[kind]
+    path = f"/{bucket}" if kind in OF_BUCKETS else f"/{bucket}/{key}"
     if kind.startswith("list"):
         more = {"prefix": random.choice(["", "d/", "e/", "ann/", "d/y"])} | random.choice([{}, {"delimiter": "/"}])
         query = "&".join(sorted([query, *urlencode(more, quote_via=quote, safe="").split("&")]))

@@ -45,7 +45,9 @@ FOLDERS = 1000
 BODY = memoryview(Random(0).randbytes(1024))
 BATCH = 5000  # objects between two notes of progress
 
-CALM, CALM_FOR, CALM_TIMEOUT = 0.1, 2, 300  # a share of one core, for so many seconds; and the longest wait for that
+CALM = 0.1  # a service is calm if it uses less than this share of one core
+CALM_FOR = 2  # over so many seconds
+CALM_TIMEOUT = 300
 
 FIRST_PUT = "PUT a second, 16 at once, in the first seconds after a start"
 PUT = "PUT a second, 16 at once"
@@ -157,16 +159,21 @@ class Store:
         seconds = 0.0
         count = 0
         signer = Session().create_client(
-            "s3", "us-east-1", endpoint_url=side.url, config=Config(signature_version="s3v4"),
-            aws_access_key_id=side.keys[0], aws_secret_access_key=side.keys[1],
-        )  # fmt: skip
+            "s3",
+            "us-east-1",
+            endpoint_url=side.url,
+            config=Config(signature_version="s3v4"),
+            aws_access_key_id=side.keys[0],
+            aws_secret_access_key=side.keys[1],
+        )
         with closing(HTTPConnection(side.hosts[0], side.port, timeout=600)) as connection:
             while True:
                 link = signer.generate_presigned_url("list_objects_v2", {"Bucket": BUCKET, "Prefix": "old/", **asked})
                 began = time.monotonic()
                 connection.request("GET", link.removeprefix(side.url))
                 page = connection.getresponse().read()
-                seconds, count = seconds + time.monotonic() - began, count + page.count(tag)
+                seconds = seconds + time.monotonic() - began
+                count = count + page.count(tag)
                 if not (token := re.search(rb"<NextContinuationToken>([^<]+)", page)):
                     break
                 asked["ContinuationToken"] = unescape(token[1].decode())

@@ -70,7 +70,8 @@ def add_files(store: IKeyValueStore, count: int) -> None:
         store.apply(Batch(dict(rows), dict.fromkeys(rows, False)))
     key = USAGE.key(top_folder(MODEL))
     counted = USAGE.codec.encode(evolve(usage, files=usage.files + count))
-    head.files, head.hash = head.files + count, updated(head.hash, {key: store.get(key)}, {key: counted})
+    head.files = head.files + count
+    head.hash = updated(head.hash, {key: store.get(key)}, {key: counted})
     store.apply(Batch({key: counted, HEAD.key(): HEAD.codec.encode(head)}))
 
 

@@ -56,7 +56,8 @@ def add_deleted(store: IKeyValueStore, count: int) -> None:
         store.apply(Batch(dict(rows), dict.fromkeys(rows, False)))
     key = USAGE.key(top_folder(MODEL))
     counted = USAGE.codec.encode(evolve(usage, past=evolve(usage.past, trashed=usage.past.trashed + count)))
-    head.waiting, head.hash = head.waiting + count, updated(head.hash, {key: store.get(key)}, {key: counted})
+    head.waiting = head.waiting + count
+    head.hash = updated(head.hash, {key: store.get(key)}, {key: counted})
     store.apply(Batch({key: counted, HEAD.key(): HEAD.codec.encode(head)}))
 
 

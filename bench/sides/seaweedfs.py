@@ -28,7 +28,8 @@ class SeaweedFS(Side):
             self.cluster.at_end(Path(f"/tmp/seaweedfs-{kind}-grpc-{port + GRPC}.sock").unlink, missing_ok=True)
 
     def start(self, is_new: bool) -> None:
-        (first, *others), host = self.disks[0], self.hosts[0]
+        first, *others = self.disks[0]
+        host = self.hosts[0]
         credentials = [{"accessKey": self.keys[0], "secretKey": self.keys[1]}]
         users = [{"name": "bench", "credentials": credentials, "actions": ["Admin"]}]
         Path(first, "s3.json").write_text(json.dumps({"identities": users}))

@@ -40,7 +40,8 @@ SKIPS = 300, 35, 30
 PASSING = "GARBAGE", "UPLOADS", "RETIRED", "ENDED_LISTS", "UNDER_REPLICATED", "OVER_REPLICATED", "MARKS"
 """Tables that are empty once the cluster has done its work."""
 
-STORAGE, GATEWAY = "storage", "gateway"  # the names of these processes
+STORAGE = "storage"  # the name of a process, as is the next
+GATEWAY = "gateway"
 OTHERS = "the other processes"
 
 ALLOWED_GROWTH = {
@@ -84,9 +85,13 @@ class Churn:
         access_key, secret_key = side.keys
         config = Config(retries={"total_max_attempts": 1})
         self._s3: Any = Session().create_client(
-            "s3", "us-east-1", endpoint_url=side.url, aws_access_key_id=access_key, aws_secret_access_key=secret_key,
+            "s3",
+            "us-east-1",
+            endpoint_url=side.url,
+            aws_access_key_id=access_key,
+            aws_secret_access_key=secret_key,
             config=config,
-        )  # fmt: skip
+        )
         self._make_bucket(VERSIONED)
 
     def signing_time(self) -> datetime:

@@ -117,7 +117,10 @@ class _Template:
         self.replicas: list[tuple[int, int, int]] = []
 
         for index, chunk in chunks.items():
-            count = 1 if is_shard(index) else 0 if chunk.scheme else COPIES
+            if is_shard(index):
+                count = 1
+            else:
+                count = 0 if chunk.scheme else COPIES
             disks = [(first_disk + len(self.replicas) + at) % len(nodes) for at in range(count)]
             self.replicas += [(disk, index, chunk.length) for disk in disks]
             encoded = schema.CHUNKS.codec.encode(evolve(chunk, nodes=tuple(nodes[disk] for disk in disks), tried=()))

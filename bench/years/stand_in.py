@@ -235,9 +235,14 @@ def install(folder: str) -> None:
     phantoms = Phantoms.load(folder)
 
     def open_replica(
-        original: Callable[..., None], reader: ChunkReader, disk: IDisk, layout: Layout, ref: ChunkRef,
-        where: object = None, from_disk: bool = False,
-    ) -> None:  # fmt: skip
+        original: Callable[..., None],
+        reader: ChunkReader,
+        disk: IDisk,
+        layout: Layout,
+        ref: ChunkRef,
+        where: object = None,
+        from_disk: bool = False,
+    ) -> None:
         _COUNTS.add(Count.FOOTERS)
         is_unplaced = where is None  # a phantom that was healed is real, and lies in a segment
         if phantoms and is_unplaced and (content := phantoms.replica(layout.cluster, ref)):

@@ -64,7 +64,8 @@ class Receiver:
         self._dice = dice
 
     def post(self, documents: Iterable[Document], seconds: float) -> Posted:
-        count, limit = 0, 1 + self._dice.below(8)  # so many fit into the time
+        count = 0
+        limit = 1 + self._dice.below(8)  # so many fit into the time
         for each in documents:
             item = each["Records"][0]["s3"]["object"]
             fails = self._dice.chance(self.failures)

@@ -201,17 +201,25 @@ class ClaimCheck:
     def _victims(self, claim: Claim, domains: list[FailureDomain]) -> list[str] | None:
         """None if more places may have rotted than the claim covers."""
         members = self._cluster.meta
-        if claim.promise is Promise.NAMES or (claim.promise is Promise.WITHOUT_PAUSE and self._dice.chance(0.5)):
+        is_about_names = claim.promise is Promise.NAMES
+        is_without_pause = claim.promise is Promise.WITHOUT_PAUSE
+        if is_about_names or (is_without_pause and self._dice.chance(0.5)):
+            # Those with the most metadata members go first.
             domains = sorted(domains, key=lambda domain: -sum(name in members for name in domain))
+
+        # A domain that may have rotted counts as one of the losses.
         rotten = [domain for domain in domains if any(name in self._durability.damaged for name in domain)]
         if len(rotten) > claim.count:
             return None
         chosen = list(dict.fromkeys([*rotten, *domains]))[: claim.count]
         lost = [name for domain in chosen for name in domain]
-        if claim.promise is Promise.WITHOUT_PAUSE:
+        if is_without_pause:
             return lost
-        whole = {name for domain in chosen[: claim.total] for name in domain} if len(rotten) <= claim.total else set()
-        return [name for name in lost if name in whole or (name in members) == (claim.promise is Promise.NAMES)]
+
+        # Beyond the losses that both files and names survive, only the servers that the claim is about are lost.
+        lost_whole = chosen[: claim.total] if len(rotten) <= claim.total else []
+        whole = {name for domain in lost_whole for name in domain}
+        return [name for name in lost if name in whole or (name in members) == is_about_names]
 
     # ---- the trial
 

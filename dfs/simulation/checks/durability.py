@@ -161,12 +161,15 @@ class DurabilityCheck:
         missing = cluster.not_alive(leader, cluster.chunks)
         if missing:
             return f"{leader.name} does not take {missing} for alive"
+
         machines = [machine for _, server in servers if (machine := machine_of(server)) is not None]
         applied = [machine.head.index for machine in machines]
         if len(applied) < len(cluster.meta) or max(applied) - min(applied) > CLOSE:
             return f"the metadata servers have applied {applied}"
-        if len({machine.state_hash() for machine in machines}) > 1 and len(set(applied)) == 1:
+        state_hashes = {machine.state_hash() for machine in machines}
+        if len(state_hashes) > 1 and len(set(applied)) == 1:
             return f"the metadata servers differ at entry {applied[0]}"
+
         head = max((machine.head for machine in machines), key=lambda head: head.index)
         store = store_of(leader.program)
         if problem := sharing_problem(store) or history_problem(store) or walks_problem(store):
@@ -175,7 +178,7 @@ class DurabilityCheck:
             return f"{head.waiting + head.stand_ins} deleted files wait"
         if head.garbage or head.uploads:
             return f"{head.garbage} files of garbage and {head.uploads} uploads are left"
-        store = store_of(leader.program)
+
         if problem := self._shards.problem(store, self.damaged):
             self.violated(problem)
         return self.replica_problem(full=True) or unconverted(store) or self.left_over()

@@ -26,12 +26,15 @@ def history_problem(store: IKeyValueStore) -> str:
     past = {file_id: file for file_id, file in files.items() if file.state is not FileState.LIVE}
     versions = rows(store, schema.VERSIONS)
     head = queries.head(store)
+    assert head is not None
+
     held = {holder: {at: file for at, file in past.items() if file.past.holder is holder} for holder in Holder}
     former = {(file.name, file.past.until): file_id for file_id, file in past.items() if file.past.until}
     visible = [file for file in held[Holder.TRASH].values() if not file.past.is_stand_in]
     names = rows(store, schema.NAMES)
     copies = {name: row.copy for name, row in names.items() if row.copy}
-    assert head is not None
+
+    # For each subject: what the tables say, and what follows from the records of the files.
     pairs: dict[str, tuple[object, object]] = {
         "former names": ({key: row.number for key, row in rows(store, schema.FORMER).items()}, former),
         "the copies in the rows of names": (copies, {name: copy_of(files[names[name].number]) for name in copies}),
@@ -59,7 +62,10 @@ def history_problem(store: IKeyValueStore) -> str:
         "the usage of the past": (_counted_usage(store), _true_usage(held, [name for name, _ in versions])),
         "the spans of names": (_overlapping(list(files.values())), []),
     }
-    return next((f"{what}: {found} is not {true}" for what, (found, true) in pairs.items() if found != true), "")
+    for subject, (found, expected) in pairs.items():
+        if found != expected:
+            return f"{subject}: {found} is not {expected}"
+    return ""
 
 
 def _counted_usage(store: IKeyValueStore) -> Counter[tuple[str, str]]:
@@ -77,7 +83,8 @@ def _true_usage(held: dict[Holder, dict[int, FileRecord]], versioned: list[str])
             elif file.past.until:
                 kind = "trashed" if holder is Holder.TRASH else "held"
                 usage[folder, kind] += 1
-                usage[folder, f"{kind}_bytes"] += 0 if holder is Holder.TRASH and file.past.is_stand_in else file.size
+                is_trashed_stand_in = holder is Holder.TRASH and file.past.is_stand_in
+                usage[folder, f"{kind}_bytes"] += 0 if is_trashed_stand_in else file.size
     return usage
 
 

@@ -40,7 +40,8 @@ class LogCheck:
         self._is_collecting = False
 
     def __enter__(self) -> LogCheck:
-        self._former_hook, sys.unraisablehook = sys.unraisablehook, self._unraisable
+        self._former_hook = sys.unraisablehook
+        sys.unraisablehook = self._unraisable
         gc.collect()
         gc.callbacks.append(self._collecting)
         globalLogPublisher.addObserver(self)

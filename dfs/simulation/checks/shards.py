@@ -54,16 +54,22 @@ class ShardCheck:
         nodes = self._nodes()
         for shards in stripes(store):
             coded = shards[0].coded
-            holders = {}
             assert coded is not None
+
+            holders = {}  # by position: a server whose disk has that shard
             for shard in shards:
                 for name in (names[number] for number in shard.record.nodes):
-                    if name in nodes and name not in damaged and not self._holds(name, shard):
+                    is_undamaged = name in nodes and name not in damaged
+                    if is_undamaged and not self._holds(name, shard):
                         return f"{shard} is recorded on {name}, whose disk does not hold it"
                 if holder := next((name for name in nodes if self._holds(name, shard)), None):
                     holders[position_of(shard.index)] = holder
-            if len(holders) + sum(name in damaged for name in nodes) < coded.scheme.data:
+
+            excused = sum(name in damaged for name in nodes)  # each damaged disk may have lost a shard
+            if len(holders) + excused < coded.scheme.data:
                 return f"only the shards {sorted(holders)} are left beside {shards[0]}"
+
+            # Decoding is costly, so each set of shards is verified only once.
             hashes = tuple(shard.record.sha256 for shard in shards if shard.record.committed)
             if len(holders) >= coded.scheme.data and hashes not in self._computed:
                 self._computed.add(hashes)

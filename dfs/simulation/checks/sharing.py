@@ -30,15 +30,20 @@ def sharing_problem(store: IKeyValueStore) -> str:
     lists = dict(_table(store, b"Y", schema.EXTENT_LISTS.codec))
     uploads = dict(_table(store, b"p", schema.MULTIPARTS.codec))
     parts = list(_table(store, b"z", schema.PARTS.codec))
+
+    # Count anew who refers to each content, and who holds each list of extents.
     references = Counter(row.content for _, row in _table(store, b"X", schema.EXTENTS.codec))
     references.update(part.content for _, part in parts if not part.extents)
     references.update(file_id for file_id, _ in _table(store, b"^", schema.BACKUPS.codec))
     holders = Counter(file.extents for file in files.values() if file.extents)
     holders.update(part.extents for _, part in parts if part.extents)
     holders.update(upload.assembly.extents for upload in uploads.values() if upload.assembly)
+
+    # The counts that the state machine has kept.
     counted = {content: record.number for content, record in _table(store, b"V", schema.REFERENCES.codec)}
     held = {number: record.holders for number, record in lists.items() if record.holders}
     nameless = {number for number, file in files.items() if file.ends_ms == records.KEPT}
+
     problems = {
         "content is needed and gone": references.keys() - files.keys(),
         "content is kept for nobody": nameless - references.keys(),
@@ -50,4 +55,7 @@ def sharing_problem(store: IKeyValueStore) -> str:
         "a file that is gone follows folders": dict(_table(store, b"k", schema.FOLLOWED.codec)).keys() - files.keys(),
         "parts have no owner": {owner for owner, _ in parts} - {*uploads, *files, *lists},
     }
-    return next((f"{text}: {min(found):x}" for text, found in problems.items() if found), "")
+    for text, ids in problems.items():
+        if ids:
+            return f"{text}: {min(ids):x}"
+    return ""

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import conversions, expiry, queries, schema, walks
 from dfs.metaserver.tables.records import Check, Stage
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.folders import ExpiryRule, top_folder
 from dfs.simulation.checks.history import rows
 
 
@@ -36,22 +38,34 @@ def _unmarked(store: IKeyValueStore) -> str:
 
 
 def _unscheduled(store: IKeyValueStore) -> str:
+    """Describe a name that expires, but has no due time or too late a one; "" if there is none."""
     now_ms = Transaction.for_reading(store).head.time_ms
     for name in {key[0] for table in (schema.NAMES, schema.VERSIONS) for key in rows(store, table)}:
         record = schema.EXPIRY.get(store, top_folder(name))
         if record is None or record.scheduled != schema.ALL_COUNTED:
             continue
+
         rules = expiry.rules_for(record.expiry, name)
-        look = expiry.VersionScan(name)
-        while not look.is_over:
-            look.read(store, rules, now_ms)
-        times = [] if look.due_ms is None else [look.due_ms]
-        file = schema.FILES.get(store, queries.named(store, name) or 0)
-        if file is not None and file.aged_from and not expiry.is_marker(file):
-            own = [rule for rule in rules if rule.matches(file.size, file.properties)]
-            stored_ms = file.aged_from // 1000 - (file.past.former_age_ms or 0)
-            times += [stored_ms + rule.after_ms for rule in own if rule.after_ms]
+        times = _expiry_times(store, name, rules, now_ms)
+        if not times:
+            continue
+
         due = schema.DUE_TIMES.get(store, name)
-        if times and (due is None or due.due_ms > max(min(times), now_ms) + expiry.rest_ms(rules)):
+        if due is None or due.due_ms > max(min(times), now_ms) + expiry.rest_ms(rules):
             return f"{name!r} expires at {min(times)}, and is due at {due}"
     return ""
+
+
+def _expiry_times(store: IKeyValueStore, name: str, rules: Sequence[ExpiryRule], now_ms: int) -> list[int]:
+    """Return the times, in milliseconds, at which the rules expire an older version of this name or its file."""
+    scan = expiry.VersionScan(name)
+    while not scan.is_over:
+        scan.read(store, rules, now_ms)
+    times = [] if scan.due_ms is None else [scan.due_ms]
+
+    file = schema.FILES.get(store, queries.named(store, name) or 0)
+    if file is not None and file.aged_from and not expiry.is_marker(file):
+        matching = [rule for rule in rules if rule.matches(file.size, file.properties)]
+        stored_ms = file.aged_from // 1000 - (file.past.former_age_ms or 0)
+        times += [stored_ms + rule.after_ms for rule in matching if rule.after_ms]
+    return times

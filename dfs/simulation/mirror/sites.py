@@ -124,7 +124,8 @@ class Sites:
         self.world = world
         dice = Dice(world.random("sites"))
         self.source = SimulatedCluster(world, evolve(SETTINGS, meta_nodes=dice.pick([1, 1, 1, 3])), "source-")
-        members, trash = dice.pick([1] * 11 + [3]), dice.pick([0.0, 7 * DAY])  # without one, only snapshots keep files
+        members = dice.pick([1] * 11 + [3])
+        trash = dice.pick([0.0, 7 * DAY])  # without one, only snapshots keep files
         self.target = SimulatedCluster(world, evolve(SETTINGS, meta_nodes=members, keep_deleted=trash), "target-")
         self.mirror = MirrorProcess(world, self.source, self.target)
         self.laptop = world.host("laptop")

@@ -52,25 +52,30 @@ class Run:
     @property
     def command(self) -> str:
         """The command that repeats it."""
-        argv = f"dfs sim --seed {self.seed}"
+        command = f"dfs sim --seed {self.seed}"
         if self.scenario:
-            argv += f" --scenario {self.scenario}"
+            command += f" --scenario {self.scenario}"
         if self.calm:
-            argv += " --calm"
+            command += " --calm"
         if self.focus:
-            argv += f" --focus {self.focus}"
+            command += f" --focus {self.focus}"
         if self.keep is not None:
-            argv += f" --keep {','.join(map(str, sorted(self.keep))) or NO_FAULT}"
+            command += f" --keep {','.join(map(str, sorted(self.keep))) or NO_FAULT}"
         if self.clients is not None:
-            argv += f" --clients {self.clients}"
+            command += f" --clients {self.clients}"
         if self.seconds is not None:
-            argv += f" --phase {self.seconds:g}"
-        return argv
+            command += f" --phase {self.seconds:g}"
+        return command
 
     @property
     def plan(self) -> Plan:
         """The seed's plan, with the cuts applied."""
-        drawn = (FOCUS[self.focus] if self.focus else calm_plan_of if self.calm else plan_of)(self.seed)
+        if self.focus:
+            drawn = FOCUS[self.focus](self.seed)
+        elif self.calm:
+            drawn = calm_plan_of(self.seed)
+        else:
+            drawn = plan_of(self.seed)
         return evolve(
             drawn,
             keep=self.keep,

@@ -235,7 +235,8 @@ async def rebuilt(env: Environment) -> None:
     """All metadata and two disks are lost.  The labels of packed shards give the files back."""
     env.durability.stop()  # it watches one history of the metadata
     _, client = await warmed(env)
-    env.stored["d/typed"], kept = env.content(MEDIUM), Properties(7, 0o640, "text/plain")
+    env.stored["d/typed"] = env.content(MEDIUM)
+    kept = Properties(7, 0o640, "text/plain")
     await client.upload(env.stored["d/typed"], "d/typed", properties=kept)
     await put_all(env, client, [1 << 20, 2 << 20], "d/long/")
     check(all(is_shard(each.index) for each in held(env)), "copies were written")

@@ -34,7 +34,8 @@ async def log_entries_are_lost(before: str, after: str, knows_policy: bool, env:
     env.durability.stop()  # it watches one history of the metadata
     await env.put("d/odd", CHUNK + 70_001)
     await converted(env, before)
-    (member,), survivor = env.cluster.meta.values(), SimulatedDisk()
+    (member,) = env.cluster.meta.values()
+    survivor = SimulatedDisk()
     if knows_policy:
         await env.client.files.folders.set_redundancy("d", after)
     await member.stop()

@@ -122,7 +122,8 @@ async def temporary_keys(env: Environment) -> None:
     for lifetime in (10, None):
         env.cluster.login = await ann.users.temporary_key(lifetime, "box/in/:all")
         clients.append(await env.cluster.client().enter())
-    env.cluster.login, (brief, usual) = operator, clients
+    env.cluster.login = operator
+    brief, usual = clients
     for step in (Rotation.rotate, Rotation.retire):
         await env.client.change_keys(step)
         await env.put(name := f"box/in/{step.__name__}")

@@ -33,7 +33,8 @@ async def _headline(env: Environment) -> str:
 async def one_left(scheme: str, env: Environment) -> None:
     """Every kind of upload goes on, and Health says with how many copies.  Empty disks then get the other pieces."""
     await _begin(env, scheme)
-    client, (_, *others) = env.client.files, env.cluster.chunks.values()
+    client = env.client.files
+    _, *others = env.cluster.chunks.values()
     for node in others:
         node.crash()
     for node in others:

@@ -20,7 +20,8 @@ async def _reader(env: Environment, name: str) -> Client:
 async def _expect(env: Environment, state: str, alarm: str = "") -> None:
     await env.sleep(6.0)
     document = await env.client.files.monitor.status()
-    (mirror,), alarms = document["mirrors"], [each for each in document["alarms"] if "mirror" in each]
+    (mirror,) = document["mirrors"]
+    alarms = [each for each in document["alarms"] if "mirror" in each]
     check(mirror["state"] == state, f"the mirror is {mirror}, not {state}")
     check([alarm in each for each in alarms] == [True] * bool(alarm), f"the alarms are {alarms}")
 

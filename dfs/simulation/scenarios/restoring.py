@@ -360,7 +360,8 @@ async def restored_twice(env: Environment) -> None:
     """A file lies on a disk that the first restore lacks.  Later ones, from backups without that file, still add it."""
     await env.put("old", 1000)
     await env.client.files.backups.make()
-    before, file_id = held(env), (await env.put("away", 60_000, replication=1)).file_id  # one chunk, so one holder
+    before = held(env)
+    file_id = (await env.put("away", 60_000, replication=1)).file_id  # one chunk, so one holder
     (holder,) = {name for name, each, _ in held(env) - before if each == file_id}
     env.cluster.chunks[holder].kill()
     for name in ("meta-7", "meta-8"):

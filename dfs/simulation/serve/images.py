@@ -36,15 +36,19 @@ def _in(image: Image, owner: Owner) -> list[_MountedDrive]:
 async def drives_are_put_back(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
     """All, those of one machine, or any.  Their machines get their memory back too, or keep it.  The outage that was
     the reason may have left other drives and machines off."""
-    places = _in(image := dice.pick(owner.images), owner)
-    some = [place for place in places if dice.chance(0.5)] or places
-    of_machine = [place for place in places if place.machine is machine]
-    places = dice.weighted([(places, 1.0), (of_machine, 3.0 if len(owner.machines) > 1 else 0.0), (some, 2.0)])
+    image = dice.pick(owner.images)
+    all_drives = _in(image, owner)
+    some = [each for each in all_drives if dice.chance(0.5)] or all_drives
+    of_machine = [each for each in all_drives if each.machine is machine]
+    machine_weight = 3.0 if len(owner.machines) > 1 else 0.0
+    chosen = dice.weighted([(all_drives, 1.0), (of_machine, machine_weight), (some, 2.0)])
+
     for each in owner.machines:
         if dice.chance(0.2):
             each.cut_power()
-    for each in dict.fromkeys(place.machine for place in places):
-        own = [place.path for place in places if place.machine is each]
+
+    for each in dict.fromkeys(drive.machine for drive in chosen):
+        own = [drive.path for drive in chosen if drive.machine is each]
         owner.put_back(image, each, own, with_memory=dice.chance(0.5))
         for path in [path for path in each.drives if path not in own and dice.chance(0.3)]:
             each.system.mounts.pop(path, None)

@@ -115,7 +115,8 @@ class SimulatedLauncher:
     def poll(self) -> None:
         for start, node in list(self.running.values()):
             if not node.up:
-                start.has_ended, start.exit_message = True, node.fatal[-1] if node.fatal else "its process has ended"
+                start.has_ended = True
+                start.exit_message = node.fatal[-1] if node.fatal else "its process has ended"
                 del self.running[start.number]
 
     def members(self) -> list[MetaServer]:
@@ -128,29 +129,60 @@ class SimulatedLauncher:
 
 
 def _member(
-    kind: type[MetaConfig], local_servers: LocalServers, lifetimes: Lifetimes, flags: Mapping[str, str], folder: str,
-    key: bytes, runtime: Runtime, disk: IDisk, end: Callable[[str], None],
-) -> Program:  # fmt: skip
+    kind: type[MetaConfig],
+    local_servers: LocalServers,
+    lifetimes: Lifetimes,
+    flags: Mapping[str, str],
+    folder: str,
+    key: bytes,
+    runtime: Runtime,
+    disk: IDisk,
+    end: Callable[[str], None],
+) -> Program:
     config = kind(
-        node=flags["node-id"], peers=parse_peers(flags["peers"], founding="join" not in flags), join="join" in flags,
-        invitations="invitations" in flags, advertise=flags["advertise"], listen=f"tcp:{PORT}", folder=folder,
-        cluster_key=key, store="memory", protect=True, keep_deleted=lifetimes.trash, tick=RAFT_TICK, election_ticks=10,
-        heartbeat_interval=DEAD_AFTER / 4, suspect_after=DEAD_AFTER / 2, dead_after=DEAD_AFTER, lowers_quorum=True,
-        is_backed_up=True, upload_ttl=lifetimes.upload,
-    )  # fmt: skip
+        node=flags["node-id"],
+        peers=parse_peers(flags["peers"], founding="join" not in flags),
+        join="join" in flags,
+        invitations="invitations" in flags,
+        advertise=flags["advertise"],
+        listen=f"tcp:{PORT}",
+        folder=folder,
+        cluster_key=key,
+        store="memory",
+        protect=True,
+        keep_deleted=lifetimes.trash,
+        tick=RAFT_TICK,
+        election_ticks=10,
+        heartbeat_interval=DEAD_AFTER / 4,
+        suspect_after=DEAD_AFTER / 2,
+        dead_after=DEAD_AFTER,
+        lowers_quorum=True,
+        is_backed_up=True,
+        upload_ttl=lifetimes.upload,
+    )
     server = MetaServer(config, evolve(runtime, local_members=local_servers), disk, end)
     server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`
     return server
 
 
 def _chunk_server(
-    lifetimes: Lifetimes, flags: Mapping[str, str], folder: str, key: bytes, runtime: Runtime, disk: IDisk,
+    lifetimes: Lifetimes,
+    flags: Mapping[str, str],
+    folder: str,
+    key: bytes,
+    runtime: Runtime,
+    disk: IDisk,
     end: Callable[[str], None],
-) -> Program:  # fmt: skip
+) -> Program:
     config = ChunkServerConfig(
-        node=flags["node-id"], data=folder, listen=f"tcp:{PORT}", advertise=flags["advertise"],
-        meta=tuple(flags["meta"].split(",")), key=key, quarantine=lifetimes.quarantine,
-    )  # fmt: skip
+        node=flags["node-id"],
+        data=folder,
+        listen=f"tcp:{PORT}",
+        advertise=flags["advertise"],
+        meta=tuple(flags["meta"].split(",")),
+        key=key,
+        quarantine=lifetimes.quarantine,
+    )
     server = ChunkServer(config, runtime, disk, end)
     server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`
     return server

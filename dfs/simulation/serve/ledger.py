@@ -117,7 +117,9 @@ class Ledger:
                     self._report(f"dfs {how} the last entry of {change}")
 
             gone = held.pieces - left.pieces
-            for file in self.files.values() if gone else ():
+            if not gone:
+                continue
+            for file in self.files.values():
                 chunks = {chunk_of(index) for file_id, index in gone if file_id == file.file_id}
                 is_needed = not all(gives_chunk(left.pieces, file.file_id, chunk) for chunk in chunks)
                 if is_needed and not self._may_go(file):
@@ -211,9 +213,11 @@ class Ledger:
         for logged in lines:  # a file is known by the name of its upload
             line = logged | {"names": [name.removesuffix(RENAMED) for name in logged.get("names", ())]}
             action, subject = deed_of(line)
-            if action in AUDITED_AS.values() and (subject in self.files or subject in users):
+            is_known_subject = subject in self.files or subject in users
+            if action in AUDITED_AS.values() and is_known_subject:
                 own.append(line)
 
+        # The changes that must have a line.
         is_exact = self.is_whole and not admits_gap
         if is_exact:
             applied = together(self._held.values()).applied
@@ -223,6 +227,7 @@ class Ledger:
         else:
             required = [each for each in self.changes if each.kind is Kind.UPLOAD and state.lists(each.subject)]
 
+        # The actions that may have a line.
         possible = {(AUDITED_AS[kind], user) for user in users for kind in (Kind.NEW_KEY, Kind.REVOCATION)}
         for file in self.files.values():
             is_listed = state.lists(file.name)
@@ -231,7 +236,8 @@ class Ledger:
             if file.may_be_deleted and not (is_listed and is_exact):
                 possible.add((AUDITED_AS[Kind.DELETE], file.name))
 
-        for violation in compare_audit(own, [(AUDITED_AS[each.kind], each.subject) for each in required], possible):
+        required_deeds = [(AUDITED_AS[each.kind], each.subject) for each in required]
+        for violation in compare_audit(own, required_deeds, possible):
             self._report(violation)
 
     def _check_file(self, name: str, content: bytes | Exception, held: Holdings) -> None:

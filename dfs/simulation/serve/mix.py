@@ -68,7 +68,12 @@ class Mix:
 
 def draw_mix(dice: Dice) -> Mix:
     machines = dice.weighted([(1, 4.0), (2, 2.0), (3, 3.0)])
-    sizes = [1, 2, 2, 2, 2, 3, 3, 3, 4, 5] if machines == 1 else [1, 1, 2] if machines == 2 else [1] * 8 + [2]
+    if machines == 1:
+        sizes = [1, 2, 2, 2, 2, 3, 3, 3, 4, 5]
+    elif machines == 2:
+        sizes = [1, 1, 2]
+    else:
+        sizes = [1] * 8 + [2]
     return Mix(
         disks=tuple(dice.pick(sizes) for _ in range(machines)),
         has_ssd=dice.chance(0.12),

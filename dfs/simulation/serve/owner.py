@@ -411,16 +411,20 @@ class Owner:
         """Type the `dfs serve --recover` that the log or status prints on a machine without a leader.  Returns whether
         there was one."""
         status = await self.status(machine) if machine.state and machine.state.in_use() else None
-        if machine.state is None or (status is not None and status.is_serving):
+        is_serving = status is not None and status.is_serving
+        if machine.state is None or is_serving:
             return False
 
         outages = [line for line in machine.log if NOT_SERVED in line or line == ANSWERS_AGAIN]
-        if outages and (command := RECOVER_COMMAND.search(outages[-1])):
+        command = RECOVER_COMMAND.search(outages[-1]) if outages else None
+        if command:
             await self.recover(machine, command[1] or "")
             return True
+
         steps = [step for problem in status.problems for step in problem.advice] if status else []
         for step in steps:
-            if any("--recover" in command for command in step.commands) and self._named_in(step.text) is machine:
+            advises_recovery = any("--recover" in argv for argv in step.commands)
+            if advises_recovery and self._named_in(step.text) is machine:
                 await self.recover(machine)
                 return True
         return False
@@ -606,9 +610,9 @@ class Owner:
         end = self.world.clock.now + timeout
         async with self.client() as client:
             while leaving := [node for node in await client.operator.nodes() if node.name == name]:
-                membership = {disk_of(member.name) for member in (await client.membership.members()).members}
+                member_disks = {disk_of(member.name) for member in (await client.membership.members()).members}
                 for node in leaving:
-                    is_drained = node.state is NodeState.DRAINED and name not in membership
+                    is_drained = node.state is NodeState.DRAINED and name not in member_disks
                     if node.state is NodeState.ALIVE:
                         await client.operator.change(f"{name}/{node.node}", NodeChange.DRAIN)
                     elif not node.removing and (node.state is NodeState.DEAD or is_drained):

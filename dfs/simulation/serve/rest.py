@@ -173,12 +173,16 @@ class Rest:
             return Unrest.CLONES
         if self._showing(ProblemKind.UNKNOWN_REPLICAS) and owner.ledger.is_whole:
             return "replicas are unknown, although no drive was put back"
+
         try:
             for machine, health in self._health.items():
-                if health is not None and (problem := await self._problem_at(machine, health)):
+                if health is None:
+                    continue
+                if problem := await self._problem_at(machine, health):
                     return problem
         except DFSError as error:
             return error.message
+
         if paths := [path for machine in owner.machines for path in _failed_disks(machine)]:
             return f"{paths} are not served again"
         return Unrest.UNKNOWN if self._showing(ProblemKind.UNKNOWN_REPLICAS) else ""
@@ -190,36 +194,43 @@ class Rest:
             nodes = await client.operator.nodes()
             membership = await client.membership.members()
             coding = await client.folders.coding()
-        places = {record.name: machine for machine, _, drive in owner.drives() if (record := record_of(drive))}
+
+        machine_of = {record.name: machine for machine, _, drive in owner.drives() if (record := record_of(drive))}
         has_losses = not owner.ledger.is_whole and any(each.kind is ProblemKind.UNREADABLE for each in health.problems)
-        awaited = {node.name for node in nodes if has_losses and node.left_chunks} - places.keys()
+        awaited = {node.name for node in nodes if has_losses and node.left_chunks} - machine_of.keys()
         nodes = [node for node in nodes if node.name not in awaited]  # these may have had the last copies
 
         unknown = {each.subject for each in health.problems if each.kind is ProblemKind.UNKNOWN_REPLICAS}
         if any(node.removing and node.name in unknown for node in nodes):
             return Unrest.UNKNOWN  # it is not removed while it holds them
-        if not owner.ledger.is_whole and (stuck := _advised(health, "dfs", "node", "undrain")):
+        stuck = _advised(health, "dfs", "node", "undrain")
+        if stuck and not owner.ledger.is_whole:
             await owner.undrain(at, stuck[0])  # a recovery may have raised the number of copies
             return f"the drain of {stuck[0]} is stuck"
-        if leaving := self._next_to_retire(nodes, health, set(places)):
+        if leaving := self._next_to_retire(nodes, health, set(machine_of)):
             await owner.retire(leaving, 0.0)
             return f"{leaving} does not leave"
+
         allowed = self._allowed_problems(has_losses)
-        if problems := [each for each in health.problems if each.kind not in allowed and each.subject not in awaited]:
+        problems = [each for each in health.problems if each.kind not in allowed and each.subject not in awaited]
+        if problems:
             return " ".join(each.summary for each in problems)
-        if len(nodes) != sum(len(machine.data_paths) for machine in owner.machines):
+        data_disks = sum(len(machine.data_paths) for machine in owner.machines)
+        if len(nodes) != data_disks:
             await self._clear_removed_disks(nodes, health)
             return f"only {[node.name for node in nodes]} are in use"
-        if (coding.waiting_bytes or coding.is_counting) and not has_losses:
+        is_converting = coding.waiting_bytes or coding.is_counting
+        if is_converting and not has_losses:
             return f"files are not stored as is set: {coding.obstacle}"
 
         drives = len(list(owner.drives()))
         voters = [disk_of(member.name) for member in membership.members if member.voter and member.alive]
         has_all_members = len(membership.members) == len(voters) == min(VOTERS, drives)
-        is_spread = len({places.get(name) for name in voters}) == min(VOTERS, len(owner.machines))
+        is_spread = len({machine_of.get(name) for name in voters}) == min(VOTERS, len(owner.machines))
         if not (has_all_members and is_spread):
             return f"the members are {[member.name for member in membership.members]}"
-        if drives > len(nodes) and not is_metadata_disk(disk_of(membership.leader or "")):
+        has_metadata_disk = drives > len(nodes)
+        if has_metadata_disk and not is_metadata_disk(disk_of(membership.leader or "")):
             return f"{membership.leader} leads, although there is a metadata disk"
         return ""
 

@@ -96,7 +96,8 @@ class Changes:
     # ---- the acts
 
     async def replace(self, files: Client, dice: Dice, name: str) -> None:
-        (options, condition), new = self._condition(dice, name), Version(next(self._stamps), _content(dice))
+        options, condition = self._condition(dice, name)
+        new = Version(next(self._stamps), _content(dice))
         upload = files.upload(new.content, name, properties=lambda: _stamped(new.stamp), **options)
         await self._change(name, f"replace {new.stamp} {options}", upload, condition, lambda _: new)
 
@@ -113,7 +114,8 @@ class Changes:
         if not self._latest:
             return
         sources, contents = zip(*(self._source(dice) for _ in range(dice.pick([1, 1, 3]))), strict=True)
-        (options, condition), new = self._condition(dice, name), Version(next(self._stamps), b"".join(contents))
+        options, condition = self._condition(dice, name)
+        new = Version(next(self._stamps), b"".join(contents))
         composing = files.compose(sources, name, properties=_stamped(new.stamp), **options)
         await self._change(name, f"compose {new.stamp} {options}", composing, condition, lambda _: new, FileExists)
 
@@ -131,7 +133,8 @@ class Changes:
                 parts[number] = await multipart.upload_part(upload, number, content), content
         if dice.chance(0.8):
             chosen, contents = zip(*parts.values(), strict=True)
-            (options, condition), new = self._condition(dice, name), Version(stamp, b"".join(contents))
+            options, condition = self._condition(dice, name)
+            new = Version(stamp, b"".join(contents))
             completing = multipart.complete(upload, chosen, **options)
             first = await self._change(name, f"complete {stamp} {options}", completing, condition, lambda _: new)
             if await multipart.complete(upload, chosen, **options) != first:
@@ -141,7 +144,8 @@ class Changes:
 
     async def set(self, files: Client, dice: Dice, name: str) -> None:
         if name in self._latest:
-            (file_id, seen), mode = self._latest[name], 1 + dice.below(0o777)
+            file_id, seen = self._latest[name]
+            mode = 1 + dice.below(0o777)
             setting = files.set_properties(name, _stamped(seen.stamp, mode), if_version=file_id)
             await self._change(name, f"set {mode}", setting, seen.is_in, lambda _: evolve(seen, mode=mode))
 
@@ -162,7 +166,8 @@ class Changes:
 
     async def read_on(self, files: Client, dice: Dice, name: str) -> None:
         """Open a file, replace or delete it, and read a range.  Only a full disk may cut its time of grace short."""
-        clock, grace = self._faults.world.clock, self._faults.cluster.settings.keep_deleted / 2  # clocks drift
+        clock = self._faults.world.clock
+        grace = self._faults.cluster.settings.keep_deleted / 2  # clocks drift
         await self.read(files, name)
         began = clock.now
         file = await files.open(name)

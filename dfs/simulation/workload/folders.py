@@ -169,5 +169,6 @@ class FolderChanges:
             refusal = type(error)
             self._history.saw(change, refusal.__name__, lambda tree: model(tree)[0] is refusal)
             raise
-        change.text, change.condition = f"{text} {answer}", lambda tree: model(tree)[0] == answer
+        change.text = f"{text} {answer}"
+        change.condition = lambda tree: model(tree)[0] == answer
         self._history.done(change)

@@ -48,8 +48,11 @@ SETTLE = 90.0
 GIVE_UP = 400.0
 """Virtual seconds after the faults and the longest pauses, after which a run that has not ended is a violation."""
 
-ELECTIONS, MIN_RECOVERY_SECONDS = 10, 5.0
-"""Election time-outs, and seconds at any rate, within which a fresh write must be done once the cluster is whole."""
+ELECTIONS = 10
+"""Once the cluster has recovered, a new write must succeed within so many election timeouts."""
+
+MIN_RECOVERY_SECONDS = 5.0
+"""That write is always given at least so many seconds."""
 
 
 class Workload:

@@ -108,7 +108,8 @@ class SimulatedPort:
         self._reactor.when_let_go(self._accept, end)
 
     def _accept(self, end: SimulatedSocket) -> None:
-        (ip, port), loopback = end.remote, self._reactor.network.loopback
+        ip, port = end.remote
+        loopback = self._reactor.network.loopback
         peer = ("127" + ip[ip.index(".") :], port) if ip in loopback and self._reactor.ip in loopback else end.remote
         protocol = self._factory.buildProtocol(IPv4Address("TCP", *peer))
         if protocol is None:
