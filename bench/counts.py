@@ -95,7 +95,9 @@ def is_counted(code: CodeType) -> bool:
 
 @contextmanager
 def periodic_jobs_held(clock: SimulatedClock) -> Iterator[None]:
-    """Put off all timers.  Raft's next ticks wait only for one tick, since they tell followers what is committed."""
+    """Put off all timers while the block runs.  Raft's timers wait only for one tick, since its ticks tell followers
+    what is committed.
+    """
     held = {}
     for call in clock.pending():
         if _is_raft_tick(call):
@@ -116,7 +118,9 @@ def _is_raft_tick(call: ScheduledCall) -> bool:
 
 
 class Meter:
-    """Counts while it is on.  It replaces methods of the simulator for the life of the process."""
+    """Counts calls, sends and syncs while an operation is measured.  It replaces methods of the simulator for the life
+    of the process.
+    """
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
@@ -144,7 +148,7 @@ class Meter:
                 self.counts["calls"] += 1
 
     async def of(self, cluster: SimulatedCluster, work: Coroutine[Any, Any, Any], operations: int) -> dict[str, float]:
-        """The counts of one operation of ``work``, which makes so many."""
+        """Run ``work``, and return its counts divided by the number of ``operations`` that it makes."""
         self.counts.clear()
         with periodic_jobs_held(cluster.world.clock):
             self._on = True
@@ -159,28 +163,28 @@ class Meter:
 
 
 async def create(client: ClusterClient, number: int) -> None:
-    """An empty file: two entries of the log."""
+    """Create an empty file, which takes two entries of the Raft log."""
     files = await client.enter()
     await files.upload(each_of(list[bytes]()), f"empty/{number}")
 
 
 async def stat(client: ClusterClient, number: int) -> None:
-    """A linearizable read."""
+    """Ask for a file's metadata, which is a linearizable read."""
     await (await client.enter()).stat(f"empty/{number}")
 
 
 async def delete(client: ClusterClient, number: int) -> None:
-    """An entry of the log."""
+    """Delete an empty file, which takes one entry of the Raft log."""
     await (await client.enter()).delete(f"empty/{number}")
 
 
 async def small_up(client: ClusterClient, number: int) -> None:
-    """A file of 4 KiB."""
+    """Upload a file of 4 KiB."""
     await client.upload(bytes(4096), f"small/{number}")
 
 
 async def small_down(client: ClusterClient, number: int) -> None:
-    """The same."""
+    """Download a file of 4 KiB."""
     await client.download(f"small/{number}")
 
 
@@ -190,14 +194,17 @@ async def each_of(items: Sequence[T]) -> AsyncIterator[T]:
 
 
 async def at_once(client: ClusterClient, work: Callable[[ClusterClient, int], Coroutine[Any, Any, None]]) -> None:
-    """OPERATIONS times, PARALLEL at once.  They begin together: workers that run freely fall into a rhythm by chance,
-    which moves the counts by half."""
+    """Run ``work`` OPERATIONS times, in batches of PARALLEL. A batch begins together, because workers that run freely
+    fall into a rhythm by chance, which moves the counts by half.
+    """
     for first in range(0, OPERATIONS, PARALLEL):
         await gatherResults([Deferred.fromCoroutine(work(client, number)) for number in range(first, first + PARALLEL)])
 
 
 async def applied(cluster: SimulatedCluster, work: Coroutine[Any, Any, Any]) -> None:
-    """The work, until all members have applied it.  Followers put that off, and it is no cost of the next work."""
+    """Run ``work``, and wait until all members have applied it.  Followers apply late, which must not be counted for
+    the next work.
+    """
     await work
     machines = [server._machine for _, server in cluster.meta_servers() if server._machine is not None]
     last = max(each._head.index for each in machines)
@@ -205,7 +212,7 @@ async def applied(cluster: SimulatedCluster, work: Coroutine[Any, Any, Any]) -> 
 
 
 async def measured(cluster: SimulatedCluster, meter: Meter) -> Counts:
-    """All counts, by operation."""
+    """Measure chunks, small files, operations on names and folder transfers.  Returns the counts by operation."""
     await cluster.wait_ready()
     await cluster.sleep(SETTLE)
     client = cluster.client()
@@ -241,7 +248,7 @@ async def object_down(length: int, client: ClusterClient, number: int) -> None:
 
 
 async def objects(cluster: SimulatedCluster, meter: Meter) -> Counts:
-    """Bytes in memory at 2+2, as a gateway stores and reads them."""
+    """Measure uploads and downloads of bytes in memory with erasure coding 2+2, as a gateway makes them."""
     await cluster.wait_ready()
     client = cluster.client()
     found = {}
@@ -259,7 +266,7 @@ async def objects(cluster: SimulatedCluster, meter: Meter) -> Counts:
 
 
 def play(seed: int, meter: Meter) -> Counts:
-    """Three clusters, each from its start."""
+    """Measure all operations with one seed, on three new clusters."""
     found = Counts()
     plain = ClusterSettings(chunk_size=CHUNK, scrubs_tables=False)  # the scrub is no operation's cost
     four = evolve(plain, chunk_servers=4)
@@ -275,7 +282,7 @@ def play(seed: int, meter: Meter) -> Counts:
 
 
 def count() -> Counts:
-    """The means over all seeds."""
+    """Measure all operations with each seed, and return the means."""
     prepare()
     meter = Meter()
     played = [play(seed, meter) for seed in SEEDS]
@@ -323,7 +330,7 @@ def new_record(found: Counts, recorded: Counts, accepts_growth: bool) -> Counts:
 
 
 def show(found: Counts) -> None:
-    """A table."""
+    """Print the counts as a table."""
     kinds = ["calls", *WATCHED]
     sys.stdout.write(f"  {'for each':24}" + "".join(f"{kind:>14}" for kind in kinds) + "\n")
     for operation, counts in found.items():
@@ -332,7 +339,7 @@ def show(found: Counts) -> None:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """1 if a count grew."""
+    """Run the command.  Returns 1 if the counts fail the comparison with the record."""
     parser = argparse.ArgumentParser(prog="python -m bench.counts", description=(__doc__ or "").split("\n", 1)[0])
     either = parser.add_mutually_exclusive_group()  # to record first would hide what grew
     either.add_argument("--check", action="store_true", help="compare with the recorded counts")

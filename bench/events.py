@@ -1,4 +1,4 @@
-"""Bucket notifications on real processes.
+"""Tests and measures bucket notifications on real processes.
 
     python -m bench.events faults [--changes 100000]   all arrive in order, through kills and an outage of the receiver
     python -m bench.events rate [--rounds 5]           small PUTs into a bucket with a rule, and into one without
@@ -36,7 +36,7 @@ CONNECTIONS = 16
 
 
 class Receiving(asyncio.Protocol):
-    """Appends the body of each POST to a file, and only then answers."""
+    """The receiver of the notifications.  It appends the body of each POST to a file, and only then answers."""
 
     def __init__(self, file: BinaryIO) -> None:
         self._file = file
@@ -60,7 +60,9 @@ async def receive(port: int, file: BinaryIO) -> None:
 
 
 class Trial(ServeCluster):
-    """The bucket ``told`` has a rule, and ``plain`` has none."""
+    """A cluster with a receiver of notifications and two buckets: ``told`` has a notification rule, and ``plain`` has
+    none.
+    """
 
     def prepare(self) -> None:
         (self.port,) = free_ports(1)
@@ -81,13 +83,15 @@ class Trial(ServeCluster):
         return blocking.connect(self.meta_addresses(), login=login, patience=300)
 
     def catch_up(self, fs: blocking.BlockingClient) -> float:
-        """Returns the seconds until no event waits."""
+        """Wait until no event waits for its delivery.  Returns the seconds that this took."""
         began = time.monotonic()
         self.until(lambda: not fs.notify.backlog("app"), "all events", 600)
         return time.monotonic() - began
 
     def arrivals(self) -> tuple[dict[str, list[int]], int]:
-        """By name the sizes of its events as they first came, with 0 for a delete; and how many came again."""
+        """Read what the receiver got.  Returns the sizes in each name's events in the order of their first arrival,
+        with 0 for a delete; and the number of duplicates.
+        """
         found = defaultdict(list)
         seen = set()
         repeated = 0
@@ -103,12 +107,12 @@ class Trial(ServeCluster):
         return found, repeated
 
     def cpu_seconds(self) -> float:
-        """What the processes of the first machine have used so far."""
+        """Return the CPU seconds that the processes of the first machine have used so far."""
         stats = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in self.served[0].family()]
         return sum(int(each[11]) + int(each[12]) for each in stats) / os.sysconf("SC_CLK_TCK")
 
     def kill_on(self, machine: Process, program: str) -> None:
-        """`dfs serve` starts it again."""
+        """Kill one process of a machine with SIGKILL. `dfs serve` restarts it."""
         os.kill(self.until(lambda: pid_of(machine, program), f"the process {program}"), signal.SIGKILL)
 
 
@@ -117,7 +121,9 @@ def pid_of(machine: Process, program: str) -> int | None:
 
 
 def faults(trial: Trial, changes: int) -> bool:
-    """Three machines.  Each name gets uploads of growing size, and every fifth change deletes it."""
+    """Check the delivery of events on three machines under faults.  Each name gets uploads of growing size, and every
+    fifth change deletes it.
+    """
     machines = {trial.address(1): trial.serve(1, trial.disks("m1"))}
     for number in (2, 3):
         invitation = trial.dfs("invite").strip()
@@ -166,7 +172,9 @@ def faults(trial: Trial, changes: int) -> bool:
 
 
 def rate(trial: Trial, rounds: int, count: int) -> bool:
-    """One machine with four disks.  The buckets take turns."""
+    """Compare the rate of small PUTs with and without a notification rule, on one machine with four disks.  The two
+    buckets take turns.
+    """
     trial.serve_new(4)
     trial.prepare()
     side = SimpleNamespace(name="dfs", hosts=[trial.address(1)], port=9000, keys=trial.admin_keys())

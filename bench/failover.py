@@ -1,4 +1,4 @@
-"""How long a PUT waits when the leader's machine fails, on three machines of `dfs serve`.
+"""Measures failover: how long a PUT waits when the leader's machine fails, on three machines of `dfs serve`.
 
 Prints a table of doc/performance.md, which describes the method.
 """
@@ -20,7 +20,9 @@ PUTS = 20  # before and after the fault
 
 
 def longest_put(side: Dfs, fault: signal.Signals) -> float:
-    """In seconds, through another machine.  A PUT that fails ends the run.  Afterwards the cluster is whole again."""
+    """Send a signal to the leader's machine amid PUTs through another machine, and return the seconds of the slowest
+    PUT. A PUT that fails ends the run.  Afterwards the cluster is whole again.
+    """
     (address,) = (each["address"] for each in side.command("status")["meta"] if each["role"] == "leader")
     leader = side.hosts.index(address.rpartition(":")[0])
     s3 = boto_client(f"http://{side.hosts[leader - 1]}:{side.port}", side.keys)

@@ -1,4 +1,5 @@
-"""Files through the command and the mount, beside the mounts of MooseFS and SeaweedFS.  Needs root and FUSE.
+"""Measures file transfers through the command and the mount, beside the mounts of MooseFS and SeaweedFS. Needs root and
+FUSE.
 
 Prints a table of doc/performance.md, which describes the method.
 """
@@ -79,7 +80,9 @@ def timed(work: Callable[[], None], memory: int) -> float:
 
 
 def round_trip(client: Command | Mounts, name: str, count: int, size: int) -> tuple[float, float]:
-    """The seconds to write a folder of new files, and to read it.  Raises AssertionError if a byte differs."""
+    """Write a folder of new files and read it back.  Returns the seconds of each.  Raises AssertionError if a byte
+    differs.
+    """
     with TemporaryDirectory(prefix="dfs-files-") as folder:
         source = Path(folder, "source")
         back = Path(folder, "back")

@@ -16,7 +16,7 @@ WARM_UP = 0.1
 
 
 def parse(parser: argparse.ArgumentParser) -> argparse.Namespace:
-    """The parser's options, and those of :func:`alternate`."""
+    """Add --rounds and --scale, the options of :func:`alternate`, to the parser, and parse the command line."""
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies the work of a round")
     options = parser.parse_args()
@@ -26,7 +26,10 @@ def parse(parser: argparse.ArgumentParser) -> argparse.Namespace:
 
 
 def alternate(columns: Mapping[str, Callable[[int, float], dict[str, float]]], rounds: int, scale: float) -> Figures:
-    """:param columns: each is called with the number and the scale of a round, and returns a value for each row."""
+    """Measure each column once in each round after a warm-up, in an order that is reversed every round.
+
+    :param columns: each is called with the number and the scale of a round, and returns a value for each row.
+    """
     figures: Figures = defaultdict(lambda: defaultdict(list))
     for measure in columns.values():
         measure(0, WARM_UP * scale)
@@ -39,7 +42,7 @@ def alternate(columns: Mapping[str, Callable[[int, float], dict[str, float]]], r
 
 
 def table(corner: str, figures: Figures, ratios: Sequence[tuple[str, str]] = ()) -> str:
-    """The medians, in Markdown.
+    """Format the medians of the figures as a Markdown table.
 
     :param ratios: pairs of columns.  A pair that was measured gets a further column: the first divided by the second.
     """

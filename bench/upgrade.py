@@ -91,7 +91,7 @@ class Traffic:
             self.stored[key] = data
 
     def _bucket_settings(self) -> None:
-        """The tags of the round before are still there."""
+        """Check that the bucket still has the tags of the previous round, and set those of this round."""
         if self.rounds:
             found = self._s3.get_bucket_tagging(Bucket=self.bucket)["TagSet"]
             if found != [{"Key": "round", "Value": str(self.rounds - 1)}]:
@@ -122,7 +122,9 @@ class Machine(ServeCluster):
         venv.create(self._venv, symlinks=True)
 
     def until(self, condition: Callable[[], Any], what: str, patience: float = WAIT_TIMEOUT) -> Any:
-        """It waits longer than a test, because the first start after pip compiles the code beside the traffic."""
+        """Wait for a condition.  The timeout is longer than a test's, because the first start after pip compiles the
+        code beside the traffic.
+        """
         return super().until(condition, what, patience)
 
     def install(self, wheel: str) -> None:
@@ -150,7 +152,7 @@ class Machine(ServeCluster):
 
 
 def check(upgraded: list[Machine], version: str) -> None:
-    """Status names the upgraded machines."""
+    """Wait until `dfs status` shows this version on exactly the upgraded machines, and print the status."""
     machine = upgraded[-1]
     names = [each.name for each in upgraded]
     machine.until(lambda: machine.versions().get(version) == names, f"{version} on {names}")

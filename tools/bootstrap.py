@@ -39,7 +39,7 @@ def say(message: str) -> None:
 
 
 def run(arguments: list[str], timeout: float, **environ: str) -> bool:
-    """Whether a command succeeded; what it says goes to the log, and it has no one to ask."""
+    """Run a command without input, with its output in the log.  Returns whether it succeeded."""
     with LOG.open("a", encoding="utf-8") as log:
         log.write(f"$ {' '.join(arguments)}\n")
         log.flush()
@@ -67,7 +67,7 @@ def give_up(message: str) -> SystemExit:
 
 
 def fingerprint() -> str:
-    """What the environment was made from: when it changes, setup runs again."""
+    """Return a hash of all that the environment is made from.  When it changes, setup runs again."""
     parts = [str(ROOT).encode(), (ROOT / "pyproject.toml").read_bytes(), Path(__file__).read_bytes()]
     return hashlib.sha256(b"\0".join(parts)).hexdigest()
 
@@ -84,7 +84,7 @@ def make_environment() -> None:
 
 
 def make_pip() -> None:
-    """pip in the environment: there already, from ensurepip, or from its own wheel."""
+    """Make sure that the environment has pip: from ensurepip, or else from pip's own wheel."""
     if run([str(PYTHON), "-m", "pip", "--version"], 60):
         return
     if run([str(PYTHON), "-m", "ensurepip"], 120):
@@ -107,14 +107,17 @@ def make_pip() -> None:
 
 
 def pip_install(*targets: str, python: Path = PYTHON) -> bool:
-    """Without byte code: to compile all takes longer than to install it, and most of it is never imported."""
+    """Install packages with pip, and return whether that worked.  No byte code is compiled: that takes longer than the
+    installation, and most of it is never imported.
+    """
     pip = [str(PYTHON), "-m", "pip", *([] if python == PYTHON else ["--python", str(python)])]
     flags = ["--quiet", "--no-input", "--disable-pip-version-check", "--no-compile"]
     return run([*pip, "install", *flags, *targets], PIP_TIMEOUT)
 
 
 def install(*targets: str, python: Path = PYTHON) -> bool:
-    """By uv from pip's index, which takes a fifth of the time; by pip, with all of its settings, where that fails.
+    """Install packages with uv from pip's index, which takes a fifth of the time.  If that fails, use pip with all of
+    its settings.
 
     :param python: the interpreter of the environment that gets the packages.
     """

@@ -1,4 +1,4 @@
-"""Everything that must hold, counted: `make test` and `make test-rest`.
+"""Run the lint and the tests, and count their outcomes: `make test` and `make test-rest`.
 
     python tools/check.py [--rest] [--list] [--times N] [--] [WORD ...]
 
@@ -47,7 +47,7 @@ def tally(outcomes: Sequence[Outcome]) -> str:
 
 
 def rejoined(words: Sequence[str], names: Collection[str]) -> list[str]:
-    """The words, with each run of them that spells one of these names as one word.  The longest run counts."""
+    """Join each run of words that spells one of these names into a single word.  The longest run wins."""
     found = []
     start = 0
     while start < len(words):
@@ -58,7 +58,9 @@ def rejoined(words: Sequence[str], names: Collection[str]) -> list[str]:
 
 
 def named(groups: dict[str, Group], words: Sequence[str]) -> dict[str, list[str]]:
-    """The members that these words choose, by group.  Raises LookupError with a word that chooses nothing."""
+    """Return the checks and tests that these command-line words select, by group.  Raises LookupError with a word that
+    selects nothing.
+    """
     has_parts = any(word not in groups for word in words)
     members = {name: list(group.members()) for name, group in groups.items() if has_parts or name in words}
     phrases = {member for found in members.values() for member in found if " " in member}
@@ -84,7 +86,7 @@ def filtered(groups: dict[str, Group], wanted: Callable[[str, str], bool]) -> di
 
 
 def run_again(failed: Sequence[Done]) -> list[Done]:
-    """Run each once more, alone, to tell an unsteady test from a broken one.  The first failure stands."""
+    """Run each failed job once more, alone, to tell a flaky test from a broken one.  The first failure stands."""
     final = []
     failed_twice = 0
     for first in failed:
@@ -103,7 +105,7 @@ def run_again(failed: Sequence[Done]) -> list[Done]:
 
 
 def run(jobs: Sequence[Job]) -> list[Done]:
-    """Run jobs, and tell what failed as soon as it is known."""
+    """Run jobs, and report each failure as soon as it is known."""
     final: list[Done] = []
     doubtful: list[Done] = []
     for done in run_jobs(jobs):
@@ -131,7 +133,7 @@ def check_skips(outcomes: Iterable[Outcome]) -> list[Outcome]:
 
 
 def count(finished: Sequence[Done], proofs: Sequence[str]) -> list[Outcome]:
-    """The lines that count, after a line for each group was printed.
+    """Print a summary line for each group, and return the outcomes that count for the total.
 
     :param proofs: the names of the proofs of planted bugs that ran.
     """
@@ -153,7 +155,7 @@ def count(finished: Sequence[Done], proofs: Sequence[str]) -> list[Outcome]:
 
 
 def report_costs(outcomes: Sequence[Outcome], name: str) -> None:
-    """Print the times of the dearest tests, and write those of all to a file of this name."""
+    """Print the times of the slowest tests, and write those of all tests to a file of this name."""
     dearest = sorted(outcomes, key=lambda line: line.cpu, reverse=True)
     rows = [f"{line.cpu:7.1f} s of CPU time in {line.seconds:5.1f} s  {line.test}\n" for line in dearest]
     print("".join(rows[: min(DEAREST, sum(line.cpu >= 1 for line in dearest))]), end="")

@@ -21,31 +21,31 @@ prints what this page says of one. `make docs` generates the page from the code.
 
 
 def cell(text: str) -> str:
-    """Text for a cell of a table.  What Markdown would read as markup is escaped, except within backticks."""
+    """Escape text for a cell of a Markdown table.  Within backticks only the bar is escaped."""
     parts = re.split(r"(`[^`]*`)", text.replace("%%", "%"))
     escaped = (part if part.startswith("`") else re.sub(r"([*<])", r"\\\1", part) for part in parts)
     return "".join(escaped).replace("|", r"\|")
 
 
 def value(argument: argparse.Action) -> str:
-    """What is typed for it, as in ``[FOLDER]``."""
+    """Return the placeholder for an argument's value, such as ``[FOLDER]``."""
     word = str(argument.metavar or "|".join(map(str, argument.choices or ())) or argument.dest.upper())
     return {"?": f"[{word}]", "+": f"{word}...", "*": f"[{word}...]"}.get(str(argument.nargs), word)
 
 
 def spelling(argument: argparse.Action) -> str:
-    """A flag with its value, or a plain argument."""
+    """Return an argument as it is typed: a flag with the placeholder of its value, or that placeholder alone."""
     return " ".join(filter(None, (", ".join(argument.option_strings), value(argument) if argument.nargs != 0 else "")))
 
 
 def table(arguments: Iterable[argparse.Action]) -> Iterator[str]:
-    """Nothing if there are no arguments."""
+    """Yield the Markdown table of these arguments, or nothing if there are none."""
     if rows := [f"| {cell(f'`{spelling(each)}`')} | {cell(each.help or '')} |" for each in arguments]:
         yield "\n".join(["| argument | meaning |", "|---|---|", *rows])
 
 
 def section(above: str, entry: Row | Action) -> Iterator[str]:
-    """The paragraphs of a command, and of its actions."""
+    """Yield the paragraphs that describe a command and its subcommands."""
     prog = f"{above} {entry.short or entry.name}"
     yield f"{'#' * (len(prog.split()) + 1)} {prog}"
     yield entry.text + (f" It is also called `{above} {entry.name}`." if entry.short else "")
@@ -66,7 +66,7 @@ def section(above: str, entry: Row | Action) -> Iterator[str]:
 
 
 def page() -> str:
-    """The whole document."""
+    """Return the text of doc/reference/commands.md."""
     paragraphs = [HEAD.strip()]
     for title, rows in GROUPS.items():
         names = (row.short or row.name for row in rows)

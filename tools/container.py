@@ -1,5 +1,5 @@
 #!/opt/dfs/bin/python -I
-"""The entry of the container image, and its `dfs` and `minio`.
+"""The entry point of the container image.  It is also the image's `dfs` and `minio` commands.
 
 It takes a whole command, MinIO's command, or just the flags of `dfs serve`. It chooses the disks if none is named, and
 runs the real `dfs` as the user who owns the volumes.
@@ -54,7 +54,9 @@ def is_empty(folder: Path) -> bool:
 
 
 def choose_owner(folders: Sequence[Path], default: Owner) -> Owner:
-    """The owner of the stored data, or else that of a volume.  Empty volumes are given to this user."""
+    """Choose the user that the server runs as: the owner of the stored data, or else that of a volume.  Empty volumes
+    are given to this user.
+    """
     from dfs.serve.mounts import file_system_of
 
     keys = [key for folder in folders if os.path.exists(key := folder / "cluster.key")]
@@ -86,7 +88,9 @@ def has_disk(folder: str) -> bool:
 
 
 def unnamed_disks() -> list[str]:
-    """The volumes at the usual places, if they have the files or the image's own would go with the container."""
+    """Choose the disks if the command names none.  Volumes at the usual paths are used if they have the data, or if the
+    default disk would vanish with the container.
+    """
     from dfs.serve import mounts, volumes
 
     if has_disk(DEFAULT_DISK):
@@ -99,7 +103,9 @@ def unnamed_disks() -> list[str]:
 
 
 def disk_in(volume: str) -> str:
-    """After a move from MinIO, and beside folders that were prepared for it, the disk is a folder in its volume."""
+    """Return the path of the disk in a volume.  That is a folder in it after a move from MinIO, or beside bucket
+    folders that were prepared for MinIO; otherwise the volume itself.
+    """
     from dfs.cli.minio_command import prepared_buckets
     from dfs.runtime.local_cluster import BESIDE_MINIO
 
@@ -108,7 +114,7 @@ def disk_in(volume: str) -> str:
 
 
 def ask_for_buckets(folders: Sequence[str]) -> None:
-    """For those that were prepared beside these disks."""
+    """Have the server create a bucket for each empty folder that was prepared for MinIO beside these disks."""
     from dfs.cli.minio_command import prepared_buckets
     from dfs.cli.minio_environment import BUCKETS
     from dfs.runtime.local_cluster import BESIDE_MINIO
@@ -133,8 +139,9 @@ def refuse_minio_data(folders: Sequence[str]) -> None:
 
 
 def adopt_variables() -> None:
-    """Replace MinIO's variables by what they come to, with those of their file.  The user that serves may be unable to
-    read that, and would let it win over what is added here."""
+    """Translate MinIO's environment variables, with those in its file of variables, to ours.  The user that serves may
+    be unable to read that file, and would let it win over what is added here.
+    """
     from dfs.cli.errors import UsageError
     from dfs.cli.minio_environment import read_variables
 
@@ -154,7 +161,10 @@ def adopt_variables() -> None:
 
 
 def from_minio(argv: list[str]) -> list[str]:
-    """:param argv: what follows `minio server`."""
+    """Translate the arguments of `minio server` to those of `dfs`.
+
+    :param argv: what follows `minio server`.
+    """
     from dfs.cli.errors import UsageError
     from dfs.cli.minio_command import CERTIFICATES, translate
     from dfs.cli.minio_environment import VOLUMES
@@ -176,7 +186,7 @@ def from_minio(argv: list[str]) -> list[str]:
 
 
 def argv_of(program: str, argv: list[str]) -> list[str]:
-    """Those for `dfs`.  Any other program is run at once."""
+    """Return the arguments for `dfs` that this call of the image stands for.  Any other program is run at once."""
     program = "entry" if program == "docker-entrypoint.sh" else program  # that of MinIO's image
     if program == "entry" and argv == ["dfs", "serve", DEFAULT_DISK]:  # the command of earlier images
         argv = []
@@ -200,7 +210,9 @@ def argv_of(program: str, argv: list[str]) -> list[str]:
 
 
 def read_command(argv: list[str]) -> tuple[list[str], list[Path], str]:
-    """The words to run; and if they start a server, its folders and the address of its gateway."""
+    """Parse the arguments of `dfs`.  Returns the arguments to run and, if they start a server, its folders and the
+    address of its gateway.
+    """
     if {"serve", "cluster"}.isdisjoint(argv[:1]) or not {"-h", "--help"}.isdisjoint(argv):
         return argv, [], ""
     from dfs.cli.errors import UsageError
@@ -239,7 +251,7 @@ def become(user: int, group: int) -> None:
 
 
 def find_writable_folders() -> None:
-    """For the saved login, and for temporary files."""
+    """Point HOME (for the saved login) and TMPDIR to shared memory if the usual folders are not writable."""
     home = Path(os.environ.get("HOME", "/"))
     if not os.access(home / ".config" if os.path.exists(home / ".config") else home, os.W_OK):
         os.environ["HOME"] = str(SHARED_MEMORY / f"dfs-{os.getuid()}")

@@ -39,7 +39,7 @@ class DemoFailed(Exception):
 
 
 class Demo:
-    """The story, with a method for each chapter.  All that it writes is in ``folder``."""
+    """The demo, with a method for each chapter.  All that it writes is in ``folder``."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -53,7 +53,7 @@ class Demo:
         self._environment = others | QUICK | own
 
     def run(self) -> None:
-        """Raises DemoFailed."""
+        """Play all chapters in order.  Raises DemoFailed."""
         self._start()
         self._store()
         self._kill()
@@ -66,7 +66,7 @@ class Demo:
             self._server.wait()  # `dfs serve` bounds its own stop
 
     def log(self) -> str:
-        """What `dfs serve` has printed so far."""
+        """Return what `dfs serve` has printed so far."""
         return self._log.read_text(errors="replace") if self._server else ""
 
     # ---- the chapters
@@ -172,7 +172,9 @@ class Demo:
         self._until(look, "`dfs status` did not change as expected")
 
     def _until(self, condition: Callable[[], T], failure: str) -> T:
-        """The first true result of ``condition``.  Raises DemoFailed."""
+        """Poll ``condition``, and return its first true result.  Raises DemoFailed after a timeout, or if `dfs serve`
+        ends.
+        """
         assert self._server is not None
         end = time.monotonic() + TIMEOUT
         while not (result := condition()):
@@ -199,7 +201,7 @@ def _child(parent: int, name: str) -> int:
 
 
 def main() -> int:
-    """Returns 0 if every byte came back."""
+    """Run the demo in a temporary folder.  Returns 0 if every byte came back."""
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)  # clean up as after Ctrl-C
     folder = Path(tempfile.mkdtemp(prefix="dfs-demo-")).resolve()

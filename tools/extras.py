@@ -1,4 +1,5 @@
-"""Install what some tests need beyond `make setup`.  What cannot be had is said, and its tests are skipped.
+"""Install what some tests need beyond `make setup`.  Whatever cannot be installed is reported, and its tests are
+skipped.
 
     python tools/extras.py [--system]
 
@@ -67,7 +68,9 @@ def could_not(what: str) -> None:
 
 
 def install_packages() -> None:
-    """All at once, and if that fails one by one, so that a package that cannot be had keeps no other away."""
+    """Install the missing system packages.  If that fails they are tried one by one, so that an unavailable package
+    does not hold up the others.
+    """
     missing = [packages for program, packages in PACKAGES.items() if not shutil.which(program)]
     if missing:
         say(f"installing {' '.join(missing)}")
@@ -102,7 +105,7 @@ def install_playwright() -> None:
 
 
 def install_lowest_versions() -> None:
-    """An environment of its own, in which each lower bound of the product's dependencies is the exact version."""
+    """Make a separate environment in which each dependency of the product has the lowest version that is allowed."""
     stamp = LOWEST / "setup.stamp"
     if stamp.exists() and stamp.read_text(encoding="utf-8") == fingerprint():
         return
@@ -134,7 +137,9 @@ def install_by_micromamba(name: str, program: Path, *packages: str) -> None:
 
 
 def install_system() -> None:
-    """Of this machine's own release, so that it can run the interpreter of .venv."""
+    """Install a small system with debootstrap.  It has this machine's own release, so that it can run the interpreter
+    of .venv.
+    """
     if SYSTEM.exists() or os.geteuid() != 0 or not shutil.which("debootstrap"):
         return
     say("installing a small system with debootstrap")

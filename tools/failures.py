@@ -26,7 +26,7 @@ PROMISE = re.compile(r"^\| ([SR]\d{2}) \| (.+) \|$", re.MULTILINE)
 
 
 def lines_named(text: str) -> set[str]:
-    """``R13 to R18`` are six."""
+    """Return the lines of the table of failures that a text cites.  A range such as ``R13 to R18`` gives all six."""
     return {
         f"{kind}{number:02}"
         for kind, first, last in CITATION.findall(text)
@@ -35,7 +35,7 @@ def lines_named(text: str) -> set[str]:
 
 
 def tests_of_tree() -> Iterator[tuple[str, str]]:
-    """The name of each test, as trial takes it, and what it says of itself; of a script, its path."""
+    """Yield the name of each test, as trial takes it, with its docstring.  A text script is named by its path."""
     for path in sorted(ROOT.glob("dfs/**/test/**/*.py")):
         module = ".".join(path.relative_to(ROOT).with_suffix("").parts)
         tree = ast.parse(path.read_text(encoding="utf-8"))

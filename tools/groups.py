@@ -62,7 +62,7 @@ class Group:
 def command(
     name: str, timeout: float, argv: list[str], run: Callable[[list[str], Path, float], int | None]
 ) -> list[Outcome]:
-    """One program as one counted check."""
+    """Run a program, and return its result as the outcome of one check."""
     log = BUILD / "checks" / f"{name}.txt"
     began = time.monotonic()
     status = run(argv, log, timeout)
@@ -73,18 +73,22 @@ def command(
 
 
 def checks(group: str, table: dict[str, Callable[[], list[Outcome]]]) -> Group:
-    """A group with a job for each row of the table."""
+    """Make a group that has one job for each entry of the table."""
     return Group(table.keys, lambda names: [Job(group, table[name]) for name in names if name in table])
 
 
 def commands(group: str, lines: dict[str, list[str]]) -> dict[str, Callable[[], list[Outcome]]]:
-    """The lines of the lint are programs.  Those of other groups begin with a module of ours, and run in forks."""
+    """Turn named command lines into checks.  Those of the lint run as programs.  Those of other groups begin with one
+    of our modules, and run in forks.
+    """
     run = execute if group == "lint" else execute_module
     return {name: partial(command, name, TIMEOUTS[group], argv, run) for name, argv in lines.items()}
 
 
 def planted_bugs_apply() -> list[Outcome]:
-    """That no patch has gone stale.  The group `planted` proves that each turns its test red."""
+    """Check that the patch of each planted bug still applies.  The group `planted` proves that each makes its test
+    fail.
+    """
     lines = {each.name: ["git", "apply", "--check", str(each.path)] for each in planted.read_plants()}
     found = [line for applies in commands("lint", lines).values() for line in applies()]
     return [line for line in found if line.outcome == "failed"] or [Outcome("planted bugs apply", "passed", 0.0, "")]
@@ -101,7 +105,7 @@ def lint() -> Group:
 
 
 def seeds() -> Group:
-    """Each is named as the command that repeats it."""
+    """Make the group of simulator runs.  Each is named by the command that repeats it."""
     runs = [f"sim --seed {seed}" for seed in SEEDS]
     runs += [f"sim --seed {seed} --focus {focus}" for focus in FOCUS for seed in FOCUSED_SEEDS]
     lines = {f"dfs {run}": ["dfs.cli.main", *run.split()] for run in runs}
@@ -109,7 +113,7 @@ def seeds() -> Group:
 
 
 def modules(pattern: str, without: str = "") -> list[str]:
-    """The dotted names of the files that match, but for those below a folder named ``without``."""
+    """Return the dotted names of the files that match the pattern, except those below a folder named ``without``."""
     paths = sorted(path.relative_to(ROOT) for path in ROOT.glob(pattern))
     return [".".join(path.with_suffix("").parts) for path in paths if without not in path.parts]
 
@@ -120,25 +124,25 @@ def unit_modules(simulated: bool) -> list[str]:
 
 
 def module_jobs(group: str, names: Sequence[str]) -> list[Job]:
-    """A job for each module."""
+    """Make one job for each module of tests."""
     return [Job(group, partial(run_tests, name, [name], UNITS_TIMEOUT)) for name in names]
 
 
 def simulated_jobs(names: Sequence[str]) -> list[Job]:
-    """Jobs of a few tests each, since some modules take minutes."""
+    """Split the tests of these modules into jobs of a few tests each, since some modules take minutes."""
     tests = list_tests(names)
     parts = [tests[start : start + A_JOB] for start in range(0, len(tests), A_JOB)]
     return [Job("simulated", partial(run_tests, part[0], part, UNITS_TIMEOUT)) for part in parts]
 
 
 def run_on_processes(name: str, timeout: float, suffix: str = "") -> list[Outcome]:
-    """One test, which finds the programs that tools/extras.py installed."""
+    """Run one test of real processes, with the programs that tools/extras.py installed on its PATH."""
     os.environ["PATH"] += os.pathsep + str(extras.MINIO / "bin")
     return run_tests(name + suffix, [name], timeout, prepare=unwind_at_timeout)
 
 
 def process_jobs(group: str, names: Sequence[str]) -> list[Job]:
-    """A job for each test, since each has a cluster of its own."""
+    """Make one job for each test of real processes, since each has a cluster of its own."""
     runs = [partial(run_on_processes, name, TIMEOUTS[group]) for name in names]
     return [Job(group, run, "waiting", partial(run, "-again"), run.args[0].endswith(SLOWEST_TESTS)) for run in runs]
 
@@ -148,7 +152,7 @@ def on_processes(group: str, pattern: str, without: str = "") -> Group:
 
 
 def browser() -> Group:
-    """Its modules cannot be imported without Playwright."""
+    """Make the group of browser tests.  Without Playwright its modules cannot be imported, and are skipped."""
     pattern = "dfs/**/test/**/browser_*.py"
     if importlib.util.find_spec("playwright"):
         return on_processes("browser", pattern)
@@ -161,7 +165,7 @@ def chosen_plants(names: Iterable[str]) -> list[planted.Plant]:
 
 
 def all_groups(scratch: Path, chosen: Mapping[str, Sequence[str]]) -> dict[str, Group]:
-    """By name, in the order in which their jobs begin.
+    """Return all groups by name, in the order in which their jobs begin.
 
     :param scratch: an empty folder that stays until the jobs have run.
     :param chosen: will have the members that run, by group, when the jobs are made.
@@ -190,5 +194,5 @@ def all_groups(scratch: Path, chosen: Mapping[str, Sequence[str]]) -> dict[str, 
 
 
 def quick(group: str, member: str) -> bool:
-    """Whether `make test` runs it."""
+    """Whether this check or test is part of `make test`."""
     return group in ("lint", "documents", "units") or (group == "functional" and member.endswith(STORIES))

@@ -1,4 +1,5 @@
-"""Hunt each planted bug blind: which layer finds it, and after how many seeds.
+"""Mutation testing: plant each bug, and see which layer of tests finds it without being aimed at it, and after how many
+seeds.
 
     python tools/hunt.py [--family core] [--only NAME] [--seeds 2000]
     python tools/hunt.py --family system [--only NAME[,NAME...]] [--seeds 60] [--resume]
@@ -32,7 +33,7 @@ BATCH = 10  # seeds of `dfs serve` in one process
 
 
 def by_test(name: str) -> Callable[[Path, int], str]:
-    """A layer that is a module of tests."""
+    """Make a layer that runs one module of tests."""
 
     def search(tree: Path, seeds: int) -> str:
         outcomes = run_tests(f"hunt-{tree.name}-{name}", [name], TIMEOUT, tree)
@@ -42,7 +43,7 @@ def by_test(name: str) -> Callable[[Path, int], str]:
 
 
 def by_module(name: str, *arguments: str) -> Callable[[Path, int], str]:
-    """A layer that is a program and ends with 1 where it finds something."""
+    """Make a layer that runs a program, which exits with 1 if it finds the bug."""
 
     def search(tree: Path, seeds: int) -> str:
         log = BUILD / "hunt" / f"{tree.name}-{name}.txt"
@@ -53,7 +54,8 @@ def by_module(name: str, *arguments: str) -> Callable[[Path, int], str]:
 
 
 def by_swarm(tree: Path, seeds: int) -> str:
-    """Seeds from 0 on, up to the first violation: how many it took."""
+    """Run the simulator of the Raft core from seed 0 to the first violation.  Returns how many seeds that took, or
+    "-"."""
     command = [sys.executable, "-m", "dfs.raft.test.simulator", "--first", "--json", "--seeds", f"0..{seeds - 1}"]
     done = subprocess.run(command, cwd=tree, env={"PYTHONPATH": str(tree)}, capture_output=True, text=True, check=False)
     if done.returncode not in (0, 1):
@@ -63,7 +65,9 @@ def by_swarm(tree: Path, seeds: int) -> str:
 
 
 def by_simulator(what: str, runs: Callable[[Path, int], Iterable[Sequence[str]]]) -> Callable[[Path, int], str]:
-    """Runs of the whole cluster up to the first violation: how many it took, and what was violated."""
+    """Make a layer that simulates whole clusters until the first violation.  It reports how many runs that took, and
+    what was violated.
+    """
 
     def search(tree: Path, seeds: int) -> str:
         for count, argv in enumerate(runs(tree, seeds), 1):
@@ -82,7 +86,9 @@ def by_simulator(what: str, runs: Callable[[Path, int], Iterable[Sequence[str]]]
 
 
 def by_fresh_seeds(tree: Path, seeds: int) -> str:
-    """Seeds of `dfs serve` that follow from the commit, up to the first that fails only with the bug."""
+    """Simulate `dfs serve` with the seeds that follow from the commit, until one fails with the bug and passes without
+    it.
+    """
     first = int(
         python(ROOT, "-c", "from dfs.simulation.runs.fresh import next_batch; print(next_batch('serve', 1).first)")
     )
@@ -102,7 +108,7 @@ def violations_of_serve(tree: Path, seeds: str) -> list[dict[str, Any]]:
 
 
 def python(tree: Path, *arguments: str) -> str:
-    """What a Python command prints that runs in the tree."""
+    """Run Python with these arguments in the tree, and return what it prints."""
     return subprocess.run(
         [sys.executable, *arguments],
         cwd=tree,
@@ -115,12 +121,12 @@ def python(tree: Path, *arguments: str) -> str:
 
 
 def all_seeds(tree: Path, seeds: int) -> Iterable[Sequence[str]]:
-    """Seeds from 0 on."""
+    """Return the arguments of `dfs sim` for each seed from 0 on."""
     return (("--seed", str(seed)) for seed in range(seeds))
 
 
 def all_scenarios(tree: Path, seeds: int) -> Iterable[Sequence[str]]:
-    """Every scenario, by the line that it shows."""
+    """Return the arguments of `dfs sim` for the scenarios of each line of the table of failures."""
     lines = python(tree, "-c", "from dfs.simulation.scenarios import SCENARIOS; print(*SCENARIOS)")
     return (("--scenario", line) for line in lines.split())
 
@@ -144,8 +150,9 @@ FAMILIES: dict[str, tuple[Layers, int]] = {"core": (CORE, 2000), "system": (SYST
 
 
 def in_family(plant: Plant, family: str) -> bool:
-    """The core's patches are named for it; those of `dfs serve` lie in its folder.  Others that a family can see
-    from outside say so in a header."""
+    """Whether a planted bug is hunted in this family.  The names of the Raft core's patches show it, those of `dfs
+    serve` lie in its folder, and any other says so in a header.
+    """
     if family == "core":
         return plant.name.startswith(("core-", "consensus-"))
     if family == "serve" and plant.path.parent.name == "serve":
@@ -154,8 +161,9 @@ def in_family(plant: Plant, family: str) -> bool:
 
 
 def hunt(plant: Plant, scratch: Path, seeds: int, layers: Layers, every: bool) -> list[str]:
-    """One bug under each layer, or up to the first that finds it, and under its own test where none does: what each
-    says."""
+    """Plant one bug, and return what each layer finds.  Without ``every`` the first layer that finds it is the last.
+    If none does, the bug's own test is run.
+    """
     tree = scratch / plant.name
     copy_tree(tree)
     subprocess.run(["patch", "-p1", "--silent", "--input", str(plant.path)], cwd=tree, check=True)

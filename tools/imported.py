@@ -1,4 +1,5 @@
-"""What was imported from a tree before a bug was planted there serves afterwards, but for what has to do with the bug.
+"""Saves import time for planted bugs: modules are imported once, and after a patch only those that depend on it are
+imported again.
 
 To import the modules of a test takes several times as long as most tests that see a planted bug.  So they are imported
 once for several bugs; the fork that tries one forgets the files that its patch touches, whoever imported them, directly
@@ -18,7 +19,7 @@ from typing import Any
 
 
 class Imported:
-    """Modules of one tree, and who uses whom."""
+    """The imported modules of one source tree, with the graph of their imports."""
 
     def __init__(self, tree: Path, names: Iterable[str]) -> None:
         """Import the modules of these names, and what they need."""
@@ -34,13 +35,13 @@ class Imported:
         builtins.__import__ = self._import
 
     def _record(self, name: str, user: Any = None, local: Any = None, fromlist: Any = (), level: int = 0) -> Any:
-        """An import statement, which asks for a module and perhaps for modules in it."""
+        """Stand in for ``__import__``: record which module imports which, and then import it."""
         for used in (name, *(f"{name}.{leaf}" for leaf in fromlist or ())):
             self._users[used].add((user or {}).get("__name__", ""))
         return self._import(name, user, local, fromlist, level)
 
     def users(self, names: Iterable[str]) -> set[str]:
-        """These modules, the modules below them, and all that import one of them, directly or not."""
+        """Return these modules, their submodules, and all modules that import one of them, directly or not."""
         found: set[str] = set()
         left = list(names)
         below = defaultdict[str, list[str]](list)
@@ -55,7 +56,9 @@ class Imported:
         return found
 
     def forget(self, files: Iterable[str]) -> None:
-        """In a fork: let everything be imported anew that has to do with these files."""
+        """Drop the modules that depend on these files from sys.modules, so that they are imported anew.  Call it in a
+        fork.
+        """
         changed = [Path(file).with_suffix("").parts if file.endswith(".py") else ("dfs",) for file in files]
         for name in self.users(".".join(parts).removesuffix(".__init__") for parts in changed) & set(sys.modules):
             package, _, leaf = name.rpartition(".")

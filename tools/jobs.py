@@ -1,4 +1,4 @@
-"""Run jobs beside one another, each in a fork of this process, and say what each found as soon as it ends.
+"""Run jobs in parallel, each in a fork of this process, and yield the outcomes of each as soon as it ends.
 
 There are two executors, since a test on real processes mostly waits where all else computes.  In each executor jobs
 begin in the order in which they are given.  When nothing is left to compute, the tests that wait take that executor's
@@ -26,7 +26,7 @@ COMPUTE_NICENESS = 6
 
 @dataclass(frozen=True)
 class Job:
-    """Something that finds outcomes.
+    """Some checks or tests that run in one process, and return their outcomes.
 
     :ivar again: runs it a second time, with logs of its own; None where load cannot change the outcome.
     :ivar is_long: it begins before the others of its executor, so that it does not end last.
@@ -41,7 +41,7 @@ class Job:
 
 @dataclass(frozen=True)
 class Done:
-    """What a job found, how long it took, and its seconds of CPU time with all that it started."""
+    """A finished job: its outcomes, its duration, and its CPU seconds including all that it started."""
 
     job: Job
     outcomes: list[Outcome]
@@ -50,14 +50,14 @@ class Done:
 
 
 def find(job: Job, found: IO[bytes]) -> None:
-    """Do a job; what it finds goes into the file that the fork shares with its parent."""
+    """Run a job in its fork, and write its outcomes to the file that the fork shares with its parent."""
     os.nice(COMPUTE_NICENESS if job.executor == "computing" else 0)
     pickle.dump(job.run(), found)
     found.flush()
 
 
 def run_jobs(jobs: Sequence[Job]) -> Iterator[Done]:
-    """Run them all."""
+    """Run the jobs in parallel, and yield each as it ends."""
     ordered = sorted(jobs, key=lambda job: not job.is_long)
     waiting = {executor: [job for job in ordered if job.executor == executor] for executor in EXECUTORS}
     running: dict[int, tuple[Job, IO[bytes], float]] = {}

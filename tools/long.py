@@ -1,4 +1,4 @@
-"""Everything that takes too long for `make test`, counted: `make test-long`.
+"""Run the searches that take too long for `make test`, and count their results: `make test-long`.
 
     python tools/long.py [graphs] [exhaustive] [states] [faults] [traces] [features] [serve] [disks] [hunt]
                          [--states N] [--seeds N]
@@ -32,21 +32,21 @@ Count = tuple[int, int, str]
 
 
 def run(name: str, *arguments: str, hash_seed: str = "0") -> tuple[int | None, str]:
-    """A Python command to its end: its status, and what it printed."""
+    """Run Python with these arguments.  Returns its exit status and what it printed."""
     log = BUILD / "long" / f"{name}.txt"
     status = execute(["env", f"PYTHONHASHSEED={hash_seed}", sys.executable, *arguments], log, TIMEOUT)
     return status, log.read_text(encoding="utf-8", errors="replace")
 
 
 def document(text: str) -> dict[str, Any]:
-    """The JSON document that a command printed on one line; {} where it died before."""
+    """Parse the last line of JSON that a command printed.  Returns {} if it printed none."""
     lines = [line for line in text.splitlines() if line.startswith("{")]
     found: dict[str, Any] = json.loads(lines[-1]) if lines else {}
     return found
 
 
 def graphs(options: argparse.Namespace) -> Count:
-    """Every directed graph of three nodes, every class of those of five (R09)."""
+    """Simulate Raft on every directed connectivity graph of three nodes, and on every class of those of five (R09)."""
     status, text = run("graphs", "-m", "dfs.raft.test.simulator.graphs", "--all", "--json")
     found = document(text)
     failed = len(found.get("violations", [])) or int(status != 0)
@@ -54,7 +54,7 @@ def graphs(options: argparse.Namespace) -> Count:
 
 
 def exhaustive(options: argparse.Namespace) -> Count:
-    """The small scopes of the core, searched to their end or for a million states each."""
+    """Model-check small scopes of the Raft core, each to its end or for a million states."""
     status, text = run("explore", "-m", "dfs.raft.test.simulator.explore", "--states", "1000000", "--json")
     scopes = [json.loads(line) for line in text.splitlines() if line.startswith("{")]
     failed = sum(bool(scope["violation"]) for scope in scopes)
@@ -63,7 +63,7 @@ def exhaustive(options: argparse.Namespace) -> Count:
 
 
 def counted(name: str, what: str, *arguments: str) -> Count:
-    """A command whose last line says how many passed and failed."""
+    """Run a command, and read from its last line how many cases passed and failed."""
     status, text = run(name, *arguments)
     lines = LAST_LINE.findall(text)
     passed, failed = (int(word) for word in lines[-1]) if lines else (0, 1)
@@ -71,17 +71,19 @@ def counted(name: str, what: str, *arguments: str) -> Count:
 
 
 def states(options: argparse.Namespace) -> Count:
-    """Crash states of the real stores."""
+    """Check the states that a crash can leave in the real stores."""
     return counted("states", "crash states", "-m", "dfs.test.crash", "--count", str(options.states))
 
 
 def faults(options: argparse.Namespace) -> Count:
-    """EIO, ENOSPC and SIGKILL in the place of each call of each store."""
+    """Inject EIO, ENOSPC and SIGKILL in the place of each call of each store."""
     return counted("faults", "faults in the place of a call", "-m", "dfs.test.crash", "--inject")
 
 
 def traces(options: argparse.Namespace) -> Count:
-    """Seeds of whole clusters twice, in processes with different hash seeds: no violation, and the same trace."""
+    """Simulate the same seeds twice, in processes with different hash seeds.  There must be no violation, and the
+    traces must be equal.
+    """
     seeds = f"0..{options.seeds - 1}"
     command = ["-m", "dfs.cli.main", "sim", "--seeds", seeds, "--jobs", "2", "--json"]
     runs = [run(f"traces-{hash_seed}", *command, hash_seed=hash_seed) for hash_seed in ("1", "2")]
@@ -97,7 +99,7 @@ def traces(options: argparse.Namespace) -> Count:
 
 
 def features(options: argparse.Namespace) -> Count:
-    """Short runs that each exercise one feature."""
+    """Simulate short runs that each exercise one feature."""
     failed = 0
     focuses = [focus for focus in FOCUS if focus != "serve"]
     for focus in focuses:
@@ -108,9 +110,11 @@ def features(options: argparse.Namespace) -> Count:
 
 
 def serve(options: argparse.Namespace) -> Count:
-    """Fresh seeds of `dfs serve`.  Each reason to erase or to choose that none of them reaches is a failure too.
+    """Simulate `dfs serve` with fresh seeds.  Each reason to erase or to choose that none of them reaches is a failure
+    too.
 
-    The gate's refusals are not required: some answer only a caller that has a bug."""
+    The gate's refusals are not required: some answer only a caller that has a bug.
+    """
     seeds = ["--fresh", str(options.seeds), "--focus", "serve"]
     status, text = run("serve", "-m", "dfs.cli.main", "sim", *seeds, "--jobs", "2", "--json")
     found = document(text)
@@ -122,7 +126,7 @@ def serve(options: argparse.Namespace) -> Count:
 
 
 def disks(options: argparse.Namespace) -> Count:
-    """Clusters of `dfs serve` on small ext4 disks, filled in every way, with each number of disks and each store."""
+    """Fill real clusters of `dfs serve` on small ext4 disks in every way, with each number of disks and each store."""
     lines = [line for name in list_tests([FULL_DISKS]) for line in run_on_processes(name, FULL_DISKS_TIMEOUT)]
     text = "".join(f"{line.outcome} {line.test}\n{line.detail}\n" for line in lines)
     (BUILD / "long").mkdir(parents=True, exist_ok=True)
@@ -134,7 +138,9 @@ def disks(options: argparse.Namespace) -> Count:
 
 
 def hunt(options: argparse.Namespace) -> Count:
-    """Each planted bug of the core and of `dfs serve`, and those of the system that show outside, blind."""
+    """Run tools/hunt.py on the planted bugs of the Raft core and of `dfs serve`, and on the others that show from
+    outside.
+    """
     found = 0
     failed = 0
     for family in ("core", "system", "serve"):

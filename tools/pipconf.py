@@ -1,4 +1,4 @@
-"""Where pip would look: its settings, read without pip, for the day when pip is not there yet.
+"""Reads pip's settings without pip, so that setup finds the package index before pip is installed.
 
 Order, later wins: the machine's files, the user's, the file of PIP_CONFIG_FILE, the
 PIP_* variables (pip's user guide, "Configuration").  Standard library only.
@@ -14,7 +14,7 @@ DEFAULT_INDEX = "https://pypi.org/simple"
 
 
 def config_files(environ: dict[str, str]) -> list[Path]:
-    """The files that pip reads on a POSIX system, in its order."""
+    """Return the configuration files that pip reads on a POSIX system, in its order."""
     own = environ.get("PIP_CONFIG_FILE", "")
     if own == os.devnull:
         return []
@@ -26,7 +26,7 @@ def config_files(environ: dict[str, str]) -> list[Path]:
 
 
 def settings(environ: dict[str, str]) -> dict[str, str]:
-    """The settings of ``[global]`` and ``[install]``, then those of the environment, by pip's option names."""
+    """Return pip's settings by option name: those of ``[global]`` and ``[install]``, overridden by the environment."""
     found: dict[str, str] = {}
     for path in config_files(environ):
         parser = configparser.RawConfigParser()

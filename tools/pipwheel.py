@@ -23,7 +23,7 @@ LARGEST = 32 * 1024 * 1024  # bytes; pip's wheel is about 2 MiB
 
 
 class Links(HTMLParser):
-    """Gathers the links of pip's wheels that run on this Python, with their version."""
+    """An HTML parser that collects the links to those of pip's wheels that run on this Python, with their versions."""
 
     def __init__(self, page: str) -> None:
         super().__init__()
@@ -49,7 +49,8 @@ def suits(requirement: str) -> bool:
 
 
 def fetch(address: str, found: dict[str, str]) -> bytes:
-    """The bytes at an http, https or file address, with pip's certificate, trust, proxy and time-out settings."""
+    """Download an http, https or file address, with pip's settings for certificates, trusted hosts, proxy and
+    timeout."""
     parts = urlsplit(address)
     context = ssl.create_default_context(cafile=found.get("cert") or None)
     if (parts.hostname or "") in found.get("trusted-host", "").split():
@@ -72,7 +73,7 @@ def fetch(address: str, found: dict[str, str]) -> bytes:
 
 
 def candidates(address: str, found: dict[str, str]) -> list[tuple[tuple[int, ...], str]]:
-    """The wheels that one page, or one folder of this machine, offers."""
+    """Return the version and address of each wheel of pip that an index page or a local folder offers."""
     parts = urlsplit(address)
     folder = Path(unquote(parts.path)) if parts.scheme in ("", "file") else None
     if folder is not None and folder.is_dir():

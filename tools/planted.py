@@ -32,7 +32,7 @@ A_JOB = 36
 
 @dataclass(frozen=True)
 class Plant:
-    """One planted bug.
+    """One planted bug: a patch that breaks the product, and the test that must catch it.
 
     :ivar red: the dotted name of the test that must fail, "" where the patch does not say.
     :ivar files: what the patch changes, makes or removes.
@@ -49,17 +49,17 @@ class Plant:
 
     @property
     def proof(self) -> str:
-        """The name under which its proof counts."""
+        """The name under which the proof of this bug is counted among the tests."""
         return f"planted {self.name}"
 
     @property
     def module(self) -> str:
-        """Of the test."""
+        """The module of the test that must fail."""
         return re.sub(r"(\.test_\w+).*", r"\1", self.red)
 
 
 def read_plant(path: Path) -> Plant:
-    """A patch with its headers."""
+    """Read a planted bug from its patch file."""
     lines = path.read_text(encoding="utf-8").splitlines()
     heads = [line.lstrip("# ").partition(":") for line in takewhile(lambda line: line.startswith("#"), lines)]
     headers = {key.strip(): value.strip() for key, _, value in heads}
@@ -68,13 +68,13 @@ def read_plant(path: Path) -> Plant:
 
 
 def read_plants(only: str | None = None) -> list[Plant]:
-    """All of planted/, or the one of that name."""
+    """Read all planted bugs in planted/, or only the one of this name."""
     paths = sorted((ROOT / "planted").glob("*/*.patch"))
     return [read_plant(path) for path in paths if only in (None, path.stem)]
 
 
 def copy_tree(target: Path) -> None:
-    """The tree without what git ignores, and without its history."""
+    """Copy the source tree to ``target``, without its history and without what git ignores."""
     target.mkdir()
     command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--deduplicate"]
     listing = subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout.decode()
@@ -85,7 +85,7 @@ def copy_tree(target: Path) -> None:
 
 
 def healthy_tree(scratch: Path) -> Path:
-    """A copy of the tree as it is, with byte code for all of it: hundreds of runs import the same modules."""
+    """Copy the unpatched source tree, and compile its byte code, since hundreds of runs import the same modules."""
     tree = scratch / "as-it-is"
     copy_tree(tree)
     command = [sys.executable, "-m", "compileall", "-q", "-j", "2", "dfs", "twisted"]
@@ -94,7 +94,7 @@ def healthy_tree(scratch: Path) -> Path:
 
 
 def lay(tree: Path, name: str, healthy: Path, copy: Callable[[Path, Path], object]) -> None:
-    """Put the healthy tree's file of this name into the place of the tree's, without byte code."""
+    """Restore one file of a tree from the unpatched tree, without its byte code."""
     for path in (tree / name, *(tree / name).parent.glob(f"__pycache__/{Path(name).stem}.*")):
         path.unlink(missing_ok=True)
     if (healthy / name).is_file():
@@ -107,7 +107,7 @@ def covers(red: str, test: str) -> bool:
 
 
 def prove(plant: Plant, tree: Path, imported: Imported) -> Outcome:
-    """Plant one bug in a tree and say whether its test saw it."""
+    """Plant one bug in a tree, and report whether its test catches it."""
     began = time.monotonic()
 
     def verdict(outcome: str, detail: str) -> Outcome:
@@ -133,8 +133,9 @@ def prove(plant: Plant, tree: Path, imported: Imported) -> Outcome:
 
 
 def prove_some(plants: Sequence[Plant], healthy: Path) -> list[Outcome]:
-    """Plant one bug after the other in a tree that shares files and byte code with the healthy one, by links, so that
-    only what a patch changes is compiled."""
+    """Prove the bugs one after the other.  They are planted in a tree of links to the unpatched one, so that only what
+    a patch changes is compiled.
+    """
     outcomes = []
     with tempfile.TemporaryDirectory(dir=healthy.parent) as folder:
         tree = Path(folder) / "tree"
@@ -150,13 +151,13 @@ def prove_some(plants: Sequence[Plant], healthy: Path) -> list[Outcome]:
 
 
 def proofs(plants: Sequence[Plant], healthy: Path) -> list[Job]:
-    """Jobs that prove them all."""
+    """Make the jobs that prove all these planted bugs."""
     parts = [plants[start : start + A_JOB] for start in range(0, len(plants), A_JOB)]
     return [Job("planted", partial(prove_some, part, healthy)) for part in parts]
 
 
 def without_bugs(plants: Sequence[Plant], healthy: Path) -> list[Job]:
-    """Jobs that run the tests that plants name in the tree as it is."""
+    """Make the jobs that run the tests of these planted bugs in the unpatched tree, where they must pass."""
     reds = sorted({plant.red for plant in plants if plant.red})
     sides = [part for part in (reds[0::2], reds[1::2]) if part]
     return [
@@ -168,7 +169,7 @@ def without_bugs(plants: Sequence[Plant], healthy: Path) -> list[Job]:
 def evaluate_proofs(
     plants: Sequence[Plant], outcomes: Sequence[Outcome], elsewhere: Sequence[Outcome]
 ) -> list[Outcome]:
-    """The outcomes of the proofs, and whatever else did not pass.
+    """Return the final outcome of each proof, and every other outcome that is not a pass.
 
     A bug counts as seen only if its test passed in the tree as it is, and as skipped only if it was skipped there.
 

@@ -1,4 +1,5 @@
-"""Print what the code declares: `make docs` writes it to .build/reference.txt.
+"""Print the messages, errors, limits, settings and tables that the code declares.  `make docs` writes this to
+.build/reference.txt.
 
     python tools/reference.py [messages] [errors] [limits] [settings] [records] [commands]
 
@@ -28,7 +29,7 @@ SIZES = {"B": "u8", "H": "u16", "I": "u32", "Q": "u64"}
 
 
 def describe(kind: Any) -> str:
-    """A kind of field in a few words: `u32`, `text(255)`, `list(Target, 16)`."""
+    """Describe the type of a field in a few words: `u32`, `text(255)`, `list(Target, 16)`."""
     match kind:
         case fields.Layout(cls):
             return cls.__name__
@@ -57,7 +58,7 @@ def fields_of(layout: fields.Layout) -> str:
 
 
 def parts(layout: fields.Layout, found: dict[str, fields.Layout]) -> None:
-    """Collect the classes inside a class."""
+    """Add the layouts of all classes that are nested in this layout to ``found``."""
     for field in layout.fields:
         kind = field.kind
         while isinstance(kind, fields.Maybe | fields.Items):
@@ -68,7 +69,7 @@ def parts(layout: fields.Layout, found: dict[str, fields.Layout]) -> None:
 
 
 def messages() -> Iterator[str]:
-    """Requests, answers, and what they are made of."""
+    """Describe the requests and answers of the protocol, and the classes that they contain."""
     found: dict[str, fields.Layout] = {}
     for code, entry in sorted(TABLE.items()):
         layout = fields.layout_of(entry.cls)
@@ -86,28 +87,28 @@ def messages() -> Iterator[str]:
 
 
 def error_codes() -> Iterator[str]:
-    """The errors of the protocol."""
+    """Describe each error of the protocol: its code, advice, exit code and meaning."""
     for code, cls in errors.BY_CODE.items():
         meaning = " ".join((cls.__doc__ or "").split())
         yield f"{code:2} {cls.__name__:16} {cls.advice.value:9} exit code {cls.exit_code}  {meaning}"
 
 
 def bounds() -> Iterator[str]:
-    """The limits of the protocol: seconds where the number has a point, else bytes or counts."""
+    """List the limits of the protocol.  A number with a decimal point is seconds, and any other is bytes or a count."""
     for name, value in vars(limits).items():
         if name.isupper():
             yield f"{name:20} {value:,}"
 
 
 def settings() -> Iterator[str]:
-    """Each setting with its flag, default and meaning."""
+    """Describe each setting with its flag, default and meaning."""
     for setting in vars(options).values():
         if isinstance(setting, Setting):
             yield f"{setting.name:22} {setting.flag:20} {setting.default or 'none':10} {setting.unit:8} {setting.help}"
 
 
 def record_fields() -> Iterator[str]:
-    """The tables, and their records; a version byte stands before the fields."""
+    """Describe the metadata tables and the fields of their records.  A version byte stands before the fields."""
     for name, table in schema.TABLES.items():
         yield f"{table.letter.decode():2} {name}  key {table.parts or 'none'}"
         if isinstance(table.codec, Codec):
@@ -115,7 +116,7 @@ def record_fields() -> Iterator[str]:
 
 
 def command_fields() -> Iterator[str]:
-    """The commands of the log, and the answers that are remembered."""
+    """Describe the commands of the Raft log, and the answers that are remembered for retries."""
     for title, codecs in (("", CODECS), ("answer ", answers.CODECS)):
         for code, codec in codecs.items():
             yield f"{title}{code:2} {codec.cls.__name__}  version {codec.version}"

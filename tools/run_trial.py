@@ -28,7 +28,8 @@ def cpu_time() -> float:
 
 
 class LineReporter(Reporter):
-    """One line a test: its id, outcome, seconds, CPU seconds, and the reason of a skip or the text of a failure.
+    """A trial reporter that writes one JSON line for each test: its id, outcome, seconds, CPU seconds, and the reason
+    of a skip or the text of a failure.
 
     A test may report more than once (a failure, then a dirty reactor): the worst stands.  An expected failure
     counts as a skip, and an unexpected success as a failure.  Errors outside of any test, such as a module that
@@ -104,7 +105,9 @@ class LineReporter(Reporter):
 
 
 def never_run(case: Any) -> str:
-    """The name of a method of this test whose body would not run, or "".  Only trial's TestCase awaits coroutines."""
+    """Return the name of a method of this test whose body would silently not run, or "".  A generator never runs, and
+    only trial's TestCase awaits coroutines.
+    """
     for name in ("setUp", getattr(case, "_testMethodName", ""), "tearDown"):
         method = getattr(case, name, None)
         is_lazy = inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method)

@@ -41,8 +41,9 @@ for name in SHARED:
 
 
 def import_product() -> None:
-    """Import every module of dfs/ but the tests.  The collector never looks at them again, which a simulation would
-    otherwise pay for twice."""
+    """Import every module of dfs/ except the tests.  The garbage collector never scans them again, which a simulation
+    would otherwise pay for twice.
+    """
     sys.path.insert(0, str(ROOT))
     sys.dont_write_bytecode = False
     for path in sorted(path.relative_to(ROOT).with_suffix("") for path in ROOT.glob("dfs/**/*.py")):
@@ -58,7 +59,7 @@ def import_product() -> None:
 
 @dataclass(frozen=True)
 class Outcome:
-    """One counted line: a test, or a check of the lint.
+    """The result of one test, or of one check of the lint.
 
     :ivar cpu: its seconds of CPU time, with all that it started.
     :ivar unsteady: it failed beside others, and then passed alone.
@@ -73,7 +74,7 @@ class Outcome:
 
 
 def environment(cwd: Path) -> dict[str, str]:
-    """Of what runs in the tree at ``cwd``."""
+    """Return the environment variables for a process that runs in the source tree at ``cwd``."""
     environ = {**os.environ, "PYTHONPATH": str(cwd)}
     environ.pop("PYTHONDONTWRITEBYTECODE", None)  # every process would compile every module
     environ.pop("DFS_LOGIN", None)  # no test finds, or adds to, the logins of whoever runs it
@@ -82,14 +83,14 @@ def environment(cwd: Path) -> dict[str, str]:
 
 
 def lead_session() -> None:
-    """Begin a session that is as nice as this process.  Linux may share the processors equally among sessions."""
+    """Start a new session with the niceness of this process.  Linux may share the processors equally among sessions."""
     os.setsid()
     with contextlib.suppress(OSError):
         Path("/proc/self/autogroup").write_text(str(os.nice(0)), encoding="ascii")
 
 
 def execute(arguments: list[str], log: Path, timeout: float, cwd: Path = ROOT) -> int | None:
-    """The exit status of a command whose output goes to ``log``; None when it ran out of time.
+    """Run a command with its output in ``log``.  Returns its exit status, or None after the timeout.
 
     It leads a process group, so that a run that is given up leaves no daemon of a test behind.
     """
@@ -115,8 +116,9 @@ def execute(arguments: list[str], log: Path, timeout: float, cwd: Path = ROOT) -
 
 
 def start(work: Callable[[], None]) -> int:
-    """Fork this process, which must have no threads; the pid of the fork, which does the work and ends with 0, or with
-    1 and a traceback."""
+    """Do ``work`` in a fork, and return the fork's pid.  It exits with 0, or with 1 and a traceback.  This process must
+    have no threads.
+    """
     assert "twisted.internet.reactor" not in sys.modules, "forks cannot share a reactor"
     sys.stdout.flush()
     sys.stderr.flush()
@@ -136,7 +138,7 @@ def start(work: Callable[[], None]) -> int:
 
 
 def settle(log: Path, timeout: float, cwd: Path) -> None:
-    """Make this fork what :func:`execute` makes of a command."""
+    """Give this fork the log, timeout, folder and environment that :func:`execute` gives a command."""
     lead_session()
     signal.setitimer(signal.ITIMER_REAL, timeout)  # SIGALRM ends it, whatever it hangs in
     output = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
@@ -154,9 +156,11 @@ def settle(log: Path, timeout: float, cwd: Path) -> None:
 
 
 def unwind_at_timeout() -> None:
-    """In a fork that has settled: at the end of its time the test fails where it stands, and its cleanups run.
+    """Make a test that runs out of time fail where it stands, so that its cleanups run.  Call it in a fork, after
+    :func:`settle`.
 
-    So it shows where it hung, and leaves no mount, loop device or namespace."""
+    So it shows where it hung, and leaves no mount, loop device or namespace.
+    """
 
     def unwind(number: int, frame: FrameType | None) -> None:
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
@@ -183,9 +187,10 @@ def list_tests(modules: Sequence[str]) -> list[str]:
 
 
 def wait_as_parent_of_all(work: Callable[[], None]) -> int:
-    """Do work in a fork, and return its exit status.  The daemons that it starts become children of this process.
+    """Do ``work`` in a fork, and return its exit status.  The daemons that it starts become children of this process.
 
-    So their CPU time counts as ours, and those that outlive the fork are found and killed."""
+    So their CPU time counts as ours, and those that outlive the fork are found and killed.
+    """
     prctl = ctypes.CDLL(None).prctl
     prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     fork = start(work)
@@ -203,7 +208,9 @@ def wait_as_parent_of_all(work: Callable[[], None]) -> int:
 
 
 def reap_until(pid: int) -> int:
-    """The exit status of this child.  Others that ended before it are reaped too, so that their CPU time counts."""
+    """Wait for this child, and return its exit status.  Other children that have ended are reaped too, so that their
+    CPU time counts.
+    """
     while (ended := os.wait())[0] != pid:
         pass
     with contextlib.suppress(ChildProcessError):  # of several zombies, wait returns the oldest child first
@@ -213,7 +220,7 @@ def reap_until(pid: int) -> int:
 
 
 def children_of(pid: int) -> list[int]:
-    """Linux lists each child under the thread that started it."""
+    """Return the ids of a process's children.  Linux lists each child under the thread that started it."""
     found: list[int] = []
     with contextlib.suppress(OSError):
         for thread in Path(f"/proc/{pid}/task").iterdir():
@@ -223,7 +230,7 @@ def children_of(pid: int) -> list[int]:
 
 
 def kill_descendants(pid: int) -> None:
-    """Without waiting for them: one may hang in a frozen file system."""
+    """Kill all descendants of a process.  It does not wait for them, since one may hang in a frozen file system."""
     for child in children_of(pid):
         with contextlib.suppress(OSError):
             os.kill(child, signal.SIGSTOP)  # or it might start others meanwhile
@@ -232,7 +239,9 @@ def kill_descendants(pid: int) -> None:
 
 
 def execute_in_fork(work: Callable[[], None], log: Path, timeout: float, cwd: Path = ROOT) -> int | None:
-    """As :func:`execute`, for a function."""
+    """Call a function in a fork, with a log and a timeout as in :func:`execute`.  Returns the exit status, or None
+    after the timeout.
+    """
 
     def settled() -> None:
         settle(log, timeout, cwd)
@@ -244,7 +253,9 @@ def execute_in_fork(work: Callable[[], None], log: Path, timeout: float, cwd: Pa
 
 
 def execute_module(argv: Sequence[str], log: Path, timeout: float) -> int | None:
-    """As :func:`execute`, for ``python -m``.  The first word names a module that has a function ``main``."""
+    """Run a module's ``main`` in a fork, as ``python -m`` would.  ``argv[0]`` names the module.  The result is that of
+    :func:`execute`.
+    """
 
     def work() -> None:
         sys.argv = list(argv)

@@ -1,4 +1,5 @@
-"""Chaos on real processes: machines of `dfs serve` in the laboratory under faults, clients, and a judge at the end.
+"""Chaos tests on real processes: machines of `dfs serve` in the laboratory suffer random faults while clients work, and
+a checker then verifies all that the clients saw.
 
 ==============  ======================================================================================
 module          holds

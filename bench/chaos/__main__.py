@@ -23,7 +23,7 @@ def say(line: str) -> None:
 
 
 def interrupt(number: int, frame: FrameType | None) -> None:
-    """Only once, so that what was begun is taken down whole."""
+    """Turn the first signal into KeyboardInterrupt and ignore later ones, so that the cleanup can finish."""
     for each in ENDINGS:
         signal.signal(each, signal.SIG_IGN)
     raise KeyboardInterrupt

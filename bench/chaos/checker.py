@@ -1,4 +1,5 @@
-"""The model: whether one order of events explains all that the clients were told.  Pure.
+"""The linearizability checker of the chaos test: does one order of events explain all answers that the clients got?
+Pure.
 
 A file is a register (:mod:`dfs.simulation.history.files`).  A key of the bucket is a list of versions and delete
 markers.  An acknowledged operation took effect between its beginning and its end, a refused one never, and one whose
@@ -66,7 +67,7 @@ class KeyOperation:
 
 
 def find_violations(entries: Sequence[Entry]) -> list[str]:
-    """A sentence for each violation."""
+    """Check the journals of all clients, and return a message for each violation."""
     unread = [each for each in entries if each.client == READ_BACK and each.outcome is Outcome.UNKNOWN]
     found = [f"{each.name!r} cannot be read back ({each.act.value}): {each.answer}" for each in unread]
     found += _changed_snapshots(entries)
@@ -80,12 +81,12 @@ def find_violations(entries: Sequence[Entry]) -> list[str]:
 
 
 def count(entries: Sequence[Entry]) -> dict[str, int]:
-    """Operations by act and outcome."""
+    """Count the operations by act and outcome."""
     return dict(sorted(Counter(f"{each.act.value}: {each.outcome.value}" for each in entries).items()))
 
 
 def never_seen(entries: Sequence[Entry]) -> list[str]:
-    """The outcomes without which a run proves too little."""
+    """Return the outcomes that every run should have, and this one lacks.  Without them a run proves too little."""
     wanted: list[tuple[Act, Outcome]] = [(act, Outcome.DONE) for act in Act if act is not Act.PUT_DAMAGED]
     wanted += [(act, Outcome.REFUSED) for act in REFUSALS]
     seen = {(each.act, each.outcome) for each in entries}
@@ -93,7 +94,9 @@ def never_seen(entries: Sequence[Entry]) -> list[str]:
 
 
 def unavailable(entries: Sequence[Entry]) -> list[str]:
-    """Faults excuse an error, but not so many that the clients were hardly served.  They wait and repeat."""
+    """Return a message if too many operations failed.  Faults excuse some errors, but clients wait and retry, so most
+    operations must get an answer.
+    """
     outcomes = Counter(each.outcome for each in entries if each.client != READ_BACK)
     unknown = outcomes[Outcome.UNKNOWN]
     total = outcomes.total()
@@ -101,14 +104,18 @@ def unavailable(entries: Sequence[Entry]) -> list[str]:
 
 
 def tracebacks(name: str, log: str) -> list[str]:
-    """The first one of a log, with the line before it.  A server that crashes has none, and counts too."""
+    """Return the first traceback of a log with the line before it, or an empty list.  The crash of a server counts too,
+    though it has no traceback.
+    """
     lines = log.splitlines()
     starts = [max(0, number - 1) for number, line in enumerate(lines) if CRASH.search(line)]
     return ["\n    ".join([f"{name} has a traceback:", *lines[start : start + 40]]) for start in starts[:1]]
 
 
 def _changed_snapshots(entries: Sequence[Entry]) -> Iterator[str]:
-    """A change that overlaps the taking of a snapshot may be in it or not, but that is decided once."""
+    """Report each name that a snapshot has shown in two different states.  A change that overlaps the taking of a
+    snapshot may be in it or not, but that is decided once.
+    """
     answers = defaultdict(set)
     for each in entries:
         if each.act is Act.GET_PAST and each.outcome in (Outcome.DONE, Outcome.REFUSED):
@@ -117,7 +124,7 @@ def _changed_snapshots(entries: Sequence[Entry]) -> Iterator[str]:
 
 
 def _histories(entries: Sequence[Entry]) -> dict[str, list[Entry]]:
-    """By name, without the operations that say nothing."""
+    """Group the operations by name, without those that say nothing about its state."""
     snapshots = {each.subject: each for each in entries if each.act is Act.SNAPSHOT}
     histories = defaultdict(list)
     for each in entries:

@@ -1,4 +1,5 @@
-"""A client of the cluster under chaos.  It uses S3 and the Python API, and writes down what it was told.
+"""A client process of the chaos test.  It uses S3 and the Python API, and writes each operation and its answer to a
+journal.
 
     python -m bench.chaos.client NAME SEED START
 
@@ -57,7 +58,9 @@ def digest(content: bytes) -> str:
 
 
 def outcome_of(act: Act, error: Exception) -> Outcome | None:
-    """What an error says about the operation.  None if no fault explains it."""
+    """Classify an error: the operation was refused, or its outcome is unknown.  Returns None for an error that no fault
+    explains.
+    """
     if isinstance(error, exceptions.ClientError):
         code = error.response["Error"]["Code"]
         status = error.response["ResponseMetadata"]["HTTPStatusCode"]
@@ -70,7 +73,7 @@ def outcome_of(act: Act, error: Exception) -> Outcome | None:
 
 
 class Client:
-    """The operations, each of which is written to the journal."""
+    """Performs operations on the cluster, and writes each one to the journal."""
 
     def __init__(self, name: str, fs: blocking.BlockingClient, journal: TextIO, timeout: float) -> None:
         self.name = name
@@ -98,7 +101,7 @@ class Client:
         self._gateways.append(self._gateways.pop(0))
 
     def record(self, act: Act, name: str, subject: str, work: Callable[[], object]) -> Entry:
-        """``work`` returns the answer, if the act has one."""
+        """Run ``work`` and write its outcome to the journal.  ``work`` returns the answer, if the act has one."""
         began = time.monotonic()
         try:
             outcome = Outcome.DONE
@@ -114,7 +117,9 @@ class Client:
         return entry
 
     def _at_any_gateway(self, work: Callable[[], object]) -> object:
-        """Where no connection was made, the request that changes a key was not sent."""
+        """Run ``work``, and try the next gateway while no connection can be made.  That is safe, because the request
+        that changes a key was not sent then.
+        """
         for _ in self._gateways[1:]:
             try:
                 return work()
@@ -150,7 +155,9 @@ class Client:
         self.record(Act.GET_PAST, name, label, lambda: digest(self.past(label).read(name)))
 
     def get_whole_past(self, names: list[str], label: str) -> None:
-        """Read these names and all that the snapshot lists.  What it does not list is absent."""
+        """Read these names, and all that the snapshot lists, from the snapshot.  A name that it does not list counts as
+        absent.
+        """
         past = self.past(label)
         listed = {each.name for each in past.list(f"{BUCKET}/")} - {f"{BUCKET}/"}
 
@@ -171,7 +178,7 @@ def _key(name: str) -> dict[str, str]:
 
 
 class Workload:
-    """Drawn operations of one client."""
+    """The random operations of one client."""
 
     def __init__(self, client: Client, chance: Random, start: float) -> None:
         self._client = client
@@ -181,7 +188,7 @@ class Workload:
         self._snapshots: list[Entry] = []
 
     def steps(self) -> Iterator[Callable[[], object]]:
-        """Without end, in rounds that have each kind of operation."""
+        """Yield operations without end, in rounds that contain each kind."""
         client = self._client
         chance = self._chance
         puts: list[Callable[[], object]] = [self._put, self._put_locked, self._put_parts]
@@ -271,7 +278,7 @@ class Workload:
 
 
 def read_back(client: Client, entries: list[Entry]) -> None:
-    """Every name that was used or is listed, in every version and snapshot, and at the mirror's target."""
+    """Read every name that was used or is listed: in every version, in every snapshot, and at the mirror's target."""
     done = [each for each in entries if each.outcome is Outcome.DONE]
     with blocking.connect(login=FAR_LOGIN) as far:
         names = {each.name for each in entries} | {each.name for each in client.fs.list()}

@@ -45,7 +45,7 @@ FULL_READERS = (("fsck", "--repair"), ("fsck", "--deep"), ("mirror", "check"))
 
 @define(eq=False)
 class Machine:
-    """``served`` is None while it is off."""
+    """One machine of the cluster, with its disks.  ``served`` is its `dfs serve`, or None while the machine is off."""
 
     name: str
     host: int
@@ -53,7 +53,7 @@ class Machine:
     served: Process | None = None
 
     def signal(self, number: signal.Signals) -> list[int]:
-        """To all its processes; returns their ids."""
+        """Send a signal to all processes of the machine.  Returns their ids."""
         return self.served.signal(number) if self.served else []
 
 
@@ -71,7 +71,7 @@ class Cluster(Laboratory):
         self._machines_made = self._disks_made = 0
 
     def build(self) -> None:
-        """After ``make_hosts``."""
+        """Set up and start the clusters.  Call it after ``make_hosts``."""
         self.environment = {name: value for name, value in self.environment.items() if not name.startswith("AWS_")}
         self.environment |= SETTINGS | {"PYTHONPATH": str(ROOT), "AWS_EC2_METADATA_DISABLED": "true"}
         far_disk = str(self.disk("far").path)
@@ -104,7 +104,7 @@ class Cluster(Laboratory):
     # ---- machines
 
     def home_of(self, name: str) -> str:
-        """All that a machine keeps outside its disks."""
+        """Return the folder with all that a machine keeps outside its disks."""
         return f"{self.folder}/home-{name}"
 
     def _home(self, name: str) -> dict[str, str]:
@@ -115,7 +115,9 @@ class Cluster(Laboratory):
         return self.disk(f"disk{self._disks_made}")
 
     def copy_disks(self, disks: list[LoopDisk]) -> list[LoopDisk]:
-        """Snapshots of one moment, each mounted at a path of its own.  The originals may be in use."""
+        """Copy these disks as they are at one moment, and mount each copy at a path of its own.  The originals may be
+        in use.
+        """
         copies = [self.new_disk() for _ in disks]
         with ExitStack() as frozen:
             for disk in disks:
@@ -150,7 +152,7 @@ class Cluster(Laboratory):
         self.serving(served)
 
     def kill_machines(self, *machines: Machine) -> None:
-        """SIGKILL to all their processes."""
+        """Send SIGKILL to all processes of these machines."""
         kill_all(*(machine.served for machine in machines if machine.served))
         for machine in machines:
             machine.served = None
@@ -191,7 +193,7 @@ class Cluster(Laboratory):
         self.programs[name] = self.launch(name, command)
 
     def finish_client(self, name: str) -> None:
-        """Let it end what it is at."""
+        """Let a client finish its current work, and wait until it has ended."""
         process = self.programs.pop(name)
         assert process.stdin is not None
         process.stdin.close()
@@ -213,7 +215,7 @@ class Cluster(Laboratory):
         return done
 
     def ask(self, *argv: str, **changes: str) -> str:
-        """The output of a command that must succeed."""
+        """Run a `dfs` command that must succeed, and return its output."""
         done = self.attempt(*argv, **changes)
         require(done.returncode == 0, f"dfs {' '.join(argv)}: {(done.stdout + done.stderr).decode()[-2000:]}")
         return done.stdout.decode()
@@ -227,14 +229,14 @@ class Cluster(Laboratory):
         return "\n".join(self.attempt(*words).stdout.decode() for words in reports)
 
     def watch(self, seconds: float) -> None:
-        """Let time pass.  Nothing may have ended that was not told to."""
+        """Let time pass, and fail if a program has ended that should be running."""
         pause(seconds)
         running = self.programs | {each.name: each.served.process for each in self.machines if each.served}
         for name, process in running.items():
             require(process.poll() is None, f"{name} has ended by itself")
 
     def wait_for(self, amiss: Callable[[], str], seconds: float = SETTLE) -> None:
-        """Until ``amiss`` has nothing to say."""
+        """Wait until ``amiss`` returns an empty message.  Raises AssertionError with its message after ``seconds``."""
         latest = time.monotonic() + seconds
         while message := amiss():
             if time.monotonic() > latest:

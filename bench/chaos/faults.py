@@ -1,4 +1,4 @@
-"""What is done to the cluster, drawn from a seed.
+"""Fault injection for the chaos test: the kinds of fault, their order and their victims are drawn from a seed.
 
 A *passing* fault destroys nothing that was synced, so the cluster must survive any number of them at once.  A *lasting*
 one destroys data on one disk, brings back the past of one machine, or changes the machines.  It begins only when the
@@ -45,7 +45,9 @@ def _together(undos: Iterable[Undo]) -> Undo:
 
 
 class Faults:
-    """:param kinds: those to draw from; all if it is empty.
+    """Inflicts random faults on the cluster, and undoes them.
+
+    :param kinds: those to draw from; all if it is empty.
 
     :ivar counts: how often each kind has happened.  Rot counts only if the cluster has noticed it.
     """
@@ -91,11 +93,13 @@ class Faults:
         self.counts = Counter(dict.fromkeys(kinds or known, 0))
 
     def round(self) -> list[str]:
-        """Each kind once, in a drawn order."""
+        """Return each kind of fault once, in a random order."""
         return self._chance.sample(list(self.counts), len(self.counts))
 
     def inflict(self, kind: str) -> None:
-        """It is undone when this returns, but after a passing fault the cluster may not be whole yet."""
+        """Inflict one fault.  It is undone when this returns, but after a transient fault the cluster may still be
+        healing.
+        """
         if kind in self._lasting:
             self._cluster.wait_until_whole()
             self._say(kind)
@@ -107,7 +111,9 @@ class Faults:
     # ---- passing faults
 
     def _pass(self, kind: str) -> None:
-        """One in four of those that strike one machine is joined by another on a second machine."""
+        """Inflict a transient fault, and undo it after a random time.  One in four of the faults of a single machine
+        comes with another fault on a second machine.
+        """
         if kind in self._of_all:
             self._say(kind)
             undos = [(kind, self._of_all[kind]())]
@@ -129,7 +135,7 @@ class Faults:
         self._pass(self._drawn([*self._of_one, *self._of_all]))
 
     def _kill_process(self, machine: Machine) -> Undo:
-        """`dfs serve` starts its servers again by itself."""
+        """Kill the machine's gateway or storage process.  There is nothing to undo, because `dfs serve` restarts it."""
         self._cluster.wait_until_serving(machine)
         served = machine.served
         assert served is not None
@@ -141,7 +147,9 @@ class Faults:
         return _together(partial(self._cluster.boot, machine) for machine in machines)
 
     def _cut_power(self, *machines: Machine) -> Undo:
-        """The machines fall silent without closing a connection, and their disks lose what was not synced."""
+        """Cut the power of these machines: they fall silent without closing a connection, and their disks lose what was
+        not synced.
+        """
         disks = [disk for machine in machines for disk in machine.disks]
         for machine in machines:
             machine.signal(signal.SIGSTOP)
@@ -188,7 +196,7 @@ class Faults:
     # ---- lasting faults; each returns whether it took effect
 
     def _replace_disk(self) -> bool:
-        """A disk dies under its servers, and an empty one is mounted in its place."""
+        """Let a disk die under its running servers, and mount an empty one in its place."""
         cluster = self._cluster
         machine = self._chance.choice(self._cluster.machines)
         dead = machine.disks.pop(self._chance.randrange(len(machine.disks)))
@@ -202,7 +210,9 @@ class Faults:
         return True
 
     def _rot_chunks(self) -> bool:
-        """In replicas, shards and segments of one disk.  Readers meet some, and `dfs fsck --repair` finds the rest."""
+        """Flip bits in replicas, shards and segments of one disk.  Readers meet some of the bit rot, and `dfs fsck
+        --repair` finds the rest.
+        """
         cluster = self._cluster
         disk = self._chance.choice(self._chance.choice(cluster.machines).disks)
         folder = disk.path / CHUNKS
@@ -222,7 +232,9 @@ class Faults:
         cluster.wait_for(lambda: "damage is left" if cluster.attempt("fsck", "--repair").returncode else "", FULL_READ)
 
     def _store_lasting_file(self, folder: Path) -> list[Path]:
-        """The clients may delete all else before its damage is noticed.  Returns the new pieces in the folder."""
+        """Store a file that no client deletes, and return its new pieces in the folder.  The clients may delete any
+        other file before its damage is noticed.
+        """
         before = set(folder.glob(CHUNK_FILES))
         name = f"rot/{self._bits.getrandbits(64):x}"
         content = self._bits.randbytes(LASTING_FILE)
@@ -233,7 +245,7 @@ class Faults:
         return sorted(set(folder.glob(CHUNK_FILES)) - before)
 
     def _rot_member(self, pattern: str, is_kept: bool = False) -> bool:
-        """In each page of these files of one member, while its machine is off.
+        """Flip a bit in each page of the matching files of one metadata member, while its machine is off.
 
         :param is_kept: its folder must be set aside and reported.  The owner then deletes it, as the status advises.
         """
@@ -265,7 +277,7 @@ class Faults:
         return True
 
     def _rot_records(self) -> bool:
-        """`dfs serve` must write them anew."""
+        """Flip bits in the key file and the record of one disk.  `dfs serve` must write both anew."""
         cluster = self._cluster
         machine = self._chance.choice(self._cluster.machines)
         disk = self._chance.choice(machine.disks)
@@ -279,7 +291,9 @@ class Faults:
         return bits == len(paths)
 
     def _roll_back(self, is_whole_machine: bool) -> bool:
-        """To a snapshot that was taken while it ran.  A whole machine also forgets which state it has served."""
+        """Roll a disk or a machine back to a snapshot that was taken while it ran.  A whole machine also forgets which
+        state it has served.
+        """
         cluster = self._cluster
         machine = self._chance.choice(self._cluster.machines)
         disks = list(machine.disks) if is_whole_machine else [self._chance.choice(machine.disks)]
@@ -304,8 +318,10 @@ class Faults:
         return True
 
     def _clone(self, is_beside: bool) -> bool:
-        """An older copy of a disk is named for a while.  Beside its original it must be reported and not served.
-        Instead of it, it is served, so the original lacks those changes when it returns."""
+        """Start a machine with an older clone of one of its disks for a while.  Beside its original, the clone must be
+        reported and not served.  In place of its original it is served, so the original lacks those changes when it
+        returns.
+        """
         cluster = self._cluster
         machine = self._chance.choice(self._cluster.machines)
         own = machine.disks
@@ -334,7 +350,8 @@ class Faults:
         return True
 
     def _go_on(self) -> None:
-        """Let the clients change things, through a passing fault, until one machine can be spared again."""
+        """Let the clients make changes during a transient fault, and wait until the cluster can spare a machine
+        again."""
         self._meanwhile()
         self._cluster.watch(self._chance.uniform(0.5, self._longest))
         self._cluster.wait_until_whole()
@@ -346,7 +363,7 @@ class Faults:
         self._cluster.boot(machine)
 
     def _replace_machine(self) -> bool:
-        """A fourth machine joins, and one of the others is retired."""
+        """Let a fourth machine join, and retire one of the others."""
         cluster = self._cluster
         leaving = self._chance.choice(self._cluster.machines)
         cluster.join(1)

@@ -1,4 +1,4 @@
-"""What a client asked and was told: one JSON line for each operation."""
+"""The journal of a chaos client: one JSON line for each operation, with its answer."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ READ_BACK = "read-back"
 
 
 class Act(enum.Enum):
-    """The first three are on ``FILES``, and the others on ``BUCKET``."""
+    """The kind of an operation.  The first three use the Python API on ``FILES``, and the others work on ``BUCKET``."""
 
     UPLOAD = "upload"
     READ = "read"
@@ -63,11 +63,11 @@ class Entry:
 
 
 def all_versions(digests: Iterable[str], markers: int) -> str:
-    """The answer of ``GET_ALL``.  The oldest version comes first."""
+    """Format the answer of ``GET_ALL``: the digests of all versions, oldest first, and the number of delete markers."""
     return " ".join([*digests, f"and {markers} markers"])
 
 
 def read_journals(folder: Path) -> list[Entry]:
-    """The whole lines of all clients."""
+    """Read the entries of all journals in a folder.  A last line that was cut short is left out."""
     lines = [line for path in sorted(folder.glob("*.jsonl")) for line in path.read_text().splitlines(keepends=True)]
     return [Entry(**json.loads(line)) for line in lines if line.endswith("\n")]

@@ -1,4 +1,4 @@
-"""Bits that flip at rest."""
+"""Injects bit rot: flips bits in files on a disk."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ PAGE = 4096
 
 
 def flip_bits(path: Path, chance: Random, limit: int | None = 1) -> int:
-    """Flip one bit in each of ``limit`` pages of a file, or of all; returns how many.
+    """Flip one bit in each of ``limit`` pages of a file, or in all pages if that is None.  Returns the number of bits.
 
     Zeros are spared, because padding and reserved space are never read.  So is a file that was deleted meanwhile.
     """

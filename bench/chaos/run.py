@@ -1,4 +1,6 @@
-"""One run: start, inflict faults, wait until all is whole, read everything back, judge."""
+"""One chaos run: start the cluster, inflict faults, wait until it has healed, read everything back, and check the
+journals.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ LOGS = ("*.out", "*.err")
 
 @frozen
 class Report:
-    """The run has passed if there are no ``violations``.
+    """The result of a chaos run.  The run has passed if there are no ``violations``.
 
     :ivar kept: the folder with the logs and journals, or "".
     """
@@ -46,7 +48,7 @@ def run(
     longest: float = MAX_FAULT_SECONDS,
     keep: bool = False,
 ) -> Report:
-    """Faults go on for ``minutes``, and at least until each kind was tried once.
+    """Run one chaos test.  Faults go on for ``minutes``, and at least until each kind was tried once.
 
     Raises BadKinds, and SkipTest on a machine that cannot have the laboratory.
     """
@@ -78,7 +80,7 @@ def run(
 
 
 def processes_in(folder: Path) -> list[str]:
-    """The command lines of the living processes that work in the folder, or name it."""
+    """Return the command lines of the running processes that work in this folder, or name it in an argument."""
     found = []
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # it has ended, or belongs to somebody else
@@ -107,7 +109,9 @@ def _torment(cluster: Cluster, faults: Faults, seed: int, minutes: float) -> Non
 
 
 def _inspect(cluster: Cluster) -> None:
-    """The cluster must be whole, coded and encrypted, and the mirror current.  Then everything is read."""
+    """Check that the cluster is healed, coded and encrypted, and that the mirror is current.  Then read everything
+    back.
+    """
 
     def unfinished() -> str:
         status = cluster.status()

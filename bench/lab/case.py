@@ -20,10 +20,12 @@ SIZE = 1500 << 20
 
 
 class Laboratory(ServeCluster):
-    """Raises SkipTest where this machine cannot make the hosts or a disk."""
+    """Gives a test the hosts and the loop disks of the laboratory.  Raises SkipTest where this machine cannot make
+    them.
+    """
 
     def make_hosts(self) -> None:
-        """From now on the caller runs on the host ``CLIENT``."""
+        """Make the hosts, and move the calling thread into the network namespace of the host ``CLIENT``."""
         self.cleanup = ExitStack()
         self.at_end(self.cleanup.close)
         try:
@@ -61,7 +63,9 @@ class Laboratory(ServeCluster):
 
 
 class LabCase(ServeCase, Laboratory):
-    """The test itself runs on the host ``CLIENT``.  All settings have their defaults."""
+    """The base of tests that run `dfs serve` in the laboratory, with default settings.  The test itself runs on the
+    host ``CLIENT``.
+    """
 
     def setUp(self) -> None:
         super().setUp()

@@ -35,7 +35,8 @@ def wait_until(condition: Callable[[], object], interval: float = 0.5) -> None:
 
 
 class LinkCluster(Cluster):
-    """Transfers carry the file that :meth:`make_file` made."""
+    """A cluster on the hosts of the laboratory.  Its uploads and downloads carry the file that :meth:`make_file`
+    made."""
 
     command_timeout = STEP_TIMEOUT
 
@@ -75,7 +76,10 @@ class LinkCluster(Cluster):
         return self.spawn(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
 
     def upload(self, name: str, vanishing: int | None = None) -> None:
-        """:param vanishing: a host whose packets are all lost once a third of the file is sent."""
+        """Upload the test file under this name.
+
+        :param vanishing: a host whose packets are all lost once a third of the file is sent.
+        """
         third = self.network.sent([CLIENT]) + self.file.stat().st_size // 3
         process = self._transfer("upload", "file", name)
         if vanishing is not None:
@@ -84,7 +88,7 @@ class LinkCluster(Cluster):
         self.ends(process)
 
     def download(self, name: str) -> None:
-        """Raises AssertionError unless the bytes are those of the file."""
+        """Download a file.  Raises AssertionError unless its bytes are those of the test file."""
         self.ends(self._transfer("download", name, "copy"))
         if not filecmp.cmp(self.file, copy := Path(self.folder, "copy"), shallow=False):
             raise AssertionError(f"{name} came back with other bytes")
@@ -93,7 +97,7 @@ class LinkCluster(Cluster):
 
 @contextmanager
 def laboratory() -> Iterator[LinkCluster]:
-    """A new cluster on a sound network.  Raises NotPermitted."""
+    """Provide a new cluster on a network without faults.  Raises NotPermitted."""
     with LinkCluster() as cluster:
         cluster.build()
         yield cluster

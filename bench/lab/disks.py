@@ -1,4 +1,4 @@
-"""A file system on a loop device, and what can happen to it."""
+"""A real file system on a loop device, with the faults that a test can inflict on it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ EXT4_OPTIONS = ("-m", "0", "-E", "lazy_itable_init=0")  # or the kernel writes t
 
 
 def run(*argv: str | Path) -> str:
-    """The output of a command.  Raises CalledProcessError."""
+    """Run a command, and return its output.  Raises CalledProcessError."""
     return subprocess.run(argv, check=True, capture_output=True, text=True).stdout.strip()
 
 
@@ -76,7 +76,7 @@ class LoopDisk:
         self.mount()
 
     def discard(self) -> None:
-        """Give its device and its space back now."""
+        """Free the disk's loop device and its space now, before the cleanup."""
         self.unmount()
         self._detach()
         self.image.unlink()
@@ -89,7 +89,7 @@ class LoopDisk:
         self.mount()
 
     def copy_from(self, original: LoopDisk) -> None:
-        """Become a copy of a frozen disk, block for block."""
+        """Make this disk a block-for-block copy of a frozen disk, and mount it."""
         self.discard()
         run("cp", "--sparse=always", original.image, self.image)
         self._attach()
@@ -100,18 +100,18 @@ class LoopDisk:
         self._is_mounted = True
 
     def unmount(self) -> None:
-        """Also while files are open on it."""
+        """Unmount the disk lazily, so that it works even while files on it are open."""
         if self._is_mounted:
             run("umount", "--lazy", self.path)
             self._is_mounted = False
 
     def unmount_if_free(self) -> bool:
-        """Returns False while a file on it is open."""
+        """Try to unmount the disk.  Returns False while a file on it is open."""
         self._is_mounted = subprocess.run(["umount", self.path], check=False, capture_output=True).returncode != 0
         return not self._is_mounted
 
     def shut_down(self) -> None:
-        """Every read and write fails with EIO from now on."""
+        """Shut the file system down, so that every read and write fails with EIO."""
         assert self._is_mounted  # or it would hit the file system of the mount point
         descriptor = os.open(self.path, os.O_RDONLY)
         try:
@@ -120,11 +120,13 @@ class LoopDisk:
             os.close(descriptor)
 
     def make_read_only(self) -> None:
-        """As the kernel does after an error.  `mount -o remount,ro` is refused while a file is open for writing."""
+        """Make the file system read-only, as the kernel does after an error.  `mount -o remount,ro` is refused while a
+        file is open for writing.
+        """
         Path("/sys/fs/ext4", Path(self.device).name, "trigger_fs_error").write_text("a test")
 
     def freeze(self) -> None:
-        """Every write waits until :meth:`thaw`."""
+        """Freeze the file system, so that every write waits until :meth:`thaw`."""
         assert self._is_mounted
         run("fsfreeze", "--freeze", self.path)
         self._is_frozen = True

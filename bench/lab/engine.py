@@ -1,4 +1,6 @@
-"""The image on a real Docker engine: the machine's own, or else one that tools/engine.sh starts."""
+"""The base of tests that run the container image on a real Docker engine: the machine's own, or else one that
+tools/engine.sh starts.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,7 @@ CANNOT = 2  # the exit code of the scripts
 
 
 class EngineCase(ServeCase):
-    """The test runs on the engine's host, so published ports are on its 127.0.0.1.
+    """A test with a Docker engine.  It runs on the engine's host, so published ports are on its 127.0.0.1.
 
     :ivar on_host: what goes before a command that is to run there.
     :ivar engine: the folder of the engine that was started for the test, or "".

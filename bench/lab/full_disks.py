@@ -78,7 +78,10 @@ def taken(folder: Path, *flags: str) -> int:
 
 
 class FullDisksCase(ServeCase):
-    """:ivar stored: the lengths of the objects that must be readable, by key."""
+    """A test that fills the small disks of a real cluster, and checks that the cluster goes on.
+
+    :ivar stored: the lengths of the objects that must be readable, by key.
+    """
 
     timeout = 1800
     kind = "ext4"
@@ -150,7 +153,7 @@ class FullDisksCase(ServeCase):
         self.stored[key] = length
 
     def refusal(self, key: str, length: int) -> str:
-        """Why the object was not stored, or "" if it was."""
+        """Try to store an object.  Returns the message of the refusal, or "" if it was stored."""
         try:
             self.put(key, length)
         except self.client.exceptions.ClientError as error:
@@ -186,7 +189,7 @@ class FullDisksCase(ServeCase):
 
     @contextmanager
     def runaway(self, disks: Sequence[LoopDisk]) -> Iterator[None]:
-        """Meanwhile another program takes every free byte of these disks, as fast as it can."""
+        """While the block runs, let another program take every free byte of these disks as fast as it can."""
         with ExitStack() as running:
             for disk in disks:
                 program = subprocess.Popen([sys.executable, "-c", RUNAWAY, disk.path / "runaway"])
@@ -211,7 +214,7 @@ class FullDisksCase(ServeCase):
             self.assertEqual(self.client.get_object(Bucket=BUCKET, Key=key)["Body"].read(), body(key, self.stored[key]))
 
     def goes_on(self) -> None:
-        """Reading and deleting work, also after SIGKILL and a new start."""
+        """Check that reading and deleting work, also after SIGKILL and a restart."""
         self.check_readable()
         self.delete("first")
         self.power_off(self.running)
@@ -220,7 +223,7 @@ class FullDisksCase(ServeCase):
         self.delete("second")
 
     def follow(self, reason: str) -> None:
-        """Do what the refusal advises."""
+        """Free space in the way that the message of a refusal advises."""
         self.assertNotIn("free some space", reason)
         if command := re.search(r"`dfs ([^`]+)` frees", reason):
             self.dfs(*shlex.split(command[1]), "--yes")
@@ -246,7 +249,8 @@ class FullDisksCase(ServeCase):
         return True
 
     def situation(self) -> str:
-        """With the end of the first few replicas, where their footers name their files."""
+        """Describe the cluster for a failed test.  If few replicas are left, add their footers, which name their
+        files."""
         found = [path for disk in self.loops for path in disk.path.glob("chunks/chunks/**/*") if path.is_file()]
         footers = [f"{path}: {path.read_bytes()[-200:]!r}" for path in found[:4] if len(found) < 8]
         return "\n".join([super().situation(), *footers])  # type: ignore[no-untyped-call, unused-ignore]
@@ -254,7 +258,7 @@ class FullDisksCase(ServeCase):
     # ---- the ways
 
     def one_put(self) -> None:
-        """One PUT that is larger than all disks."""
+        """Fill the disks with one PUT that is too large for them."""
         with open(Path(self.folder, "huge"), "w+b") as file:
             file.writelines(body("huge", MIB) for _ in range(sum(SIZES[: len(self.loops)]) // 2 + 100))
             file.seek(0)
@@ -266,14 +270,15 @@ class FullDisksCase(ServeCase):
         self.goes_on()
 
     def pipe(self) -> None:
-        """An endless pipe into the command."""
+        """Fill the disks with an endless pipe into the command."""
         done = self.endless_pipe()
         self.assertEqual(done.returncode, 5, done.stderr)
         self.assertIn("the disks are full (", done.stderr)
         self.goes_on()
 
     def small_objects(self) -> None:
-        """They lie in segments, which give space back by holes or by compaction."""
+        """Fill the disks with small objects.  These lie in segments, which give space back by holes or by
+        compaction."""
 
         def race(length: int) -> None:
             try:
@@ -300,7 +305,7 @@ class FullDisksCase(ServeCase):
         self.client.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Suspended"})
 
     def conversion(self) -> None:
-        """Files get more copies while uploads take the room that these were to have."""
+        """Raise the number of copies, and fill the disks with uploads that take the space which the new copies need."""
         count = min(4, len(self.loops))
         self.dfs("redundancy", BUCKET, "1", "--yes")
         for number in range(6):
@@ -312,7 +317,7 @@ class FullDisksCase(ServeCase):
         self.dfs("redundancy", BUCKET, "unset", "--yes")
 
     def foreign_file(self) -> None:
-        """Another program writes to each disk until it fails."""
+        """Let another program write to each disk until its write fails."""
         files = [disk.path / "foreign" for disk in self.loops]
         for file in files:
             subprocess.run(["dd", "if=/dev/zero", f"of={file}", "bs=64k"], capture_output=True, check=False)
@@ -326,8 +331,9 @@ class FullDisksCase(ServeCase):
         self.until(lambda: not self.refusal("probe", MIB), "an upload", 15)
 
     def runaway_program(self) -> None:
-        """Another program takes every free byte of each disk, again and again.  When changes have used the reserve up,
-        reading still works."""
+        """Let another program take every free byte of each disk, again and again.  Reading must still work when changes
+        have used the reserve up.
+        """
         with self.runaway(self.loops):
             self.goes_on()
             self.assertGreater(self.change_until_refused(), 50)
@@ -341,7 +347,7 @@ class FullDisksCase(ServeCase):
         self.until(lambda: not self.refusal("probe", MIB), "an upload", 15)
 
     def healing(self) -> None:
-        """A disk of a full cluster dies, and healing fills the others."""
+        """Let a disk of a full cluster die, so that healing fills the others."""
         self.fill()
         dead = self.loops.pop()
         dead.shut_down()
@@ -352,7 +358,7 @@ class FullDisksCase(ServeCase):
         self.follow(self.fill(MIB))
 
     def new_disk(self) -> None:
-        """One more disk ends a full cluster within a minute."""
+        """Add a disk to a full cluster.  Uploads must work again within a minute."""
         self.fill()
         self.running.stop()
         self.plug(512)
@@ -370,14 +376,16 @@ class FullDisksCase(ServeCase):
         self.assertLess(time.monotonic() - began, 60)
 
     def ways(self, count: int) -> list[Callable[[], None]]:
-        """One disk has no other scheme, and the loss of one of two disks leaves no majority of the members."""
+        """Return the ways to fill a cluster of ``count`` disks.  One disk allows no conversion, and the loss of one of
+        two disks leaves no majority of the members.
+        """
         ways = [self.conversion] if count > 1 else []  # first, while the tables leave the smallest disk room for it
         ways += [self.one_put, self.pipe, self.small_objects, self.foreign_file, self.runaway_program]
         return [*ways, self.versions, *([self.healing] if count > 2 else [])]
 
 
 class AllCombinations(FullDisksCase):
-    """It has a test for each number of disks and each store."""
+    """Has one test of full disks for each number of disks and each metadata store."""
 
     def both(self, count: int, store: str) -> None:
         self.story(count, store, self.ways(count))

@@ -1,4 +1,4 @@
-"""The chart on a real kubelet, which tools/kube.sh starts.  It is a step of a release: `make kubernetes`."""
+"""Tests the Helm chart on a real kubelet, which tools/kube.sh starts.  It is a step of a release: `make kubernetes`."""
 
 from __future__ import annotations
 

@@ -55,7 +55,10 @@ class MoveCase(ServeCase):
         self.theirs, self.ours = (boto_client(f"http://{self.address(1)}:{port}", KEYS) for port in (9000, 9100))
 
     def story(self, disks: int, size: int, objects: int, large: int, measures: bool = False) -> None:
-        """:param large: bytes of every seventh object."""
+        """Fill a MinIO, and move its buckets into dfs on the same disks as the guide says.
+
+        :param large: bytes of every seventh object.
+        """
         self.drives_used = self.plug("disk", disks, size)
         self.start_minio()
         self.fill(objects, large)
@@ -117,7 +120,9 @@ class MoveCase(ServeCase):
         self.until(lambda: _answers(self.theirs.list_buckets), "MinIO")
 
     def empty_minio_trash(self) -> None:
-        """MinIO does this itself, but for the first time only after five minutes, whatever is set."""
+        """Delete the files in MinIO's trash.  MinIO does this itself, but for the first time only after five minutes,
+        whatever is set.
+        """
         for drive in self.drives_used:
             for each in Path(drive, ".minio.sys/tmp/.trash").glob("*"):
                 with contextlib.suppress(OSError):
@@ -145,7 +150,9 @@ class MoveCase(ServeCase):
             self.theirs.put_object(Bucket="photos", Key=key, Body=b"" if key.endswith("/") else key.encode())
 
     def listing(self, s3: Any, reads: bool = False) -> list[tuple[Any, ...]]:
-        """Each version with its time and the MD5 of its bytes, which are read or taken from the ETag."""
+        """List each version with its time and its MD5.  With ``reads`` the MD5 is computed from the bytes, and
+        otherwise it is the ETag.
+        """
 
         def row(bucket: str, listed: dict[str, Any]) -> tuple[Any, ...]:
             digest = listed.get("ETag", "").strip('"')
@@ -168,7 +175,9 @@ class MoveCase(ServeCase):
         return self.moving
 
     def move(self, *argv: str) -> str:
-        """It is typed again while it is refused because MinIO has not yet freed the room of the bucket before."""
+        """Run the command of a move, and repeat it while it is refused because MinIO has not yet freed the space of the
+        previous bucket.
+        """
 
         def attempt() -> str:
             found = self.timed(moving := self.begin_move(*argv))
@@ -185,7 +194,7 @@ class MoveCase(ServeCase):
         self.until(has_come, f"the copy of {key}", WAIT_TIMEOUT)
 
     def timed(self, command: Process) -> str:
-        """Wait for its end.  Returns its time and its peak of memory."""
+        """Wait for a command to end.  Returns its duration and its peak memory, as text."""
         began = time.monotonic()
         peak = 0
         while command.process.poll() is None:
@@ -197,7 +206,7 @@ class MoveCase(ServeCase):
         return f"{time.monotonic() - began:.1f} s, {peak >> 10} MiB"
 
     def plain_import(self, disks: int, size: int) -> str:
-        """Into a cluster on empty disks."""
+        """Measure an ordinary import into a cluster on empty disks, for comparison with the move."""
         served = self.serve(2, self.plug("spare", disks, size))
         command = self.command("import", self.url, "--bucket", "photos", "--dir", self.dir)
         found = self.timed(plain := self.spawn_logged("plain", command))

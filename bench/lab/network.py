@@ -16,7 +16,7 @@ TRUNKS = (14, 15)  # the switch's queues between two sites, one for each directi
 
 
 class NotPermitted(Exception):
-    """This machine cannot make namespaces or loop devices; the sentence says why."""
+    """This machine cannot make network namespaces or loop devices.  The message says why."""
 
 
 def ip(*argv: str) -> None:
@@ -31,7 +31,9 @@ def address(host: int) -> str:
 
 
 class Network:
-    """Begins with 1 Gbit/s and round trips of 0.3 ms.  ``cleanup`` removes it.  Raises NotPermitted."""
+    """Five network namespaces and the switch between them, at first with 1 Gbit/s and round trips of 0.3 ms.
+    ``cleanup`` removes them.  Raises NotPermitted.
+    """
 
     def __init__(self, folder: Path, cleanup: ExitStack) -> None:
         if os.geteuid() or not all(map(shutil.which, ("cc", "ip", "tc"))):
@@ -72,16 +74,17 @@ class Network:
             raise RuntimeError("the switch has ended")
 
     def on(self, host: int) -> list[str]:
-        """What goes before a command that is to run on the host.  It is not `ip netns exec`, whose command would not
-        see the disks that are mounted later."""
+        """Return the prefix that makes a command run on this host.  It is not `ip netns exec`, whose command would not
+        see the disks that are mounted later.
+        """
         return ["nsenter", f"--net={self.path_of(host)}"]
 
     def path_of(self, host: int) -> str:
-        """Of the host's network namespace."""
+        """Return the path of the host's network namespace."""
         return f"/run/netns/{self._namespace(host)}"
 
     def rate(self, host: int, mbit: int) -> None:
-        """The rate of the host's cable, in both directions."""
+        """Limit the bandwidth of the host's cable, in both directions."""
         self._command("queue", host, mbit)
         shape = f"tc qdisc replace dev eth0 root tbf rate {mbit}mbit burst 130kb limit 3mb"
         subprocess.run([*self.on(host), *shape.split()], check=True)
@@ -96,8 +99,9 @@ class Network:
         mtu: int = 1500,
         mbit: int = 0,
     ) -> None:
-        """Set what lies between two groups of hosts, in both directions.  Packets above ``mtu`` are lost without a
-        word.  With ``mbit`` all of them share one trunk of that rate."""
+        """Set the latency, loss and MTU between two groups of hosts, in both directions.  Packets above ``mtu`` are
+        dropped silently.  With ``mbit`` all of the hosts share one trunk of that rate.
+        """
         trunks = TRUNKS if mbit else (0, 0)
         for trunk in filter(None, trunks):
             self._command("queue", trunk, mbit)
@@ -106,12 +110,14 @@ class Network:
             self._command("path", other, one, round_trip / 2, loss, mtu, trunks[1])
 
     def deafen(self, source: int, targets: Iterable[int]) -> None:
-        """Nothing that ``source`` sends reaches ``targets``, until :meth:`path` is set anew.  It still hears them."""
+        """Drop all packets from ``source`` to ``targets``, until :meth:`path` is called again.  The other direction
+        still works.
+        """
         for target in targets:
             self._command("path", source, target, 0, 1.0, 1500, 0)
 
     def sent(self, hosts: Iterable[int]) -> int:
-        """Bytes that the hosts have sent so far."""
+        """Return the bytes that these hosts have sent so far."""
         lines = Path(f"/proc/{self._switch.pid}/net/dev").read_text().splitlines()
         received = dict(line.split()[:2] for line in lines)
         return sum(int(received[f"port{host}:"]) for host in hosts)

@@ -29,7 +29,7 @@ reserved ids back after two leases, and sync their tables."""
 
 class SlowDisksCase(LabCase):
     def boot(self, disks: int = 4, /, **settings: str) -> None:
-        """Three of the disks get a member."""
+        """Start `dfs serve` on emulated spinning disks, and wait until three of them have a metadata member."""
         self.spinning = [self.spinning_disk(f"disk{number}") for number in range(1, disks + 1)]
         self.dir = str(self.spinning[0].path)
         words = [str(disk.path) for disk in self.spinning]
@@ -48,7 +48,9 @@ class SlowDisksCase(LabCase):
         return self.dfs("events", "--json").count('"dead"')
 
     def under_stalls(self, seconds: float, every: float = 30.0) -> dict[str, Any]:
-        """Each disk stalls for 2 to 8 s, on average ``every`` so many seconds.  The client never tries again."""
+        """Run S3 traffic while each disk stalls for 2 to 8 s, on average once in ``every`` seconds.  Returns the counts
+        of stalls, failures and elections.  The client never retries.
+        """
         traffic = Traffic(self.client, pause=0.2)
         try:
             for disk in self.spinning:
@@ -69,15 +71,16 @@ class SlowDisksCase(LabCase):
         }
 
     def flushes_of_put(self, length: int) -> int:
-        """On the disk that has most of them.  A probe may add its own."""
+        """Return how many flushes one PUT costs on the disk that has the most.  A probe of the disk may add its own."""
         self.client.create_bucket(Bucket="flushes")
         before = self.counts()
         self.client.put_object(Bucket="flushes", Key=os.urandom(8).hex(), Body=bytes(length))
         return max((after - earlier).flushes for after, earlier in zip(self.counts(), before, strict=True))
 
     def at_rest(self, seconds: float) -> list[Counts]:
-        """Start a cluster that lets its disks rest.  Returns what they are asked in so many seconds after an upload,
-        whose bucket has a rule of notifications."""
+        """Start a cluster that lets its disks spin down, and return the requests that each disk gets in ``seconds``
+        after an upload.  The bucket of the upload has a notification rule.
+        """
         self.boot(DFS_PROBE_INTERVAL="12h", DFS_LEASE="10")
         self.client.create_bucket(Bucket="rest")
         receiver = Receiver(self, address(CLIENT))  # type: ignore[no-untyped-call]

@@ -32,7 +32,7 @@ KNOBS = ("seek", "rate", "stall_every", "next_stall", "spin_up")
 
 @attrs.frozen
 class Counts:
-    """What a disk has done.  Subtract two of them for the time between.
+    """The counters of an emulated disk.  Subtract two of them for the time between.
 
     :ivar write_extents: runs of adjacent writes between two flushes.
     :ivar busy: seconds spent on seeks and transfers, without stalls and spin-ups.
@@ -54,18 +54,19 @@ class Counts:
 
     @property
     def requests(self) -> int:
-        """Each of them would wake a sleeping disk."""
+        """The sum of reads, writes and flushes.  Any of these would wake a sleeping disk."""
         return self.reads + self.writes + self.flushes
 
 
 class Panel(ctypes.Structure):
-    """`struct panel` of spinning.c."""
+    """The settings and counters that are shared with the emulated drive: `struct panel` of spinning.c."""
 
     _fields_ = [(name, ctypes.c_int64) for name in (*KNOBS, *attrs.fields_dict(Counts))]
 
 
 class SpinningDisk(LoopDisk):
-    """Begins with the defaults of :meth:`set`.  Raises NotPermitted."""
+    """An emulated spinning disk with a file system.  It begins with the defaults of :meth:`set`.  Raises
+    NotPermitted."""
 
     def __init__(self, folder: Path, name: str, cleanup: ExitStack, size: int = SIZE, kind: str = "ext4") -> None:
         self._program = folder / "spinning"
@@ -93,16 +94,17 @@ class SpinningDisk(LoopDisk):
         self._panel.stall_every = round(stall_every * MICROSECONDS)
 
     def spin_down(self, spin_up: float = 12) -> None:
-        """The next request of any kind waits for so many seconds."""
+        """Spin the disk down, so that its next request of any kind waits for ``spin_up`` seconds."""
         self._panel.spin_up = round(spin_up * MICROSECONDS)
 
     def stall(self, seconds: float) -> None:
-        """The next flush, and all that comes behind it, waits so long."""
+        """Make the next flush, and all requests behind it, wait for ``seconds``."""
         self._panel.next_stall = round(seconds * MICROSECONDS)
 
     @contextmanager
     def hanging(self) -> Iterator[None]:
-        """It answers nothing.  Not even SIGKILL ends a thread that looks a name up."""
+        """Let the disk answer nothing while the block runs.  Not even SIGKILL ends a thread that looks a name up on
+        it."""
         for step in "--freeze", "--unfreeze":  # the journal lets go of the blocks of folders
             run("fsfreeze", step, self.path)
         run("mount", "-o", "remount", self.path)  # forgets the names

@@ -1,4 +1,4 @@
-"""The mount under real ``programs``, under file system test ``suites`` and on an ``old_kernel``."""
+"""Tests of the FUSE mount: under real ``programs``, under file system test ``suites`` and on an ``old_kernel``."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from dfs.test.harness import Cluster
 
 @contextmanager
 def mounted(cluster: Cluster, name: str, *flags: str) -> Iterator[str]:
-    """The folder of a new mount."""
+    """Mount the cluster while the block runs.  Yields the mount point."""
     found = cluster.document("mount", os.path.join(cluster.folder, name), *flags)
     try:
         yield found["folder"]

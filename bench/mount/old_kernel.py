@@ -35,12 +35,12 @@ sleep 60
 
 
 def fuse_module() -> Path | None:
-    """Of the guest's kernel; None if that is not installed."""
+    """Return the path of the FUSE module of the guest's kernel, or None if that kernel is not installed."""
     return max(MODULES.glob("*/kernel/fs/fuse/fuse.ko"), default=None) if shutil.which(KERNEL) else None
 
 
 def amx_support(folder: str) -> dict[str, str]:
-    """The environment that the guest's kernel needs on this processor; see xstate.c."""
+    """Return the environment variables that the guest's kernel needs on a processor with AMX; see xstate.c."""
     if "amx_tile" not in Path("/proc/cpuinfo").read_text().split():
         return {}
     library = f"{folder}/xstate.so"

@@ -41,7 +41,7 @@ def program(text: str) -> Path:
 
 
 def pjdfstest(path: Path, folder: Path, groups: list[str]) -> bool:
-    """Whether just the known checks fail."""
+    """Run the POSIX test suite pjdfstest.  Returns whether exactly the known checks fail."""
 
     def run(test: Path) -> str:
         return subprocess.run(["sh", test], cwd=folder, capture_output=True, text=True, check=False).stdout
@@ -65,7 +65,9 @@ def pjdfstest(path: Path, folder: Path, groups: list[str]) -> bool:
 
 
 def fsx(path: Path, logs: str, folder: Path, operations: int) -> bool:
-    """Whether it passes.  Its -c, which reopens the file, is not used: that drops the caches of the whole machine."""
+    """Run the file system exerciser fsx, and return whether it passes.  Its -c, which reopens the file, is not used:
+    that drops the caches of the whole machine.
+    """
     command = [str(path), "-q", "-N", str(operations), "-P", logs, f"{folder}/fsx"]
     return not subprocess.run(command, check=False).returncode
 

@@ -1,4 +1,4 @@
-"""The S3 gateway, judged by other people's programs and measured beside other servers.
+"""The S3 gateway, tested by other people's programs and measured beside other servers.
 
 ceph       the part of ceph/s3-tests that ceph.txt names
 sequences  seeded calls to `dfs serve` and to MinIO, compared with a model

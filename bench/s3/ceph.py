@@ -27,7 +27,7 @@ KNOWN = {
 
 
 def suite_python() -> str:
-    """That of an environment with PACKAGES, made at its first use."""
+    """Return the Python of a virtual environment with PACKAGES, which is made at its first use."""
     folder = Path(__file__).parents[2] / ".build" / "s3-tests"
     python = str(folder / "bin" / "python")
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
@@ -36,7 +36,7 @@ def suite_python() -> str:
 
 
 def configuration(gateway: Served) -> str:
-    """All users of the suite have the same key."""
+    """Return the text of the suite's configuration file.  All users of the suite have the same key."""
     settings = {
         "host": gateway.cluster.address(1),
         "port": gateway.http.rpartition(":")[2],

@@ -46,7 +46,7 @@ SIDES: dict[int, dict[str, Callable[[], Side]]] = {
 
 @frozen
 class Workload:
-    """``count`` objects of ``size`` bytes in each round.
+    """One workload of the comparison: ``count`` objects of ``size`` bytes in each round.
 
     :ivar is_signed: the signature covers the body's SHA-256.
     """
@@ -61,7 +61,7 @@ class Workload:
 
 @frozen
 class Setup:
-    """What is measured, and on which hardware.
+    """The rows that a comparison measures, and the hardware that it emulates.
 
     :ivar program_scale: multiplies the files that programs such as rclone upload.
     """
@@ -96,7 +96,9 @@ CPU = "CPU: "  # begins the rows of the second table
 
 
 class Bodies:
-    """Each begins at another offset of the same random bytes, because Garage stores equal blocks only once."""
+    """Makes request bodies that all differ, because Garage stores equal blocks only once.  Each begins at another
+    offset of the same random bytes.
+    """
 
     def __init__(self, rows: Collection[str]) -> None:
         longest = max((WORKLOADS[row].size for row in rows if row in WORKLOADS), default=0)
@@ -108,7 +110,7 @@ class Bodies:
 
 
 def restart(side: Side) -> float:
-    """Seconds from the start of its programs to the answer to a PUT."""
+    """Restart a system, and return the seconds from the start of its programs to the answer to a PUT."""
     side.stop()
     began = time.monotonic()
     side.launch()
@@ -119,7 +121,9 @@ def restart(side: Side) -> float:
 
 
 def idle_percent(sides: Sequence[Side]) -> dict[str, list[float]]:
-    """The share of one core that each takes while nobody uses it.  It is measured once, for all at the same time."""
+    """Measure the percentage of one core that each system takes while idle.  It is measured once, for all at the same
+    time.
+    """
     pause(IDLE_AFTER)
     before = {side.name: side.cpu_seconds() for side in sides}
     pause(IDLE_FOR)
@@ -152,7 +156,7 @@ def measure(side: Side, setup: Setup, bodies: Bodies, files: Files, turn: int, s
 
 
 def start(sides: Sequence[Side], setup: Setup) -> dict[str, list[float]]:
-    """Start all sides.  Returns the memory that each takes at rest."""
+    """Start all systems.  Returns the memory that each takes while idle."""
     memory = {}
     for side in sides:
         if setup.spinning:

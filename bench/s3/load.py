@@ -16,7 +16,10 @@ PIECE = 1 << 20
 
 
 class Request(NamedTuple):
-    """:ivar fields: further lines of its head."""
+    """A request that was signed beforehand.
+
+    :ivar fields: further lines of its head.
+    """
 
     link: str
     body: memoryview
@@ -30,7 +33,7 @@ def connect(side: Side) -> socket.socket:
 
 
 def send(side: Side, connection: socket.socket, method: str, requests: Sequence[Request]) -> None:
-    """One request after the other.  Raises RuntimeError for a refusal or a wrong byte."""
+    """Send the requests one after the other on one connection.  Raises RuntimeError for a refusal or a wrong byte."""
     piece = bytearray(min(len(requests[0].body), PIECE) if requests else 0)
     with connection.makefile("rb") as answer:
         for done, (link, body, more) in enumerate(requests, 1):

@@ -122,7 +122,8 @@ def draw_statement(random: Random) -> dict[str, Any]:
 
 
 def ask(side: Side, random: Random) -> tuple[str, frozenset[str] | None]:
-    """A random request, and the names in its answer; None if it was refused."""
+    """Send a random request.  Returns its description and the names in its answer, or None for those if it was
+    refused."""
     kind = random.choice([*REQUESTS])
     bucket = random.choice(("box", *BUCKETS))
     key = random.choice([*OBJECTS])
@@ -143,7 +144,9 @@ def ask(side: Side, random: Random) -> tuple[str, frozenset[str] | None]:
 
 
 def difference(what: str, text: str, ours: frozenset[str] | None, theirs: frozenset[str] | None) -> str:
-    """One of EXPLAINED, or else the request."""
+    """Describe a difference between the answers of dfs and MinIO: as one of EXPLAINED if it is known, or else with its
+    request.
+    """
     if what.startswith("list") and ours is not None and theirs is None and "s3:prefix" in text:
         return EXPLAINED[0]
     if what.startswith("list") and ours is not None and theirs is not None and ours < theirs and '"Deny"' in text:

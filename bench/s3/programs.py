@@ -22,7 +22,8 @@ MIB = 1 << 20
 
 @frozen
 class Upload:
-    """The commands name the ``{bucket}``, the server's ``{url}`` and the folders of :class:`Files`.
+    """How one program uploads.  The commands may name the ``{bucket}``, the server's ``{url}`` and the folders of
+    :class:`Files`.
 
     :ivar unit: the bytes that count as one in the rate, or 0 if files are counted.
     :ivar first: a command that runs before, and is not timed.
@@ -54,7 +55,9 @@ class Files:
     root: Path
 
     def folder(self, name: str, scale: float) -> Path:
-        """``small``: 2,000 of 512 bytes to 128 KiB.  ``photos``: 100 of 1 to 5 MiB.  ``large``: one of 512 MiB."""
+        """Return a folder of test files.  ``small`` has 2,000 of 512 bytes to 128 KiB, ``photos`` 100 of 1 to 5 MiB,
+        and ``large`` one of 512 MiB.
+        """
         if not (folder := self.root / f"{name}-{scale}").exists():
             draw = Random(1)
             sizes = {

@@ -13,7 +13,7 @@ from dfs.test.harness import ServeCluster
 
 @frozen
 class Served:
-    """``keys``: the access key and the secret of admin."""
+    """A running cluster with the URLs of its gateway.  ``keys`` are the access key and the secret of admin."""
 
     cluster: ServeCluster
     http: str
@@ -27,7 +27,7 @@ class Served:
 
 @contextmanager
 def served(encrypted: bool = False) -> Iterator[Served]:
-    """`dfs serve` on three disks.  Raises RuntimeError if it logs a traceback.
+    """Run `dfs serve` on three disks during the block.  Raises RuntimeError if it logs a traceback.
 
     :param encrypted: the disks are encrypted, and the gateway answers SSE-S3.
     """

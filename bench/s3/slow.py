@@ -1,4 +1,4 @@
-"""What slow uploads cost the others, and what fast uploads cost against another checkout.
+"""Measures how much slow uploads delay other requests, and compares fast uploads with those of another checkout.
 
     python -m bench.s3.slow                       needs root, for a memory limit of 512 MiB
     python -m bench.s3.slow --against CHECKOUT    fast uploads, in alternating rounds
@@ -135,7 +135,9 @@ def probe(side: Dfs, seconds: float) -> dict[str, list[float]]:
 
 
 def beside_slow_uploads(slow: int, stalled: int) -> None:
-    """The slow uploads have 3 to 5 MiB, so they take 48 to 80 s, and half of them have two chunks."""
+    """Measure other requests while slow and stalled uploads run.  The slow ones have 3 to 5 MiB, so they take 48 to 80
+    s, and half of them have two chunks.
+    """
     bodies = {f"slow-{at}": CONTENT[at : at + 3 * MIB + 2 * MIB * at // slow] for at in range(slow)}
     bodies |= {f"stalled-{at}": CONTENT[at : at + 5 * MIB] for at in range(stalled)}
     with memory_group() as group, Wrapped(group.enter) as side, ThreadPoolExecutor(len(bodies)) as pool:
@@ -177,7 +179,9 @@ def fast_round(side: Dfs, turn: int, scale: float) -> dict[str, float]:
 
 
 def against(checkout: str, rounds: int, scale: float) -> None:
-    """Both run in this environment, and differ in their PYTHONPATH."""
+    """Compare fast uploads of this checkout with those of another.  Both run in this environment, and differ in their
+    PYTHONPATH.
+    """
     paths = {"this": str(Path(__file__).parents[2]), "other": os.path.abspath(checkout)}
     with ExitStack() as stack:
         sides = {name: stack.enter_context(Wrapped(["env", f"PYTHONPATH={path}"])) for name, path in paths.items()}

@@ -67,7 +67,7 @@ def key_of(number: int) -> str:
 
 
 def taken(*argv: str | Path) -> float:
-    """What `du` says, in MiB."""
+    """Run `du` with these arguments, and return its total in MiB."""
     lines = subprocess.run(["du", "-scB1", *argv], capture_output=True, text=True, check=True).stdout.splitlines()
     return int(lines[-1].split()[0]) / (1 << 20)
 
@@ -109,7 +109,9 @@ class Store:
             self._progress.write_text(json.dumps([self.size, memory, side.keys, side.hosts]))
 
     def _copy(self, numbers: range) -> None:
-        """MinIO keeps a small object in one file on each disk, which does not hold the object's name."""
+        """Add objects to MinIO by copying the files of the first one.  MinIO keeps a small object in one file on each
+        disk, which does not hold the object's name.
+        """
         keys = sorted(map(key_of, numbers))
         for disk in self.side.disks[0]:
             content = Path(disk, BUCKET, key_of(0), "xl.meta").read_bytes()
@@ -120,7 +122,9 @@ class Store:
             print(f"{self.title}: copied on {disk}", file=sys.stderr)
 
     def measure(self, turn: int, requests: int) -> None:
-        """One round.  The first is not counted for the rates, and also lists everything."""
+        """Restart the service and measure one round.  The first round is not counted for the rates, and also lists
+        everything.
+        """
         run("sync", "--file-system", self.side.cluster.folder)
         began = time.monotonic()
         self.side.start_again()
@@ -143,8 +147,9 @@ class Store:
             self.figures[row].append(value)
 
     def _wait_until_calm(self) -> float:
-        """A start is followed by work, such as inventories, and a backup that is due.  Returns when that had ended, or
-        infinity if it goes on.  The rates are then measured beside it."""
+        """Wait for the end of the work that follows a start, such as inventories and a backup that is due.  Returns
+        when that had ended, or infinity if it goes on.  The rates are then measured beside it.
+        """
         end = time.monotonic() + CALM_TIMEOUT
         while (now := time.monotonic()) < end:
             before = self.side.cpu_seconds()
@@ -154,7 +159,9 @@ class Store:
         return inf
 
     def _list(self, expected: int, tag: bytes, **asked: str) -> float:
-        """The seconds for all pages, without those for signing.  Raises RuntimeError if a name is missing."""
+        """List all pages, and return the seconds that they took, without those for signing.  Raises RuntimeError if a
+        name is missing.
+        """
         side = self.side
         seconds = 0.0
         count = 0
@@ -182,7 +189,9 @@ class Store:
         return seconds
 
     def _metadata(self) -> float:
-        """MinIO keeps a small object inside its metadata, and the same on each disk.  Reserves are left out."""
+        """Return the MiB that the metadata takes, without reserves.  MinIO keeps a small object inside its metadata,
+        and the same on each disk.
+        """
         disks = [Path(disk) for disk in self.side.disks[0]]
         if isinstance(self.side, Minio):
             return DISKS * taken(disks[0])
@@ -190,7 +199,7 @@ class Store:
 
 
 def table(stores: list[Store]) -> str:
-    """Medians, but for the memory, which is the most of any round."""
+    """Format the figures as a Markdown table: the median of each row, but for the memory the maximum."""
     lines = [f"| | {' | '.join(store.title for store in stores)} |", "|---" * (1 + len(stores)) + "|"]
     for row in (PUT, GET, FULL, DELIMITED, START, FIRST_PUT, BUSY, MEMORY, FILL_MEMORY, METADATA):
         values = [(max if row == MEMORY else median)(store.figures[row]) for store in stores]

@@ -50,7 +50,9 @@ def name_of(number: int) -> str:
 
 
 def add_files(store: IKeyValueStore, count: int) -> None:
-    """Add so many files that are like MODEL, and count them in the head, its hash and the usage of the bucket."""
+    """Add ``count`` files that are like MODEL to the tables, and count them in the head, its hash and the usage of the
+    bucket.
+    """
     head = HEAD.get(store)
     row = NAMES.get(store, MODEL)
     usage = USAGE.get(store, top_folder(MODEL))
@@ -83,7 +85,9 @@ def applied_by(member: Path) -> SnapshotMark:
 
 
 def compact(member: Path, mark: SnapshotMark) -> None:
-    """Otherwise a new member would replay the log from its first entry, and lack the files that are not in it."""
+    """Compact a member's Raft log up to ``mark``.  Otherwise a new member would replay the log from its first entry,
+    and lack the files that were added to the tables directly.
+    """
     with closing(open_log(RealDisk(), f"{member}/raft")) as log:
         earlier = [entry.payload for entry in log.view().configurations if entry.index <= mark.index]
         log.compact(mark, earlier[-1] if earlier else log.configuration)
@@ -107,7 +111,10 @@ def fill(members: list[Path], add: Callable[[IKeyValueStore], None]) -> None:
 
 
 class Jobs:
-    """:ivar rows: of the table."""
+    """Runs the jobs of a cluster with large tables, and measures each.
+
+    :ivar rows: of the table.
+    """
 
     def __init__(self, side: Dfs, count: int) -> None:
         self._side = side
@@ -118,7 +125,7 @@ class Jobs:
         return [folder for disk in self._side.disks[0] if (folder := Path(disk, "metadata")).exists()]
 
     def request(self, method: str, name: str) -> float:
-        """Returns its seconds.  Raises RuntimeError if it fails."""
+        """Send one S3 request, and return its seconds.  Raises RuntimeError if it fails."""
         began = time.monotonic()
         with closing(HTTPConnection(self._side.hosts[0], self._side.port, timeout=60)) as connection:
             connection.request(method, self._side.links(method, [name])[0], b"")

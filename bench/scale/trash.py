@@ -67,7 +67,7 @@ class OneDisk(Dfs):
 
 
 def undo(side: Dfs, moment: str) -> str:
-    """Run `dfs undo`, and look at the memory twice a second.  Returns the figures."""
+    """Run `dfs undo`, and sample the memory twice a second.  Returns the figures as text."""
     began = time.monotonic()
     cpu = side.cpu_seconds()
     served = 0.0

@@ -26,7 +26,7 @@ s3_region = "{region}"
 
 
 class Garage(Side):
-    """Needs :func:`enter_own_network`."""
+    """Runs Garage for a comparison.  Needs :func:`enter_own_network`."""
 
     name = "Garage"
     keys = ("GK" + "0" * 24, "0" * 64)

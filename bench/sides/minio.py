@@ -9,7 +9,9 @@ from dfs.test.harness import free_ports
 
 
 class Minio(Side):
-    """Its processes share one address, and differ in their ports.  Several need :func:`enter_own_network`."""
+    """Runs MinIO for a comparison.  Its processes share one address, and differ in their ports.  Several processes need
+    :func:`enter_own_network`.
+    """
 
     name = "MinIO"
 

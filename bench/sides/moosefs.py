@@ -15,7 +15,9 @@ MASTER = 9421
 
 
 class MooseFS(Side):
-    """Needs root, and :func:`enter_own_network` because its chunk servers refuse a master on 127.0.0.0/8."""
+    """Runs MooseFS for a comparison.  Needs root, and :func:`enter_own_network` because its chunk servers refuse a
+    master on 127.0.0.0/8.
+    """
 
     name = "MooseFS"
 

@@ -14,7 +14,9 @@ GRPC = 10_000  # above each
 
 
 class SeaweedFS(Side):
-    """The first process also has the master, the filer and the S3 gateway.  Needs :func:`enter_own_network`."""
+    """Runs SeaweedFS for a comparison.  The first process also has the master, the filer and the S3 gateway.  Needs
+    :func:`enter_own_network`.
+    """
 
     name = "SeaweedFS"
     port = S3
@@ -49,7 +51,9 @@ class SeaweedFS(Side):
         self.run(*self._weed, "shell", master, data="fs.configure -locationPrefix=/ -fsync -apply\n")
 
     def begin(self) -> None:
-        """A new master needs about 15 s for a bucket's three volumes.  A mount that writes before that gets EIO."""
+        """Start SeaweedFS, and wait until the bucket has its volumes.  A new master needs about 15 s for a bucket's
+        three volumes.  A mount that writes before that gets EIO.
+        """
         super().begin()
         self.wait_for("PUT", f"{BUCKET}/first")
         self.until(lambda: all(len(list(Path(disk).glob(f"{BUCKET}_*.dat"))) >= 3 for disk in self.disks[0]))

@@ -16,7 +16,8 @@ from dfs.test.harness import Process, require
 
 
 class Dfs(Side):
-    """It obeys the DFS_ settings of this process, so that one can be tried."""
+    """Runs `dfs serve` for a comparison.  It obeys the DFS_ settings of this process, so that a setting can be
+    tried."""
 
     name = "dfs"
 
@@ -66,13 +67,13 @@ class Dfs(Side):
         )
 
     def command(self, *argv: str) -> Any:
-        """What `dfs` prints as JSON; a list if that is several lines."""
+        """Run a `dfs` command with --json, and return the parsed output; a list if that has several lines."""
         lines = self.cluster.dfs(*argv, "--json", data=b"").splitlines()
         return json.loads(lines[0]) if len(lines) == 1 else [json.loads(line) for line in lines]
 
 
 class OtherDfs(Dfs):
-    """Another installation, to compare a change with."""
+    """Runs another installation of dfs, to compare a change with."""
 
     name = "before"
 

@@ -36,14 +36,15 @@ def enter_own_network(module: str) -> None:
 
 
 def installed(program: str) -> str:
-    """Its path.  Ends the benchmark if it is missing."""
+    """Return the absolute path of a program.  Ends the benchmark if it is not on the PATH."""
     if not (path := shutil.which(program)):
         sys.exit(f"{program} is not on the PATH; doc/performance.md says how to install it")
     return os.path.abspath(path)
 
 
 class Side:
-    """Use it with ``with``.  After :meth:`begin` it has the bucket BUCKET.
+    """A storage system that a benchmark starts, measures and stops.  It is a context manager.  After :meth:`begin` it
+    has the bucket BUCKET.
 
     :param machines: how many disks each machine has.
     :param folder: for the disks, which are then kept.
@@ -76,7 +77,7 @@ class Side:
         return f"http://{self.hosts[0]}:{self.port}"
 
     def path(self, name: str) -> str:
-        """A folder, which is made if it is missing."""
+        """Return the path of a working folder of this name, which is made if it is missing."""
         os.makedirs(path := os.path.join(self.cluster.folder, name), exist_ok=True)
         return path
 
@@ -104,13 +105,13 @@ class Side:
         return self._attempt(command).returncode == 0
 
     def run(self, *command: str, data: str = "") -> str:
-        """The output of a command that must succeed."""
+        """Run a command that must succeed, and return its output."""
         done = self._attempt(command, data)
         require(done.returncode == 0, f"{' '.join(command)}: {done.stdout}{done.stderr}")
         return done.stdout
 
     def mount_command(self, folder: str) -> list[str]:
-        """A command that mounts it, and stays in the foreground."""
+        """Return a command that mounts the system on this folder, and stays in the foreground."""
         raise NotImplementedError
 
     def mount(self, name: str) -> Path:
@@ -120,7 +121,7 @@ class Side:
         return Path(folder)
 
     def logs(self) -> str:
-        """The last words of its programs."""
+        """Return the end of the output of each of the system's programs."""
         return "\n".join((each.out + each.errors)[-2000:] for each in self.running)
 
     def until(self, condition: Callable[[], object]) -> None:
@@ -147,7 +148,7 @@ class Side:
         self.wait_for("PUT", f"{BUCKET}/restarted")
 
     def settle(self) -> None:
-        """Wait until it has done the work that it put off while it stored objects."""
+        """Wait until the system has done the work that it put off while it stored objects."""
 
     def wait_for(self, method: str, name: str) -> None:
         def succeeds() -> bool:
@@ -163,13 +164,13 @@ class Side:
         self.until(succeeds)
 
     def links(self, method: str, names: list[str]) -> list[str]:
-        """The signed path and query for each name."""
+        """Return the path and query of a presigned URL for each name."""
         now = time.time()
         key = self._signing_key(now)
         return [presign(method, self.url, name, self.keys[0], key, now, 3600).removeprefix(self.url) for name in names]
 
     def signed_fields(self, method: str, name: str, body: memoryview) -> str:
-        """The lines of a head that sign a request with its body."""
+        """Return the header lines that sign a request together with its body."""
         now = time.time()
         digest = sha256(body).hexdigest()
         fields = {"x-amz-content-sha256": digest, "x-amz-date": moment_of(now)}
@@ -190,7 +191,7 @@ class Side:
         return key
 
     def _of_processes(self, name: str) -> list[str]:
-        """A file in /proc of each of its processes."""
+        """Read the file of this name in /proc for each process of the system."""
         texts = []
         for pid in (pid for each in self.running for pid in each.family()):
             with suppress(FileNotFoundError, ProcessLookupError):  # it has just ended
@@ -198,11 +199,11 @@ class Side:
         return texts
 
     def cpu_seconds(self) -> float:
-        """How much of the processor its present processes have used."""
+        """Return the CPU seconds that the system's running processes have used."""
         fields = (text.rpartition(")")[2].split() for text in self._of_processes("stat"))
         return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
 
     def memory(self) -> float:
-        """The proportional set size of all its processes, in MiB."""
+        """Return the proportional set size of all processes of the system, in MiB."""
         texts = self._of_processes("smaps_rollup")
         return sum(int(re.findall(r"^Pss: +(\d+)", text, re.MULTILINE)[0]) for text in texts) / 1024

@@ -1,4 +1,4 @@
-"""A calendar that skips, for a `dfs serve` that is started with :attr:`Calendar.environment`.
+"""Lets the clock of a real `dfs serve` skip days.  That must be started with :attr:`Calendar.environment`.
 
 The product has no switch for this.  A ``sitecustomize`` calls :func:`install` in each of its processes.  That adds an
 offset from a shared file to the wall clock, and gives the leader one more job, which carries out the orders of
@@ -40,7 +40,7 @@ ROOT = Path(__file__).parents[2]
 
 
 class Calendar:
-    """Gives orders to the leader, by files in ``folder``.
+    """Makes the servers' clocks skip days.  It gives its orders to the leader through files in ``folder``.
 
     :ivar environment: for `dfs serve`.
     """
@@ -71,7 +71,7 @@ class Calendar:
         _write(self._folder / "order", [days, counts_objects])
 
     def counts(self) -> dict[str, int] | None:
-        """The rows by table, and perhaps the OBJECTS, once the last order was carried out."""
+        """Return the number of rows by table, and perhaps the OBJECTS. None until the last order was carried out."""
         path = self._folder / "counts"
         return json.loads(path.read_text()) if path.exists() else None
 
@@ -121,7 +121,8 @@ def install(folder: str) -> None:
     followed = WeakKeyDictionary[ControlConnections, float]()
 
     def cluster_time_ms(pool: ControlConnections) -> int:
-        """A client counts on from the time that it was told once."""
+        """Add the skipped time to a client's estimate, because a client counts on from the time that it was given
+        once."""
         (skipped,) = OFFSET.unpack(offset)
         if pool._time_ms:
             pool._time_ms += int(1000 * (skipped - followed.get(pool, skipped)))
@@ -137,7 +138,9 @@ def install(folder: str) -> None:
 
 
 def _shrink_caches() -> None:
-    """Those of the log, of a follower's events, of SQLite, and of the small files that the gateway has read."""
+    """Make the caches small: those of the log, of a follower's events, of SQLite, and of the small files that the
+    gateway has read.
+    """
     from dfs.gateway.memory import ContentCache
     from dfs.kv import sqlite_store
     from dfs.metaserver.apply import machine
@@ -159,7 +162,7 @@ def _shrink_caches() -> None:
 
 
 def count_rows(store: IKeyValueStore) -> dict[str, int]:
-    """The rows of each table that has any, by its name."""
+    """Count the rows of each table, by its name.  Empty tables are left out."""
     from dfs.kv.interfaces import prefix_end
     from dfs.metaserver.tables.schema import TABLES
 

@@ -73,7 +73,7 @@ Figures = dict[str, int]
 
 
 class Churn:
-    """The owner's traffic, and the counts after each year."""
+    """Replaces objects year after year, and counts what each year leaves behind."""
 
     def __init__(self, side: Dfs, objects: int) -> None:
         self._side = side
@@ -110,7 +110,9 @@ class Churn:
         self._s3.put_bucket_lifecycle_configuration(Bucket=name, LifecycleConfiguration={"Rules": [rule]})
 
     def _replace(self, bucket: str, number: int, year: int) -> None:
-        """Every other object gets a new name each year, as those of backup programs do."""
+        """Store this year's content of one object, and read it back.  Every other object gets a new name each year, as
+        those of backup programs do.
+        """
         s3 = self._s3
         body = Random(f"{year} {number}").randbytes(SIZES[number % len(SIZES)] if number else LARGE)
         is_renamed = number % 2
@@ -146,7 +148,7 @@ class Churn:
         return counts
 
     def _settle(self) -> dict[str, int]:
-        """Wait until the tables rest, and return the last counts."""
+        """Wait until the tables no longer change, and return the last counts."""
         seen = [self._ask(0)]
 
         def rests() -> bool:
@@ -158,7 +160,9 @@ class Churn:
         return seen[-1]
 
     def _on_disks(self) -> Figures:
-        """Folders are left out, because a chunk server makes each of its 256 when it first needs it."""
+        """Count the files on the disks, and the space that they take.  Folders are left out, because a chunk server
+        makes each of its 256 when it first needs it.
+        """
         found = Counter[str]()
         for disk in self._side.disks[0]:
             for part in ("chunks", "metadata/tables", "metadata/raft"):
@@ -186,7 +190,7 @@ class Churn:
 
 
 def live(years: int, objects: int) -> list[Figures]:
-    """What is left after each year."""
+    """Run a cluster for so many years, and return what is left after each."""
     real_time = botocore.auth.get_current_datetime
     with Dfs((4,)) as side:
         churn = Churn(side, objects)
@@ -198,7 +202,7 @@ def live(years: int, objects: int) -> list[Figures]:
 
 
 def growth(years: list[Figures]) -> list[str]:
-    """A message for each figure that has grown from the second year to the last."""
+    """Return a message for each figure that has grown from the second year to the last."""
     second = years[1]
     return [
         f"{name}: {second.get(name, 0):,} after the second year, and {count:,} after the last"

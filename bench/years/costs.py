@@ -43,7 +43,9 @@ REPLACE = "a replaced disk, until the pieces are healed"
 
 @frozen
 class Sizes:
-    """:ivar requests: how many objects are stored and read through S3.
+    """The sizes of the cluster and of the jobs that are measured.
+
+    :ivar requests: how many objects are stored and read through S3.
     :ivar newer: the files that the base of a recovery lacks.
     :ivar healed: the pieces after which the replacement of a disk is cut short.
     """
@@ -57,7 +59,10 @@ class Sizes:
 
 @frozen
 class Cost:
-    """:ivar memory: the highest proportional set size of all processes of `dfs serve`, in MiB."""
+    """The counts, CPU time and memory of one job.
+
+    :ivar memory: the highest proportional set size of all processes of `dfs serve`, in MiB.
+    """
 
     counts: dict[Count, int]
     cpu_seconds: float
@@ -108,7 +113,9 @@ class Jobs:
             self._recover_from_backup()
 
     def _recover_and_replace(self) -> None:
-        """Each of these jobs begins with the same disks."""
+        """Measure a recovery from a member, one from the backup, and the replacement of a disk.  Each begins with the
+        same disks.
+        """
         survivor = self._store_newer_files()
         self._put_back([survivor])
         with self._measured(FROM_MEMBER):
@@ -130,7 +137,7 @@ class Jobs:
         return read_counts(self._side.stand_in_folder)
 
     def _cpu_seconds(self) -> float:
-        """Of the servers that run now, and of the commands that have ended."""
+        """Return the CPU seconds of the servers that run now, and of the commands that have ended."""
         ended = resource.getrusage(resource.RUSAGE_CHILDREN)
         return self._side.cpu_seconds() + ended.ru_utime + ended.ru_stime
 
@@ -160,7 +167,11 @@ class Jobs:
         print(self.costs[job].row(job), file=sys.stderr)
 
     def _wait(self, condition: Callable[[], object], runs_command: bool = False) -> None:
-        """:param runs_command: a look takes half a CPU second, so it is made ever more rarely."""
+        """Poll until a condition holds.  Fails if a server ends, or after a timeout that grows with the number of
+        objects.
+
+        :param runs_command: a look takes half a CPU second, so it is made ever more rarely.
+        """
         began = time.monotonic()
         timeout = MIN_TIMEOUT + self._sizes.objects / 100
         while not condition():
@@ -190,7 +201,7 @@ class Jobs:
                 self._side.wait_for(method, f"{BUCKET}/served/{number}")
 
     def _put_newer_files(self) -> None:
-        """The cluster is stopped afterwards."""
+        """Upload the files that the base of a recovery is to lack, and stop the cluster."""
         side = self._side
         local = Path(side.path("newer"))
         for number in range(self._sizes.newer):
@@ -217,7 +228,7 @@ class Jobs:
         return survivor
 
     def _state(self) -> list[Path]:
-        """The disks, and the folders in which the machine remembers what it has served."""
+        """Return the paths of the disks, and of the folders in which the machine remembers what it has served."""
         return [*map(Path, self._side.disks[0]), *Path(self._side.cluster.folder).glob(".*")]
 
     def _put_back(self, members: list[Path]) -> None:
@@ -249,14 +260,14 @@ class Jobs:
 
 
 def _empty_folders(parent: str, names: list[str]) -> list[str]:
-    """Those that need no copy, because :func:`_clear` leaves them."""
+    """Return the empty chunk folders among ``names``.  They need no copy, because :func:`_clear` leaves them."""
     if CHUNKS not in Path(parent).parts:
         return []
     return [name for name in names if (path := Path(parent, name)).is_dir() and not any(path.iterdir())]
 
 
 def _clear(folder: Path) -> None:
-    """Remove all that is in it, but the folders for chunks.  A disk has 256, and making them anew takes long."""
+    """Empty a folder, except for the folders for chunks.  A disk has 256 of those, and making them anew takes long."""
     for path in list(folder.iterdir()):
         if path.name == CHUNKS:
             for file in [each for each in path.rglob("*") if not each.is_dir()]:
@@ -268,7 +279,7 @@ def _clear(folder: Path) -> None:
 
 
 def measure(sizes: Sizes, memory: int = 0, is_full: bool = True) -> dict[str, Cost]:
-    """The cost of each job.
+    """Start a cluster with phantom objects, and return the cost of each job.
 
     :param memory: the bytes of data that each process may have, or 0.
     :param is_full: False runs only the start, the requests, the backup and the recovery from it.

@@ -56,7 +56,9 @@ _NUMBER = struct.Struct(">Q")
 
 
 class PhantomDfs(Dfs):
-    """One machine whose `dfs` is the stand-in.  Its scrub is off."""
+    """`dfs serve` on one machine, run through :mod:`bench.years.stand_in` so that it can hold phantom objects.  Its
+    scrub is off.
+    """
 
     def __init__(self, disks: int = 12, folder: str = "") -> None:
         if disks < SCHEME.pieces:
@@ -234,7 +236,9 @@ class _Writer:
                     yield RECORD.pack(*key, length, phantoms.first_number + serial, 0, 0), length
 
     def _write_index(self, disk: int) -> saved_index.Snapshot:
-        """The index lacks the models.  A start finds them, since it reads the segments that the index does not know."""
+        """Write the saved index of one disk.  The index lacks the models.  A start finds them, since it reads the
+        segments that the index does not know.
+        """
         blocks = []
         total = 0
         records = self._records(disk)
@@ -254,7 +258,9 @@ class _Writer:
 
 
 def _read_model(store: IKeyValueStore, name: str) -> tuple[FileRecord, dict[int, ChunkRecord]]:
-    """Its record, and those of its only chunk and of that chunk's shards, by index."""
+    """Read the records of a model object: that of its file, and those of its only chunk and of that chunk's shards, by
+    index.
+    """
     row = schema.NAMES.get(store, name)
     assert row is not None
     file = schema.FILES.get(store, row.number)

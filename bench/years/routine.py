@@ -106,7 +106,7 @@ def _census(store: IKeyValueStore) -> None:
 
 
 class Inventories:
-    """Those of all chunk servers, which hold what is recorded."""
+    """The inventories of all chunk servers, each of which holds exactly the replicas that the tables record."""
 
     def __init__(self, store: IKeyValueStore) -> None:
         self._sums = ReplicaSums()
@@ -119,7 +119,10 @@ class Inventories:
                 after = schema.place(*page[-1][:2])
 
     def compare(self, store: IKeyValueStore, size: int) -> None:
-        """:param size: of a range.  Another one has the nodes cut elsewhere, as they do after deletes."""
+        """Compare each inventory with the tables range by range, as the leader does.
+
+        :param size: of a range.  Another one has the nodes cut elsewhere, as they do after deletes.
+        """
         sums = self._sums
         for node, index in self._indexes.items():
             after = inventories.FIRST_PLACE
@@ -136,7 +139,7 @@ class Inventories:
 
 
 def count(objects: int) -> dict[str, Cost]:
-    """What each job reads with so many phantoms."""
+    """Count the rows and bytes that each routine job reads in a cluster with so many phantom objects."""
     with PhantomDfs(disks=6) as side:
         side.begin()
         side.add_phantoms(objects)
@@ -162,10 +165,12 @@ def count(objects: int) -> dict[str, Cost]:
 
 
 def seconds_at_target(job: str, small: dict[str, Cost], large: dict[str, Cost]) -> float:
-    """The disk's time for one run, by the line through the two counts.
+    """Estimate the disk's seconds for one run of a job on TARGET_RECORDS records, by extrapolating the two counts
+    linearly.
 
     The inventories that agree read one range for each message, and two sizes that fit a test have too few messages to
-    show that.  So they get at least that share of the first ones."""
+    show that.  So they get at least that share of the first ones.
+    """
     per_record = (large[job].length - small[job].length) / (large[BACKUP].rows - small[BACKUP].rows)
     seconds = per_record * TARGET_RECORDS / PAGE * SEEK
     return (
@@ -176,7 +181,7 @@ def seconds_at_target(job: str, small: dict[str, Cost], large: dict[str, Cost]) 
 
 
 def period(job: str, seconds: float) -> float:
-    """From one run of so many seconds to the next."""
+    """Return the seconds from one run of a job to the next, if a run takes ``seconds``."""
     return max(PERIODS[job], seconds + rest_after(seconds))
 
 

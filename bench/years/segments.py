@@ -116,7 +116,7 @@ class Turns(InlineThreads):
         result_of(gatherResults(running, consumeErrors=True))
 
     def settle(self) -> None:
-        """Go on until no call waits for a thread."""
+        """Run the calls that wait for a thread, and the turns that follow them, until no call is left."""
         with ThreadPoolExecutor(16) as pool:
             while self._calls:
                 calls = self._calls
@@ -148,7 +148,9 @@ class Turns(InlineThreads):
 
 @define
 class Measured:
-    """The longest turns by what was going on, and the bytes of memory that the open stores hold."""
+    """The result of a measurement: the longest turn of the reactor in each phase, and the bytes of memory that the open
+    stores hold.
+    """
 
     costs: dict[str, Cost]
     memory: int
@@ -208,7 +210,8 @@ def _measure(roots: list[str], count: int, counts: bool) -> Measured:
 
 
 async def _put_and_remove(store: ChunkStore) -> None:
-    """Leave one short segment with holes that is due for compaction, and one that is open."""
+    """Store and delete small replicas, so that one short segment has holes and is due for compaction, and one is
+    open."""
     await store.put_small([small(file_id, LENGTH) for file_id in range(1, PUTS)])
     await store.packed.abandon(store.packed.current)
     await store.put_small([small(PUTS, LENGTH)])
@@ -230,7 +233,7 @@ def _memory() -> int:
 
 
 def _status(field: str) -> int:
-    """A size of this process, in bytes."""
+    """Return one of the sizes in /proc/self/status, in bytes."""
     lines = Path("/proc/self/status").read_text("ascii").splitlines()
     return next(int(line.split()[1]) << 10 for line in lines if line.startswith(f"{field}:"))
 

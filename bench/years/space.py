@@ -40,7 +40,7 @@ SECTOR = 512
 
 
 class Churn:
-    """A store whose pieces are replaced."""
+    """A chunk store in which small pieces are added and removed."""
 
     def __init__(self, root: Path, piece: int) -> None:
         disk = RealDisk()
@@ -87,7 +87,9 @@ class Churn:
 
 
 def measure(disk: LoopDisk, piece: int) -> tuple[float, float, float]:
-    """The space taken for each live byte, and the bytes that dfs and the device wrote for each new one."""
+    """Fill a disk with pieces of this size, and replace them in rounds.  Returns the space taken for each live byte,
+    and the bytes that dfs and the device wrote for each new byte.
+    """
     churn = Churn(disk.path / "data", piece)
     room = churn.store.disk.free_space
     empty = _free(disk)
@@ -109,7 +111,7 @@ def measure(disk: LoopDisk, piece: int) -> tuple[float, float, float]:
 
 
 def _free(disk: LoopDisk) -> int:
-    """Once the file system has freed what it frees in the background."""
+    """Return the free bytes of a disk, once its file system has freed what it frees in the background."""
     disk.freeze()
     disk.thaw()
     found = os.statvfs(disk.path)
@@ -122,7 +124,7 @@ def _written_by_dfs() -> int:
 
 
 def _written_by_device(disk: LoopDisk) -> int:
-    """With the journal of the file system."""
+    """Return the bytes that were written to the disk's device, including the journal of the file system."""
     return SECTOR * int(Path("/sys/block", Path(disk.device).name, "stat").read_text("ascii").split()[6])
 
 

@@ -44,7 +44,9 @@ IN_A_FOLDER = 10_000
 
 @frozen
 class Model:
-    """A real object of zeros.  ``hashes`` are those of its chunk and its shards, in hex, by index."""
+    """A real object of zeros, of which phantoms are copies.  ``hashes`` are those of its chunk and its shards, in hex,
+    by index.
+    """
 
     size: int
     chunk_size: int
@@ -108,7 +110,7 @@ def _crcs_of_zeros(length: int) -> tuple[int, ...]:
 
 
 class _PhantomFile:
-    """As much of a disk with one file, and of that file, as a ChunkReader uses."""
+    """Stands in for a disk and for the file of one phantom replica on it, as far as a ChunkReader uses them."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content
@@ -125,17 +127,19 @@ class _PhantomFile:
         return self._content[offset : offset + length]
 
     def distrust_cache(self) -> None:
-        """Nothing is cached."""
+        """Do nothing, since a phantom file has no cache."""
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing, since no real file is open."""
 
 
 # ---- counting
 
 
 class Count(enum.IntEnum):
-    """What is counted.  SQLite reads its file itself, so the reads of the tables are counted as lookups and rows."""
+    """The counters of a stand-in process.  SQLite reads its file itself, so the reads of the tables are counted as
+    lookups and rows.
+    """
 
     FOOTERS = 0  # replicas that were opened
     READS = 1  # of replicas, indexes and logs
@@ -169,7 +173,9 @@ _COUNTS = _Counts()
 
 
 def read_counts(folder: str, keeps_longest: bool = False) -> dict[Count, int]:
-    """The sums over all processes so far.  The longest turn is that since the last call that did not keep it."""
+    """Sum the counters of all processes so far.  The longest turn is a maximum, which is reset unless
+    ``keeps_longest``.
+    """
     totals = dict.fromkeys(Count, 0)
     for path in Path(folder).glob("*.counts"):
         with path.open("r+b") as file:
@@ -231,7 +237,7 @@ def _time_turn(turn: Callable[..., None], *arguments: Any) -> None:
 
 
 def install(folder: str) -> None:
-    """Make this process and its forks stand-ins."""
+    """Make this process and its forks answer for phantom replicas, and count their work."""
     phantoms = Phantoms.load(folder)
 
     def open_replica(

@@ -1,4 +1,5 @@
-"""Whole clusters in one process, on virtual time.  One seed decides everything, so every run can be repeated.
+"""Deterministic simulation testing: whole clusters in one process, on virtual time.  One seed decides everything, so
+every run can be repeated.
 
 The production code runs unmodified; only what it is given (clock, network, disk, threads) is simulated.
 

@@ -51,7 +51,7 @@ def is_refused(event: str, size: int) -> bool:
 
 
 class Receiver:
-    """A :class:`dfs.client.events.sender.Receiver`.
+    """A simulated receiver of bucket notifications, which may fail.  See :class:`dfs.client.events.sender.Receiver`.
 
     :ivar first: the events by their sequencer and name, in the order of their first arrival.
     :ivar failures: the share of the posts that fail.  Half of those arrive, and only their answer is lost.
@@ -82,11 +82,14 @@ class Receiver:
         return Posted(count)
 
     def close(self) -> None:
-        """It has no connection."""
+        """Do nothing, since there is no connection to close."""
 
 
 class Hunt:
-    """:param keep: the numbers of the steps that happen; None is all."""
+    """One simulated run of bucket notifications: it changes files, injects faults, and checks the delivered events.
+
+    :param keep: the numbers of the steps that happen; None is all.
+    """
 
     def __init__(self, world: World, keep: Collection[int] | None) -> None:
         self._world = world
@@ -151,7 +154,9 @@ class Hunt:
             self._kept.append(Deferred.fromCoroutine(self._serve(host)))
 
     async def _serve(self, host: SimulatedHost) -> None:
-        """What dfs.gateway.notify.notifier does for events: it sends while the leader names it."""
+        """Act as a gateway: send events while the leader names this host as their sender, as
+        dfs.gateway.notify.notifier does.
+        """
         client = client_of(host, self.cluster, patience=30 * DAY)
         runtime = host.runtime
         await client.__aenter__()
@@ -176,7 +181,7 @@ class Hunt:
         context.later(0.1, 8.0, partial(self._start, host))
 
     def _freeze_gateway(self, context: FaultContext) -> None:
-        """It may wake as a sender that has been replaced."""
+        """Pause a gateway for a while.  It may wake up after another one has taken over the sending."""
         if (host := context.dice.pick(self.gateways)).up and not host.paused:
             context.note("pause of a gateway", host.name)
             host.pause(context.dice.between(1.0, 25.0))
@@ -235,7 +240,7 @@ class Hunt:
 
 
 def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callable[[str], Any] | None = None) -> Result:
-    """See World for ``write_trace``."""
+    """Simulate bucket notifications with one seed, and return the result.  See World for ``write_trace``."""
     began = time.perf_counter()
     world = World(seed, write_trace)
     violations = []

@@ -1,4 +1,4 @@
-"""What must hold during a run and after it.
+"""The invariants that the simulator checks during a run and after it.
 
 ::
 

@@ -1,4 +1,4 @@
-"""What a client is told to be stored lies on the disks at that very moment, as a power cut would leave it (S05).
+"""Checks that an acknowledged upload is durable at that very moment: its chunks would survive a power cut (S05).
 
 Waiting until a crash shows what was not synced takes luck, and repair makes up for copies that were missing; so each
 acknowledgement is compared with the disks when its client hears it.
@@ -23,7 +23,10 @@ from dfs.simulation.faults import Faults
 
 
 class AcknowledgedCheck:
-    """:param faults: tells which disks may have lost a copy since it was counted."""
+    """Checks each upload against the disks at the moment of its acknowledgement.
+
+    :param faults: tells which disks may have lost a copy since it was counted.
+    """
 
     def __init__(self, durability: DurabilityCheck, faults: Faults) -> None:
         self._durability = durability
@@ -32,7 +35,9 @@ class AcknowledgedCheck:
         self._layout = Layout(DATA, durability.cluster.cluster_id)
 
     def check(self, file_id: int) -> None:
-        """Called when a client has just been told that this file is stored."""
+        """Check that enough disks hold each chunk of this file durably.  Call it when a client has just got the
+        acknowledgement.
+        """
         leader = self._cluster.leader()
         if leader is None:
             return
@@ -50,8 +55,9 @@ class AcknowledgedCheck:
                 self._durability.violated(f"S05: {chunk} is acknowledged, of {asked} only {holders} have it durably")
 
     def _may_have_lost(self, name: str, chunk: Chunk) -> bool:
-        """Whether a server that had it may have it no more when its client hears so: it is gone or forgotten, its copy
-        rotted, or could not be read for a moment and was set aside."""
+        """Whether a fault may have taken this server's copy of the chunk before the client got its acknowledgement: the
+        server is gone or forgotten, or its copy rotted, or was quarantined after a read error.
+        """
         if name not in self._cluster.chunks or name in self._faults.context.retired:
             return True
         identity = chunk_id(self._cluster.cluster_id, chunk.ref.file_id, chunk.index).hex()
@@ -68,7 +74,9 @@ class AcknowledgedCheck:
         )
 
     def _places(self, node: str, chunk: Chunk) -> Iterator[tuple[str, int]]:
-        """Where it may be; what a running server knows costs no walk through its segments."""
+        """Yield each path and offset at which the chunk may lie on this server.  A running server's index saves the
+        walk through its segments.
+        """
         yield self._layout.path(chunk.ref), 0
         server = dict(self._cluster.chunk_servers()).get(node)
         place = None if server is None or server.store is None else server.store.index.location(chunk.ref)

@@ -19,7 +19,8 @@ def deed_of(line: Line) -> Deed:
 
 
 def compare_audit(lines: Iterable[Line], required: Iterable[Deed], possible: Container[Deed]) -> list[str]:
-    """What is wrong with these lines, if no deed was tried twice.
+    """Return a message for each line that the audit log lacks, has twice, or should not have.  No action may have been
+    tried twice.
 
     :param required: each must have its line.
     :param possible: all that may have happened.

@@ -1,4 +1,5 @@
-"""What Health tells the owner must be true (S57).
+"""Checks what Health claims about fault tolerance, by destroying that many disks or machines in a clone of the cluster
+(S57).
 
 A check asks for Health, copies the cluster, and destroys in the copy as many disks or machines as Health says are
 survived.  It chooses those that hurt most.  Then it reads every file, version and snapshot there, and uploads a file if
@@ -50,7 +51,9 @@ FailureDomain = tuple[str, ...]
 
 
 class Promise(enum.Enum):
-    """The fields of Health.survives."""
+    """What Health says survives a loss: the files, the names, or service without a pause.  These are the fields of
+    Health.survives.
+    """
 
     FILES = "files"
     NAMES = "names"
@@ -58,7 +61,7 @@ class Promise(enum.Enum):
 
 
 class Unit(enum.Enum):
-    """The fields of dfs.client.health.Losses."""
+    """The unit in which losses are counted: the fields of dfs.client.health.Losses."""
 
     DISKS = "disks"
     MACHINES = "machines"
@@ -88,7 +91,10 @@ class Claim:
 
 
 class ClaimCheck:
-    """:ivar counts: what was checked, and why a check was left out."""
+    """Verifies the claims of Health by destroying disks or machines in a clone of the cluster.
+
+    :ivar counts: what was checked, and why a check was left out.
+    """
 
     def __init__(self, durability: DurabilityCheck, counts: Counter[str]) -> None:
         self.counts = counts
@@ -98,13 +104,15 @@ class ClaimCheck:
         self._client = self._cluster.client()
 
     async def keep_checking(self, is_active: Callable[[], bool]) -> None:
-        """Check a drawn claim at drawn moments."""
+        """Check a random claim at random moments, as long as ``is_active`` holds."""
         while is_active():
             await self._cluster.sleep(self._dice.between(0.0, 1.0))
             await self.check(self._dice.pick(list(Promise)), self._dice.pick(list(Unit)))
 
     async def check(self, promise: Promise, unit: Unit) -> Claim | None:
-        """Returns the claim that was checked, or None if Health made none."""
+        """Ask Health how many losses it survives, and try that in a clone.  Returns the claim, or None if Health made
+        none.
+        """
         lasting = await self._lasting_troubles()
         leader = self._cluster.leader()
         known = set(_files(leader.program)) if leader else set()
@@ -143,7 +151,7 @@ class ClaimCheck:
     # ---- the faults that Health must know
 
     def _troubles(self) -> set[tuple[str, int, Trouble]]:
-        """By server and boot."""
+        """Return the present troubles of all servers, each with its server's name and number of boots."""
         return {(name, node.boots, each) for name, node in self._cluster.nodes.items() for each in _troubles_of(node)}
 
     async def _lasting_troubles(self) -> set[tuple[str, int, Trouble]]:
@@ -172,7 +180,9 @@ class ClaimCheck:
     # ---- what is destroyed
 
     def _failure_domains(self, unit: Unit, clone: ClusterClone) -> list[FailureDomain]:
-        """As they really are, not as Health believes."""
+        """Group the servers by their real disk or machine, whatever Health believes.  The groups come in a random
+        order.
+        """
         cluster = self._cluster
         found = defaultdict[object, list[str]](list)
         for name in clone.nodes:
@@ -180,7 +190,7 @@ class ClaimCheck:
         return self._dice.shuffled(tuple(names) for names in found.values())
 
     def _weakest_first(self, leader: MetaServer, domains: list[FailureDomain], count: int) -> list[FailureDomain]:
-        """The places, beginning with those whose loss leaves a chunk with the fewest pieces to spare."""
+        """Sort the failure domains, beginning with those whose loss leaves a chunk with the fewest pieces to spare."""
         store = store_of(leader)
         nodes = queries.nodes_page(store)
         domain_of = {number: domain for number, node in nodes for domain in domains if node.name in domain}
@@ -199,7 +209,9 @@ class ClaimCheck:
         return sorted(domains, key=lambda domain: -weakest[domain])
 
     def _victims(self, claim: Claim, domains: list[FailureDomain]) -> list[str] | None:
-        """None if more places may have rotted than the claim covers."""
+        """Choose the servers to destroy for this claim.  Returns None if more failure domains may have rotted than the
+        claim covers.
+        """
         members = self._cluster.meta
         is_about_names = claim.promise is Promise.NAMES
         is_without_pause = claim.promise is Promise.WITHOUT_PAUSE
@@ -224,7 +236,7 @@ class ClaimCheck:
     # ---- the trial
 
     def _try(self, clone: ClusterClone, claim: Claim, lost: list[str], known: Collection[int]) -> str:
-        """The end of a sentence that says what fails in the copy, or ""."""
+        """Destroy these servers in the clone, and use the rest.  Returns what fails there, or ""."""
         for name in lost:
             clone.lose(name)
         clone.start()
@@ -240,7 +252,9 @@ class ClaimCheck:
             clone.stop()
 
     async def _use(self, clone: ClusterClone, known: Collection[int], uploads: bool) -> str:
-        """Versions, the trash, windows and snapshots all keep files, so every file is read by its id."""
+        """Read the known files in the clone, and upload one if ``uploads``.  Returns what fails, or "".  Files are read
+        by id, since versions, the trash, windows and snapshots keep files too.
+        """
         leader = clone.leader()
         assert leader is not None
         files = await clone.client().__aenter__()
@@ -272,7 +286,9 @@ def _troubles_of(node: SimulatedNode) -> list[Trouble]:
 
 
 def _files(server: MetaServer) -> dict[int, FileRecord]:
-    """All that can be read.  Content is read through the files that show it."""
+    """Return all readable files in a server's tables, by id.  Shared content is left out, since it is read through the
+    files that show it.
+    """
     found = rows(store_of(server), schema.FILES)
     return {key[0]: file for key, file in found.items() if file.state is not FileState.CONTENT}
 
@@ -286,7 +302,9 @@ def _elects(clone: ClusterClone) -> bool:
 
 
 async def _read(files: Client, file_id: int, file: FileRecord) -> DFSError | None:
-    """The client verifies each chunk against its recorded SHA-256."""
+    """Read a whole file by its id, and return the error or None.  The client verifies each chunk against its recorded
+    SHA-256.
+    """
     try:
         await (await files.reopen((queries.describe(file_id, file), 4, None, 0))).read()
     except DFSError as error:

@@ -1,4 +1,5 @@
-"""The promise, looked at from outside: what must hold of disks, tables and logs, at any time and after a heal.
+"""Checks durability from outside: the invariants of disks, tables and logs, at any time and after the faults have
+ended.
 
 At any time (looked at several times in a tick):
 
@@ -150,7 +151,9 @@ class DurabilityCheck:
     # When all is well again.
 
     def unsettled(self) -> str:
-        """Why the cluster is not whole yet; "" when it is."""
+        """Return why the cluster has not fully recovered yet, or "" if it has.  Broken invariants of the tables are
+        recorded as violations.
+        """
         cluster = self.cluster
         leader = cluster.leader()
         if leader is None:
@@ -184,7 +187,7 @@ class DurabilityCheck:
         return self.replica_problem(full=True) or unconverted(store) or self.left_over()
 
     def left_over(self) -> str:
-        """What finished work has left behind (temporary files, jobs, bytes of deleted files), or ""."""
+        """Describe what finished work has left behind (temporary files, jobs, bytes of deleted files), or return ""."""
         for name, node in self.cluster.chunks.items():
             found = [path for path in paths(node.host.disk, DATA) if path.endswith(TEMPORARY)]
             if found:
@@ -206,7 +209,7 @@ class DurabilityCheck:
         return ""
 
     def replica_problem(self, full: bool = False) -> str:
-        """What is wrong with the replicas of committed chunks by the leader's tables, "" when nothing is.
+        """Compare the committed chunks in the leader's tables with the disks.  Returns the first problem, or "".
 
         :param full: the recorded replicas are as many as wanted and each is sound; else, at least as many disks
             as the write quorum hold the chunk, recorded there or not.
@@ -250,7 +253,9 @@ class DurabilityCheck:
         return next((content for content in found if matches(content, record.sha256)), None)
 
     async def settled(self, timeout: float) -> None:
-        """Wait until the cluster is whole; a violation if it is not within ``timeout`` virtual seconds."""
+        """Wait until the cluster has fully recovered.  Records a violation if it has not within ``timeout`` virtual
+        seconds.
+        """
         end = self.cluster.world.clock.now + timeout
         while problem := self.unsettled():
             if self.cluster.world.clock.now >= end:

@@ -1,4 +1,6 @@
-"""The tables of the past agree with the files: each file without a name has just the rows of its holder."""
+"""Checks that the tables of the trash, windows, snapshots and versions agree with the records of the files that they
+hold.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,9 @@ def rows(store: IKeyValueStore, table: Table[Any]) -> dict[tuple[Any, ...], Any]
 
 
 def history_problem(store: IKeyValueStore) -> str:
-    """What is wrong, or "".  It holds after every log entry."""
+    """Return the first disagreement between the history tables and the files, or "".  They must agree after every log
+    entry.
+    """
     files = {key[0]: file for key, file in rows(store, schema.FILES).items() if file.state is not FileState.CONTENT}
     past = {file_id: file for file_id, file in files.items() if file.state is not FileState.LIVE}
     versions = rows(store, schema.VERSIONS)

@@ -1,4 +1,4 @@
-"""What servers and clients log during a run: a logged failure is a defect unless the run expects it.
+"""Checks the logs of servers and clients during a run: a logged failure is a defect unless the run expects it.
 
 Twisted catches what a timer, a protocol or a forgotten Deferred raises, and logs it; here it becomes a
 sentence.  A forgotten Deferred tells its error when it is collected, so garbage is collected at both ends of a run.

@@ -1,4 +1,4 @@
-"""Raft, looked at from outside while it runs: the properties of the paper's Figure 3, and those that disks add.
+"""Checks Raft's safety from outside while it runs: the properties of the paper's Figure 3, and those that disks add.
 
 - election safety: at most one leader in a term;
 - one vote: a member's vote in a term never changes, and its term never goes back, over restarts too (R01, R03);
@@ -31,7 +31,7 @@ LOOKED_AT = 1 << 20
 
 @define(eq=False)
 class Seen:
-    """What was seen of one process so far.
+    """The state of one member's process at its last check.
 
     :ivar last: (index, checksum) of its last entry.
     """
@@ -58,11 +58,11 @@ class RaftCheck:
         self._newest = (0, 0)
 
     def gone(self, name: str) -> None:
-        """The member is not running."""
+        """Forget what was seen of a member, because it is not running."""
         self._seen.pop(name, None)
 
     def check(self, name: str, core: RaftCore) -> None:
-        """Check a member that is running."""
+        """Check the leadership, vote, entries and commit index of a running member."""
         seen = self._seen.get(name)
         if seen is None or seen.core is not core:
             seen = self._seen[name] = Seen(core)

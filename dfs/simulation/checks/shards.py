@@ -1,4 +1,4 @@
-"""What must hold of coded chunks.
+"""The invariants of erasure-coded chunks.
 
 At any time:
 
@@ -29,7 +29,7 @@ Read = Callable[[str, Chunk], bytes | None]
 
 
 def stripes(store: IKeyValueStore) -> Iterator[list[Chunk]]:
-    """The shards of each coded chunk, by position."""
+    """Yield the shards of each coded chunk in the tables, ordered by position."""
     shards: list[Chunk] = []
     for each in committed_chunks(store):
         if each.coded is not None:
@@ -40,7 +40,10 @@ def stripes(store: IKeyValueStore) -> Iterator[list[Chunk]]:
 
 
 class ShardCheck:
-    """:param nodes: the names of all chunk servers."""
+    """Checks that the disks hold enough shards of each coded chunk, and that these have the right bytes.
+
+    :param nodes: the names of all chunk servers.
+    """
 
     def __init__(self, nodes: Callable[[], list[str]], holds: Callable[[str, Chunk], bool], read: Read) -> None:
         self._nodes = nodes
@@ -49,7 +52,7 @@ class ShardCheck:
         self._computed: set[tuple[bytes, ...]] = set()
 
     def problem(self, store: IKeyValueStore, damaged: Container[str]) -> str:
-        """What is wrong now, or "".  ``store`` must be the newest state."""
+        """Return the first violation among the coded chunks, or "".  ``store`` must be the newest state."""
         names = {number: record.name for number, record in queries.nodes_page(store)}
         nodes = self._nodes()
         for shards in stripes(store):
@@ -94,7 +97,9 @@ def _wrong(shards: list[Chunk], found: dict[int, bytes], coded: queries.CodedChu
 
 
 def _less_safe_than_its_folder(store: IKeyValueStore) -> str:
-    """Judged from the names, without the table of followed folders."""
+    """Describe a file with less parity than its folder asks for, or return "".  This goes by the names, not by the
+    table of followed folders.
+    """
     for file_id, file in schema.FILES.page(store, MANY):
         policy = conversions.policy_of(store, top_folder(file.name)).policy
         if policy is None or file.state is not FileState.LIVE or not file.size:
@@ -109,7 +114,7 @@ def _less_safe_than_its_folder(store: IKeyValueStore) -> str:
 
 
 def unconverted(store: IKeyValueStore) -> str:
-    """What the conversions have left to do, or ""."""
+    """Describe work that the conversions between schemes have left to do, or return ""."""
     at: tuple[int, int] | None = (0, 0)
     while at is not None:
         found = conversions.walk(store, at, False)

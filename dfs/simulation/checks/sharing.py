@@ -1,4 +1,4 @@
-"""Files that share stored bytes: no byte goes while something needs it, and none stays for nobody.
+"""Checks the reference counts of shared bytes: no byte goes while something needs it, and none stays for nobody.
 
 The counts that the state machine keeps step by step are counted anew from the tables.
 """
@@ -17,7 +17,7 @@ Record = TypeVar("Record")
 
 
 def _table(store: IKeyValueStore, letter: bytes, codec: Codec[Record]) -> Iterator[tuple[int, Record]]:
-    """Each record with the id that its key begins with."""
+    """Yield each record of a table, with the id that its key begins with."""
     start = letter
     while pairs := store.scan(start, prefix_end(letter), 1000):
         yield from ((int.from_bytes(key[1:9], "big"), codec.decode(value)) for key, value in pairs)
@@ -25,7 +25,9 @@ def _table(store: IKeyValueStore, letter: bytes, codec: Codec[Record]) -> Iterat
 
 
 def sharing_problem(store: IKeyValueStore) -> str:
-    """What is wrong, or "".  It holds after every log entry, except during a rebuild."""
+    """Recount the references to shared content, and return the first error or "".  The counts must be right after every
+    log entry, except during a rebuild.
+    """
     files = dict(_table(store, b"F", schema.FILES.codec))
     lists = dict(_table(store, b"Y", schema.EXTENT_LISTS.codec))
     uploads = dict(_table(store, b"p", schema.MULTIPARTS.codec))

@@ -1,4 +1,6 @@
-"""Whatever a walk over everything would find is noted in the tables, so that the leader needs none."""
+"""Checks that the tables note all pending conversions and expiries, so that the leader needs no scan of all files to
+find them.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,9 @@ from dfs.simulation.checks.history import rows
 
 
 def walks_problem(store: IKeyValueStore) -> str:
-    """What is wrong, or "".  It holds after every log entry."""
+    """Return the first conversion or expiry that the tables do not note correctly, or "".  There must be none after any
+    log entry.
+    """
     head = Transaction.for_reading(store).head
     marks = rows(store, schema.MARKS)
     times = rows(store, schema.DUE_TIMES)
@@ -25,7 +29,9 @@ def walks_problem(store: IKeyValueStore) -> str:
 
 
 def _unmarked(store: IKeyValueStore) -> str:
-    """Bytes that follow several folders are left out.  They may be safer than needed until the next walk."""
+    """Describe a file that differs from its redundancy policy and is not marked for conversion, or return "".  Bytes
+    that follow several folders are left out: they may be safer than needed until the next walk.
+    """
     walk = walks.read_conversions_walk(store)
     at: tuple[int, int] | None = (0, 0) if walk is not None and walk.stage is Stage.RESTING else None
     while at is not None:

@@ -29,7 +29,10 @@ LOG = f"{DATA}/raft"
 
 
 class ClusterClone:
-    """:ivar nodes: the servers by name.  None runs before :meth:`start`."""
+    """A copy of a cluster's servers and disks in a separate simulated world.
+
+    :ivar nodes: the servers by name.  None runs before :meth:`start`.
+    """
 
     def __init__(self, cluster: SimulatedCluster, seed: int) -> None:
         self.world = World(seed)
@@ -53,7 +56,7 @@ class ClusterClone:
                 host.crash()
 
     def lose(self, name: str) -> None:
-        """The server and its disk are gone."""
+        """Remove a server and its disk from the clone for good."""
         if (node := self.nodes.pop(name, None)) is not None:
             node.crash()
 
@@ -66,7 +69,7 @@ class ClusterClone:
             host.kill()
 
     def client(self) -> Client:
-        """The client of an admin, on a new machine."""
+        """Make an admin's client of the clone, on a new machine."""
         host = self.world.host("reader")
         return connect(self._addresses, None, runtime=host.runtime, disk=host.disk, options=self._options)
 
@@ -77,7 +80,9 @@ class ClusterClone:
         return next((node.program for node in self.members() if node.up and leads(node.program)), None)
 
     def recover(self) -> bool:
-        """Go on from the member with the longest log, as `dfs serve --recover` does.  False if none has a log."""
+        """Make the member with the longest log the only member, as `dfs serve --recover` does.  Returns False if none
+        has a log.
+        """
         ends = {}
         for node in self.members():
             node.kill()

@@ -56,7 +56,8 @@ LOCAL = "/files"
 
 @frozen
 class ClusterSettings:
-    """Sizes and times (seconds) of a simulated cluster: short, so that a minute shows much.
+    """The sizes and times (seconds) of a simulated cluster.  The times are short, so that much happens in a virtual
+    minute.
 
     :ivar disks: chunk servers on each machine.
     :ivar shares_disks: each founding member lies on the disk and machine of a chunk server, as under `dfs serve`.
@@ -178,7 +179,7 @@ class ClusterClient:
         return outcome
 
     async def change_keys(self, step: Callable[[Rotation], Awaitable[KeyState]]) -> KeyState:
-        """`dfs key` on this machine, whose key file has the cluster's first key in the beginning."""
+        """Run a step of `dfs key` on this machine.  Its key file has the cluster's first key in the beginning."""
         disk = self.host.disk
         meta = self.cluster.meta_addresses.split(",")
         if not disk.exists(KEY_FILE):
@@ -204,7 +205,7 @@ class ClusterClient:
         return await files.upload(path, name, chunk_size=self.cluster.settings.chunk_size, **options)
 
     async def download(self, name: str, parallel: int = 4) -> bytes:
-        """A file's bytes, in memory; see dfs.client.api.Client.download."""
+        """Download a file into memory; see dfs.client.api.Client.download."""
         pieces: list[bytes] = []
 
         async def take(piece: bytearray) -> None:
@@ -215,13 +216,13 @@ class ClusterClient:
         return b"".join(pieces)
 
     async def names(self, prefix: str = "") -> list[str]:
-        """All names in the cluster."""
+        """List the names in the cluster that begin with the prefix."""
         files = await self.enter()
         return [info.name async for info in files.list(prefix)]
 
 
 class SimulatedCluster:
-    """Servers and clients of one world.
+    """A cluster of metadata servers, chunk servers and clients on the hosts of one simulated world.
 
     :param site: begins the names of its hosts, where a world has several clusters.
     :ivar meta, chunks: nodes by name, ``meta-1`` and ``chunk-1`` on.
@@ -269,7 +270,7 @@ class SimulatedCluster:
 
     @property
     def meta_addresses(self) -> str:
-        """The value of ``--meta``."""
+        """The addresses of all metadata servers, as the value of ``--meta``."""
         return ",".join((*self.peers.values(), *self.joined.values()))
 
     @property
@@ -310,7 +311,9 @@ class SimulatedCluster:
         return node
 
     def _present_key(self) -> bytes:
-        """The key file of a metadata server, as its operator would have it even while that disk fails."""
+        """Return the cluster key from a metadata server's key file.  As for an operator, this works even while that
+        disk fails.
+        """
         text = peek(next(iter(self.meta.values())).host.disk, KEY_FILE)
         assert text is not None
         return bytes.fromhex(text.decode())
@@ -322,7 +325,7 @@ class SimulatedCluster:
         return (self.peers | self.joined)[name].rpartition(":")[0]
 
     def machines(self) -> list[list[SimulatedNode]]:
-        """The chunk servers of each machine."""
+        """Return the chunk servers, grouped by machine."""
         found: dict[str, list[SimulatedNode]] = {}
         for name, node in self.chunks.items():
             found.setdefault(self.machine_of(name), []).append(node)
@@ -334,8 +337,9 @@ class SimulatedCluster:
         node.build = self._chunk_builder(node.host, rack)
 
     def meta_server(self, name: str, change: Callable[[MetaConfig], MetaConfig]) -> SimulatedNode:
-        """A metadata server on a new host, with the cluster's key, configured by ``change``.  It is neither started
-        nor in ``meta`` yet."""
+        """Make a metadata server on a new host, with the cluster's key and a configuration that ``change`` adjusts.  It
+        is neither started nor in ``meta`` yet.
+        """
         host = self._server(name, self._present_key())
         return SimulatedNode(host, self._meta_builder(host, change))
 
@@ -439,7 +443,7 @@ class SimulatedCluster:
             node.start()
 
     def take_image(self, names: Iterable[str] = ()) -> dict[str, SimulatedDisk]:
-        """A snapshot of the folders of these servers, or of all."""
+        """Copy the data folders of these servers, or of all, as a snapshot of their disks would."""
         images = {name: SimulatedDisk(1 << 40, lambda: 0.0) for name in names or self.nodes}
         for name, image in images.items():
             image.make_folders(DATA)
@@ -447,7 +451,7 @@ class SimulatedCluster:
         return images
 
     def put_back(self, images: Mapping[str, SimulatedDisk]) -> None:
-        """Start these servers again from an image."""
+        """Restart these servers with their folders rolled back to images from :meth:`take_image`."""
         for name, image in images.items():
             node = self.nodes[name]
             node.kill()
@@ -457,14 +461,14 @@ class SimulatedCluster:
             node.start()
 
     def client(self, any_member: bool = False) -> ClusterClient:
-        """A new client machine; ``any_member``: see ClientOptions."""
+        """Add a client on a new machine.  See ClientOptions for ``any_member``."""
         host = self._host(f"{self._site}client-{len(self.clients) + 1}")
         client = ClusterClient(self, host, any_member)
         self.clients.append(client)
         return client
 
     def sleep(self, seconds: float) -> Deferred[None]:
-        """Fires after so many virtual seconds."""
+        """Return a Deferred that fires after so many virtual seconds."""
         done: Deferred[None] = Deferred()
         self.world.clock.callLater(seconds, done.callback, None)
         return done
@@ -481,15 +485,15 @@ class SimulatedCluster:
         return self.meta[max(leading)[1]] if leading else None
 
     def meta_servers(self) -> list[tuple[str, MetaServer]]:
-        """Those that run, with their names."""
+        """Return the running metadata servers with their names."""
         return [(name, node.program) for name, node in self.meta.items() if node.program is not None]
 
     def chunk_servers(self) -> list[tuple[str, ChunkServer]]:
-        """Those that run, with their names."""
+        """Return the running chunk servers with their names."""
         return [(name, node.program) for name, node in self.chunks.items() if node.program is not None]
 
     async def wait_leader(self, timeout: float = 30.0) -> SimulatedNode:
-        """The leader, as soon as there is one that serves."""
+        """Wait until a leader serves, and return it."""
         await self.until(lambda: self.leader() is not None, timeout, "a leader")
         leader = self.leader()
         assert leader is not None
@@ -504,7 +508,7 @@ class SimulatedCluster:
         return leader is not None and not self.not_alive(leader, dict(self.chunk_servers()))
 
     def not_alive(self, leader: SimulatedNode, names: Iterable[str]) -> list[str]:
-        """Those of ``names`` that a leader does not see alive."""
+        """Return those of the named chunk servers that this leader does not count as alive."""
         states = chunk_server_states(leader.program)
         return [name for name in names if states.get(name) is not NodeState.ALIVE]
 
@@ -518,6 +522,6 @@ class SimulatedCluster:
 
 
 def entropy_of(world: World, site: str = "") -> Callable[[int], bytes]:
-    """Random bytes for what is made before any host exists: the cluster key."""
+    """Return a seeded source of random bytes for the cluster key, which is made before any host exists."""
     draw = world.random(f"{site}cluster key")
     return lambda length: draw.getrandbits(8 * length).to_bytes(length, "big")

@@ -1,4 +1,6 @@
-"""The simulator looks at an encrypted data folder as its server does, so that every check works on both kinds."""
+"""Lets the simulator read an encrypted data folder as its server does, so that every check works with and without
+encryption.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ _keys: WeakKeyDictionary[SimulatedDisk, tuple[bytes, bytes]] = WeakKeyDictionary
 
 
 class StoredBytes:
-    """As much of IDiskFile as the simulator needs, on the bytes of the disk itself."""
+    """The raw bytes of a simulated file, behind as much of IDiskFile as the simulator needs."""
 
     path = ""
 
@@ -43,14 +45,18 @@ class StoredBytes:
 
 
 def view(disk: SimulatedDisk, inode: Inode, durable: bool = False) -> StoredBytes | EncryptedFile:
-    """A file's content, decrypted if need be.  ``durable``: as it would be after a power cut."""
+    """Open a file's content for the simulator, decrypted if need be.  With ``durable`` it is as a power cut would leave
+    it.
+    """
     content = inode.durable() if durable else inode.content
     stored: Any = StoredBytes(inode, content)
     return EncryptedFile(stored, _folder_key(disk), bytes) if content.startswith(HEAD) else stored
 
 
 def _folder_key(disk: SimulatedDisk) -> bytes:
-    """While both copies of the identity are damaged or gone, the key that it had."""
+    """Return the encryption key of the data folder on this disk.  While both copies of its identity are damaged or
+    gone, this is the last known key.
+    """
     inode = disk.tree.find(IDENTITY)
     read, key = _keys.get(disk, (b"", b""))
     if not key or (isinstance(inode, Inode) and inode.content != read):

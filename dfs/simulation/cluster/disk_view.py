@@ -1,4 +1,4 @@
-"""What lies on a simulated disk, seen by the simulator: no operation is counted, takes time or fails.
+"""Direct access to the files on a simulated disk, for checks and faults: no operation is counted, takes time or fails.
 
 Encrypted files are seen decrypted, but by :func:`peek`, which gives what a thief would see.
 """
@@ -23,7 +23,7 @@ def peek(disk: SimulatedDisk, path: str) -> bytes | None:
 
 
 def peek_part(disk: SimulatedDisk, path: str, offset: int, length: int) -> bytes:
-    """Some of a file's bytes; none if there is no file."""
+    """Read a range of a file, decrypted if need be.  Returns b"" if there is no such file."""
     inode = disk.tree.find(path)
     return view(disk, inode).pread(length, offset) if isinstance(inode, Inode) else b""
 
@@ -42,7 +42,7 @@ def begins_with(disk: SimulatedDisk, path: str, length: int, recorded: bytes) ->
 
 
 def durable_part(disk: SimulatedDisk, path: str, offset: int, length: int) -> bytes:
-    """The bytes that would be in the file after a power cut now."""
+    """Read a range of a file as a power cut now would leave it."""
     inode = disk.tree.find_durable(path)
     return view(disk, inode, durable=True).pread(length, offset) if isinstance(inode, Inode) else b""
 
@@ -77,7 +77,8 @@ def folders(disk: SimulatedDisk, folder: str) -> list[str]:
 
 
 def clone(source: SimulatedDisk, target: IDisk, folder: str) -> None:
-    """Copy a folder durably, as somebody does who clones a machine.  Reserved space is reserved again."""
+    """Copy a folder durably to another disk, as somebody does who clones a machine.  Reserved space is reserved
+    again."""
     target.make_folders(folder)
     for inner in folders(source, folder):
         target.make_folders(inner)

@@ -1,4 +1,6 @@
-"""Tables that outgrow their engine.  Only the memory engine runs on a simulated disk, so it succeeds itself."""
+"""Simulates members that convert their tables to another storage engine.  Only the memory engine runs on a simulated
+disk, so it is converted to itself.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,7 @@ from dfs.metaserver.config import MetaConfig, open_tables
 
 
 class GrowingFolder:
-    """Passes everything else on to a real folder.
+    """A folder of tables that asks for their conversion a few times.  It passes everything else on to a real folder.
 
     :param times: how often its tables are replaced before they stay.
     """
@@ -34,7 +36,9 @@ class GrowingFolder:
 
 
 def growing(config: MetaConfig, above: int, times: int = 3) -> MetaConfig:
-    """The same member, which converts its tables while they have more than so many records."""
+    """Return a member's configuration, changed so that it converts its tables ``times`` times once they have more than
+    ``above`` records.
+    """
 
     def open_growing(disk: IDisk, path: str, engine: str) -> IStoreFolder:
         folder = open_tables(disk, path, engine)

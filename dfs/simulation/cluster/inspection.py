@@ -1,4 +1,4 @@
-"""Looking into running servers: what production keeps to itself, read in one place and never changed.
+"""Reads the private state of running servers for the checks.  Nothing here changes a server.
 
 A simulation is one process with one thread, so it may look at any moment between two events; what it sees of
 a server that starts or stops is None.
@@ -32,8 +32,9 @@ def core_of(server: MetaServer) -> RaftCore | None:
 
 
 def glance(server: MetaServer) -> tuple[object, ...] | None:
-    """The state that the checks look at, as one value: where it is equal, nothing has changed and nothing need be
-    checked."""
+    """Return the checked state of a server as one comparable value.  While that is equal, nothing has changed and no
+    check is needed.
+    """
     running = None if server._raft is None else server._raft._running
     if running is None or not running.serving:
         return None
@@ -67,7 +68,7 @@ def machine_of(server: MetaServer) -> MetadataMachine | None:
 
 
 def head_of(server: MetaServer) -> Head | None:
-    """The counters in its tables; the record itself, not a copy, for speed."""
+    """Return the record with the counters of a metadata server's tables.  It is not a copy, for speed."""
     machine = machine_of(server)
     return machine._head if machine is not None else None
 
@@ -84,13 +85,13 @@ def store_of(server: MetaServer) -> IKeyValueStore:
 
 
 def leader_of(server: MetaServer) -> Leader | None:
-    """Its leadership, once it serves."""
+    """Return the Leader object of a metadata server, or None unless it leads and serves."""
     leader = None if server._service is None else server._service.leader
     return leader if leader is not None and leader.loaded else None
 
 
 def spoken_versions(server: MetaServer | ChunkServer) -> set[int]:
-    """The protocol versions in use on the connections that others opened to it."""
+    """Return the protocol versions of the connections that others have opened to this server."""
     found = set()
     for connection in server._factory.connections if server._factory is not None else ():
         established = connection._handshake.established
@@ -100,24 +101,24 @@ def spoken_versions(server: MetaServer | ChunkServer) -> set[int]:
 
 
 def leads(server: MetaServer) -> bool:
-    """Whether it leads and serves requests."""
+    """Whether this metadata server leads and serves requests."""
     core = core_of(server)
     return core is not None and core.role is Role.LEADER and leader_of(server) is not None
 
 
 def log_reserve(server: MetaServer) -> int:
-    """How many bytes its log can take on a disk without free space."""
+    """Return how many bytes this server's Raft log can still take on a disk without free space."""
     return 0 if server._raft is None else server._raft.reserved
 
 
 def raft_term(server: MetaServer) -> int:
-    """Its Raft term."""
+    """Return the Raft term of a metadata server, or 0 if it does not serve."""
     core = core_of(server)
     return core.term if core is not None else 0
 
 
 def chunk_server_states(server: MetaServer) -> dict[str, NodeState]:
-    """The state of each chunk server in the leader's eyes, by name; empty where it does not lead."""
+    """Return the state of each chunk server as this leader sees it, by name.  Empty if the server does not lead."""
     leader = leader_of(server)
     if leader is None:
         return {}
@@ -126,7 +127,7 @@ def chunk_server_states(server: MetaServer) -> dict[str, NodeState]:
 
 
 def orders_of(server: MetaServer) -> int:
-    """How many jobs of a leader no chunk server has taken yet."""
+    """Return how many of this leader's jobs no chunk server has taken yet."""
     leader = leader_of(server)
     return 0 if leader is None else len(leader.jobs)
 

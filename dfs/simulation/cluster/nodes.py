@@ -36,7 +36,7 @@ Build = Callable[[Runtime, IDisk, Callable[[str], None]], Program]
 
 
 class SimulatedNode:
-    """A server on its host.
+    """A server program on its simulated host, which can be started, stopped, killed and crashed.
 
     :ivar build: makes the program.
     :ivar program: what is running now; None while it is down.
@@ -62,7 +62,8 @@ class SimulatedNode:
         return self.program is not None
 
     def start(self) -> None:
-        """Start it, with what its disk holds.  Does nothing if it is running; kills it first if it is stopping."""
+        """Start the server from what its disk holds.  Does nothing if it is running; kills it first if it is
+        stopping."""
         if self.program is not None and not self.stopping:
             return
         if self.boots:
@@ -73,11 +74,11 @@ class SimulatedNode:
         self.program.startService()
 
     def kill(self) -> None:
-        """kill -9."""
+        """Kill the server's process, as kill -9 does."""
         self.host.kill()
 
     def crash(self) -> None:
-        """A power cut."""
+        """Cut the power of the server's host."""
         self.host.crash()
 
     def stop(self) -> Deferred[None]:
@@ -103,7 +104,7 @@ class SimulatedNode:
             self.host.kill()
 
     def _fatal(self, reason: object) -> None:
-        """The process ends by itself, as a twistd process does."""
+        """Record a fatal error and end the process, as twistd does.  A member with damaged tables is restarted."""
         message = str(reason)
         self.fatal.append(message)
         self.host.world.note(f"{self.name} ends: {message}")
@@ -125,7 +126,7 @@ async def stop_program(program: Program) -> None:
 
 
 def as_deferred(result: Any) -> Deferred[Any]:
-    """What a service's stop returns, which may be None."""
+    """Return the result of ``stopService``, which may be None, as a Deferred."""
     if isinstance(result, Deferred):
         return result
     done: Deferred[Any] = Deferred()

@@ -1,5 +1,6 @@
-"""Where replicas lie on simulated disks, in files of their own or in segments: no operation is counted, takes time or
-fails."""
+"""Finds replicas on simulated disks, in files of their own or in segments: no operation is counted, takes time or
+fails.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +22,7 @@ from dfs.simulation.world.disk import SimulatedDisk
 
 
 def heads(disk: SimulatedDisk, folder: str) -> Iterator[tuple[str, RecordHead]]:
-    """The records of packed replicas below a folder, each with the path of its segment file."""
+    """Yield the head of each packed replica below a folder, with the path of its segment file."""
     for path in paths(disk, folder):
         number = number_of(path.rpartition("/")[2])
         at = PAGE
@@ -42,7 +43,7 @@ class PackedReplicas:
         )
 
     def contents(self, disk: SimulatedDisk, ref: ChunkRef) -> Iterator[bytes]:
-        """The bytes of every packed copy of a generation, without the footer."""
+        """Yield the bytes of every packed copy of this chunk generation on a disk, without the footer."""
         for path, at in self._all(disk).get(ref, []):
             number = number_of(path.rpartition("/")[2])
             assert number is not None, path
@@ -85,7 +86,7 @@ class StoredReplica:
 
     @property
     def area(self) -> tuple[int, int]:
-        """First and last offset of its bytes in the file."""
+        """The offsets at which the replica's bytes begin and end in its file."""
         return self.start, self.start + self.length
 
     def rot(self, disk: SimulatedDisk, at: int) -> None:
@@ -109,13 +110,13 @@ def stored(disk: SimulatedDisk, cluster_id: bytes) -> list[StoredReplica]:
 
 
 def _is_whole(disk: SimulatedDisk, path: str, start: int, length: int) -> bool:
-    """Whether the footer behind these bytes names their hash."""
+    """Whether a replica's bytes have the hash that its footer records."""
     behind = peek_part(disk, path, start + length, footer.footer_length(length) + footer.MAX_DESCRIPTION)
     return any(hash_of([peek_part(disk, path, start, length)], fast) in behind for fast in (False, True))
 
 
 class ReplicaView:
-    """The replicas of a cluster's chunk servers."""
+    """Shows which replicas lie on the disks of a cluster's chunk servers."""
 
     def __init__(self, cluster: SimulatedCluster) -> None:
         self._cluster = cluster
@@ -134,7 +135,7 @@ class ReplicaView:
         return sorted({each.name for each in self.stored(node)})
 
     def all_names(self) -> dict[str, list[str]]:
-        """The same for every chunk server."""
+        """Return the names of the replicas on each chunk server's disk, by server."""
         return {node: self.names(node) for node in self._cluster.chunks}
 
     def unfinished(self, node: str) -> list[str]:
@@ -160,7 +161,7 @@ class ReplicaView:
         ]
 
     def half(self, node: str) -> list[str]:
-        """Replicas that the server lists and its disk does not have whole."""
+        """Describe the replicas that the server lists, but that are missing, cut short or damaged on its disk."""
         disk = self._cluster.chunks[node].host.disk
         return [
             f"file {held.file_id:x} chunk {held.index} at {path} {start}"
@@ -169,7 +170,7 @@ class ReplicaView:
         ]
 
     def _listed(self, node: str) -> Iterator[tuple[ListedReplica, str, int]]:
-        """What the server lists, each with its file and offset."""
+        """Yield each replica in the server's index, with its file and offset."""
         store = dict(self._cluster.chunk_servers())[node].store
         assert store is not None, f"{node} is not ready"
         for held in store.index.page(b"", NO_LIMIT)[0]:

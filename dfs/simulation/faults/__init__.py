@@ -1,4 +1,5 @@
-"""Faults drawn from a seed, one after the other and overlapping.  Each ends by itself, or when all are ended.
+"""Fault injection: faults are drawn from a seed, one after the other and overlapping.  Each ends by itself, or when all
+are ended.
 
 ::
 

@@ -1,4 +1,5 @@
-"""What every kind of fault needs: the cluster, the dice, the books, and an end that comes later.
+"""The state that all kinds of fault share: the cluster, the random choices, the record of faults, and timers that end
+them.
 
 Each fault is a numbered decision that draws from a generator of its own, what follows from it later too.  So a run
 can leave decisions out without changing what the others draw: that is how a failing run is made smaller (a shrinker's
@@ -23,7 +24,7 @@ SOON_DEAD = 3.0
 
 @frozen
 class Decision:
-    """What one fault did, and when."""
+    """One entry of the schedule of faults: its number, its time, and what was done."""
 
     number: int
     time: float
@@ -34,7 +35,7 @@ class Decision:
 
 
 class FaultContext:
-    """What every kind of fault uses.
+    """The cluster, the random choices and the bookkeeping that every kind of fault uses.
 
     :ivar counts: how often each kind came.
     :ivar schedule: what was done, in order; a decision may do several things, or nothing.
@@ -64,11 +65,11 @@ class FaultContext:
         self._number = 0
 
     def dice_of(self, number: int) -> Dice:
-        """The random choices of one decision."""
+        """Return the source of random choices for the fault of this number."""
         return Dice(self.world.random(f"fault {number}"))
 
     def deciding(self, number: int, dice: Dice, act: Callable[[], object]) -> None:
-        """Carry out something that belongs to a decision, with its random choices."""
+        """Call ``act`` as part of the fault of this number, with that fault's random choices."""
         self._number = number
         self.dice = dice
         act()
@@ -91,7 +92,9 @@ class FaultContext:
         self.world.clock.callLater(self.dice.between(low * pace, high * pace), self.bound(end))
 
     def bound(self, act: Callable[[], object]) -> Callable[[], None]:
-        """A function that calls ``act`` as part of the present decision, as long as faults come."""
+        """Wrap ``act`` so that a later call counts as part of the present fault.  It does nothing once the faults have
+        ended.
+        """
         number = self._number
         dice = self.dice
 
@@ -108,15 +111,15 @@ class FaultContext:
             node.start()
 
     def any_node(self) -> SimulatedNode:
-        """One server."""
+        """Pick a random server."""
         return self.dice.pick(list(self.cluster.nodes.values()))
 
     def pair(self) -> tuple[str, str]:
-        """Two machines."""
+        """Pick the names of two different hosts at random."""
         names = list(self.world.hosts)
         one = self.dice.pick(names)
         return one, self.dice.pick([name for name in names if name != one])
 
     def ip(self, name: str) -> str:
-        """A machine's address."""
+        """Return the IP address of the host of this name."""
         return self.world.hosts[name].ip

@@ -1,4 +1,4 @@
-"""Disks that are slow, full, fail, or hold other bytes than were written."""
+"""Disk faults: disks that are slow, full, fail, or hold other bytes than were written."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ HUGE = 1 << 40
 
 
 def slow_disk(context: FaultContext, rot_map: RotMap) -> None:
-    """Every operation takes 10 to 1000 times as long (S23)."""
+    """Make every operation of one disk take 10 to 1000 times as long, for a while (S23)."""
     node = context.any_node()
     node.host.disk.slowness = context.dice.pick([10.0, 100.0, 1000.0])
     context.note("slow disk", f"{node.name} {node.host.disk.slowness}")
@@ -27,8 +27,9 @@ def slow_disk(context: FaultContext, rot_map: RotMap) -> None:
 
 
 def full_disk(context: FaultContext, rot_map: RotMap) -> None:
-    """Another program fills a disk, to its last bytes or to one of its marks (S21), and may go on to take what becomes
-    free.  A metadata server may end because of it."""
+    """Let another program fill a disk, to its last bytes or to one of its watermarks (S21).  It may go on to take what
+    becomes free, and a metadata server may end because of it.
+    """
     node = context.any_node()
     disk = node.host.disk
     sharing = [each for each in context.cluster.nodes.values() if each.host.disk.volume is disk.volume]
@@ -54,8 +55,9 @@ def full_disk(context: FaultContext, rot_map: RotMap) -> None:
 
 
 def failed_sync(context: FaultContext, rot_map: RotMap) -> None:
-    """One sync fails: a chunk server takes no more writes, a metadata server ends (S31).  The machine must be
-    restarted, since the kernel's memory differs from the disk."""
+    """Fail one sync on a server's disk: a chunk server then takes no more writes, and a metadata server ends (S31).
+    The machine must be restarted, since the kernel's memory differs from the disk.
+    """
     node = context.any_node()
     context.note("failed sync", node.name)
     node.host.disk.inject("sync", error=DiskError)
@@ -69,7 +71,7 @@ CHANGES = ("pwrite", "allocate", "rename", "unlink", "sync_folder")
 
 
 def failed_change(context: FaultContext, rot_map: RotMap) -> None:
-    """A few writes, renames, removals or syncs of a folder fail, and nothing else (S31)."""
+    """Fail a few writes, renames, removals or folder syncs on one disk, and nothing else (S31)."""
     node = context.any_node()
     operation = context.dice.pick(CHANGES)
     count = 1 + context.dice.below(3)
@@ -89,7 +91,7 @@ def replace(context: FaultContext, node: SimulatedNode) -> None:
 
 
 def dead_disk(context: FaultContext, rot_map: RotMap) -> None:
-    """Every operation fails until the machine is restarted (S49)."""
+    """Fail every operation of one disk until its machine is restarted (S49)."""
     node = context.any_node()
     context.note("dead disk", node.name)
     node.host.disk.shut_down()
@@ -98,7 +100,7 @@ def dead_disk(context: FaultContext, rot_map: RotMap) -> None:
 
 
 def unmounted_disk(context: FaultContext, rot_map: RotMap) -> None:
-    """The data folder is gone for a while (S49).  A metadata server ends because of it."""
+    """Unmount a server's data folder for a while (S49).  A metadata server ends because of it."""
     node = context.any_node()
     context.note("unmounted disk", node.name)
     node.host.disk.unmount(DATA)
@@ -106,8 +108,9 @@ def unmounted_disk(context: FaultContext, rot_map: RotMap) -> None:
 
 
 def frozen_disk(context: FaultContext, rot_map: RotMap) -> None:
-    """A disk answers nothing for a while (S49).  At times the leader's disk and others stall or spin up with it, each
-    for a time of its own, which may outlast the leader's patience (R12)."""
+    """Let a disk answer nothing for a while (S49).  At times the leader's disk and others stall or spin up with it,
+    each for a time of its own, which may outlast the leader's timeout (R12).
+    """
     nodes = [context.any_node()]
     longest = 9.0
     if context.dice.chance(0.4):
@@ -122,7 +125,7 @@ def frozen_disk(context: FaultContext, rot_map: RotMap) -> None:
 
 
 def read_only_disk(context: FaultContext, rot_map: RotMap) -> None:
-    """The disk refuses writes for a while (S50).  A metadata server may end because of it."""
+    """Let a disk refuse writes for a while (S50).  A metadata server may end because of it."""
     node = context.any_node()
     context.note("read-only disk", node.name)
     node.host.disk.read_only = True
@@ -130,7 +133,7 @@ def read_only_disk(context: FaultContext, rot_map: RotMap) -> None:
 
 
 def _for_a_while(context: FaultContext, node: SimulatedNode, mend: Callable[[], None]) -> None:
-    """Later the disk is mended, and the server is started if it has ended."""
+    """Call ``mend`` after a random time, and then start the server if it has ended."""
     context.excused[node.name] = None
 
     def end() -> None:
@@ -141,7 +144,7 @@ def _for_a_while(context: FaultContext, node: SimulatedNode, mend: Callable[[], 
 
 
 def read_error(context: FaultContext, rot_map: RotMap) -> None:
-    """A few reads fail, and succeed when tried again."""
+    """Fail a few reads on one disk.  They succeed when tried again."""
     node = context.any_node()
     count = 1 + context.dice.below(4)
     context.note("read error", f"{node.name} {count}")
@@ -158,7 +161,7 @@ def read_error(context: FaultContext, rot_map: RotMap) -> None:
 
 
 def rot(context: FaultContext, rot_map: RotMap) -> None:
-    """A bit of a replica flips (S11)."""
+    """Inject bit rot: flip one bit of a replica (S11)."""
     node = context.dice.pick(list(context.cluster.chunks.values()))
     found = rot_map.areas(node.name)
     if found:
@@ -170,7 +173,7 @@ def rot(context: FaultContext, rot_map: RotMap) -> None:
 
 
 def misdirected(context: FaultContext, rot_map: RotMap) -> None:
-    """Sectors of another file are written over a replica."""
+    """Inject a misdirected write: overwrite sectors of a replica with those of another file."""
     node = context.dice.pick(list(context.cluster.chunks.values()))
     found = rot_map.areas(node.name)
     if not found:
@@ -185,8 +188,9 @@ def misdirected(context: FaultContext, rot_map: RotMap) -> None:
 
 
 def rot_of_a_server(context: FaultContext, rot_map: RotMap) -> None:
-    """A bit flips in a server's own files: log, tables, vote, identity (S30).  The server may end and refuse to
-    start until the bytes are put back."""
+    """Flip a bit in a server's own files: log, tables, vote or identity (S30).  The server may end and refuse to start
+    until the bytes are put back.
+    """
     node = context.any_node()
     found = rot_map.own_files(node) if rot_map.may_spoil(node) else []
     if not found:

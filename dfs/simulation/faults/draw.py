@@ -1,4 +1,4 @@
-"""Which kind of fault comes when, and the end of them all."""
+"""Schedules the faults of a run from its seed, and ends them all afterwards."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""What operators do to a cluster while it works and while other things fail: hand leadership over, let metadata servers
-in, take them out, replace one whose disk is lost for good.
+"""An operator who changes the metadata cluster during other faults: transfers leadership, adds and removes members, and
+replaces one whose disk is lost for good.
 
 One change at a time, as one operator makes them.  A server that was taken out runs on for a while before it is
 switched off, for it may not disturb the others (R57).  What a change came to is not always known: after the heal the
@@ -30,7 +30,7 @@ Change = Callable[[], Coroutine[Any, Any, None]]
 
 
 class MetadataAdmin:
-    """The operator of the metadata cluster."""
+    """A simulated operator who changes the members, the leader and the key of the metadata cluster."""
 
     def __init__(self, context: FaultContext) -> None:
         self._context = context
@@ -55,13 +55,13 @@ class MetadataAdmin:
         return result
 
     def client(self) -> ClusterClient:
-        """The operator's client."""
+        """Return the operator's client, which is made at its first use."""
         if self._client is None:
             self._client = self._context.cluster.client()
         return self._client
 
     def may_remove(self, node: SimulatedNode) -> bool:
-        """Whether a member stays that the chunk servers know."""
+        """Whether this member can be removed: another one must stay whose address the chunk servers know."""
         others = self._context.cluster.meta.keys() - {node.name}
         return any(self._known_at.get(name, 0.0) <= self._context.world.clock.now for name in others)
 
@@ -91,7 +91,7 @@ class MetadataAdmin:
         await membership.promote(node.name)
 
     async def shrink(self, node: SimulatedNode) -> None:
-        """One less."""
+        """Remove a metadata server from the cluster, and retire it."""
         membership = await self._membership()
         await membership.remove(node.name)
         await self._context.cluster.sleep(2.0)
@@ -142,7 +142,7 @@ class MetadataAdmin:
 
 
 def transfer(context: FaultContext, operator: MetadataAdmin) -> None:
-    """A planned change of leader (R58)."""
+    """Transfer the leadership to another member, as an operator would (R58)."""
     if len(context.cluster.meta) > 1:
         operator.begin("leadership transfer", "", operator.transfer)
 
@@ -162,7 +162,7 @@ def shrink(context: FaultContext, operator: MetadataAdmin) -> None:
 
 
 def replace(context: FaultContext, operator: MetadataAdmin) -> None:
-    """Replace a metadata server whose disk is lost, while all others are well."""
+    """Replace a metadata server whose disk is lost, while all others are healthy."""
     members = list(context.cluster.meta.values())
     if len(members) > 2 and all(node.up and node.name not in context.excused for node in members):
         node = context.dice.pick(members)

@@ -1,4 +1,4 @@
-"""Links that are cut, one way or both, between two or between groups; broken connections; slow and narrow links."""
+"""Network faults: partitions in one or both directions, broken connections, and slow or narrow links."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def _heal(context: FaultContext, one: str, other: str) -> None:
 
 
 def cut_pair(context: FaultContext) -> None:
-    """Two machines cannot reach each other, in both directions or in one."""
+    """Partition two random machines for a while, in both directions or in one."""
     one, other = context.pair()
     both = context.dice.chance(0.6)
     context.note("partition" if both else "one-way partition", f"{one} {other}")
@@ -23,7 +23,7 @@ def cut_pair(context: FaultContext) -> None:
 
 
 def cut_meta(context: FaultContext) -> None:
-    """One metadata server cannot reach another one, but is reached by it (S35)."""
+    """Cut the link from one metadata server to another for a while.  The other direction still works (S35)."""
     names = list(context.cluster.meta)
     if len(names) > 1:
         one = context.dice.pick(names)
@@ -34,7 +34,7 @@ def cut_meta(context: FaultContext) -> None:
 
 
 def split(context: FaultContext) -> None:
-    """The machines form two groups that cannot reach each other; some machines may belong to both."""
+    """Partition the machines into two groups for a while.  Some machines may still reach both groups."""
     choices = [("left", 4.0), ("right", 4.0), ("both", 1.0)]
     sides = {name: context.dice.weighted(choices) for name in context.world.hosts}
     cut = [
@@ -52,7 +52,7 @@ def _heal_all(context: FaultContext, pairs: list[tuple[str, str]]) -> None:
 
 
 def isolate(context: FaultContext) -> None:
-    """One server cannot reach any machine; in half of the cases it is the leader."""
+    """Cut one server off from all machines for a while.  In half of the cases it is the leader."""
     leader = context.cluster.leader()
     if leader is not None and context.dice.chance(0.5):
         name = leader.name
@@ -64,7 +64,7 @@ def isolate(context: FaultContext) -> None:
 
 
 def lose_large(context: FaultContext) -> None:
-    """The large packets from and to one machine are lost, as behind a tunnel with a small MTU."""
+    """Drop the large packets from and to one machine for a while, as behind a tunnel with a small MTU."""
     name = context.dice.pick(list(context.world.hosts))
     context.note("large packets lost", name)
     for other in context.world.hosts:
@@ -80,14 +80,14 @@ def _join(context: FaultContext, name: str) -> None:
 
 
 def reset(context: FaultContext) -> None:
-    """All connections between two machines break."""
+    """Reset all connections between two random machines."""
     one, other = context.pair()
     context.note("reset", f"{one} {other}")
     context.world.network.reset(context.ip(one), context.ip(other))
 
 
 def refuse(context: FaultContext) -> None:
-    """A server's port refuses new connections for a while, and the present ones break."""
+    """Reset a server's connections, and let its port refuse new ones for a while."""
     node = context.any_node()
     context.note("refused connections", node.name)
     network = context.world.network
@@ -120,7 +120,7 @@ def _break(context: FaultContext, client: SimulatedHost, left: int) -> None:
 
 
 def slow_link(context: FaultContext) -> None:
-    """One direction between two machines gets slow and narrow."""
+    """Add latency to one direction between two machines for a while, and perhaps limit its bandwidth."""
     one, other = context.pair()
     latency = context.dice.pick([0.02, 0.1, 0.4])
     bandwidth = context.dice.pick([0.0, 200e3, 2e6])
@@ -132,7 +132,7 @@ def slow_link(context: FaultContext) -> None:
 
 
 def narrow(context: FaultContext) -> None:
-    """All links of one machine get little bandwidth."""
+    """Limit the bandwidth of all links of one machine for a while."""
     name = context.dice.pick(list(context.world.hosts))
     bandwidth = context.dice.pick([100e3, 1e6, 5e6])
     context.note("limited bandwidth", f"{name} {bandwidth}")

@@ -1,5 +1,5 @@
-"""An operator at work on chunk servers while files are stored and other things fail: drains, maintenance, new servers,
-servers that leave for good, balance.
+"""An operator who changes the chunk servers during other faults: drains, maintenance, new servers, decommissioning and
+rebalancing.
 
 It is the same operator as that of the metadata servers, so there is one change at a time.  A drain that finds no place,
 or does not end in its time, is taken back after the last fault (:meth:`NodeAdmin.finish`).  When a server is said to be
@@ -36,7 +36,7 @@ ACTIONS = (RebalanceAction.START, RebalanceAction.PAUSE, RebalanceAction.RESUME,
 
 
 class NodeAdmin:
-    """The operator of the chunk servers.
+    """A simulated operator who drains, retires, adds and rebalances chunk servers.
 
     :param operator: the same operator, who makes one change at a time.
     :param retires: whether disks may be lost for good.
@@ -174,7 +174,7 @@ def can_be_lost(cluster: SimulatedCluster, leader: SimulatedNode, name: str, lea
 
 
 def not_elsewhere(cluster: SimulatedCluster, leader: SimulatedNode, name: str) -> list[str]:
-    """Committed chunks of a server that have too few copies on other servers."""
+    """Describe the committed chunks of this server that have too few copies on other servers."""
     store = store_of(leader.program)
     names = {number: record.name for number, record in queries.nodes_page(store)}
 
@@ -186,7 +186,7 @@ def not_elsewhere(cluster: SimulatedCluster, leader: SimulatedNode, name: str) -
 
 
 def staying(context: FaultContext) -> list[SimulatedNode]:
-    """The chunk servers that stay in the cluster."""
+    """Return the chunk servers that have not been retired."""
     return [node for node in context.cluster.chunks.values() if node.name not in context.retired]
 
 
@@ -202,7 +202,7 @@ def drain(context: FaultContext, node_admin: NodeAdmin) -> None:
 
 
 def lose(context: FaultContext, node_admin: NodeAdmin) -> None:
-    """Destroy a disk that was not drained (S14), and say so to the cluster."""
+    """Destroy a disk that was not drained (S14), and have the cluster remove its server."""
     servers = staying(context)
     leader = context.cluster.leader()
     if leader is not None and node_admin.retires and len(servers) > FEWEST_SERVERS:

@@ -1,4 +1,4 @@
-"""Processes that are killed, lose power, are stopped or paused; clocks that step and drift."""
+"""Process faults: servers that are killed, lose power, are stopped or paused; clocks that step and drift."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def kill_chunk(context: FaultContext) -> None:
 
 
 def kill_all_meta(context: FaultContext) -> None:
-    """Every metadata server at once (S27)."""
+    """Take every metadata server down at once (S27)."""
     for node in context.cluster.meta.values():
         if node.up:
             down(context, node)
@@ -112,8 +112,9 @@ def rolling_restart(context: FaultContext) -> None:
 
 
 def rolling_upgrade(context: FaultContext) -> None:
-    """The same, with a release that speaks other protocol versions.  It may stop halfway, or be taken back by a
-    later one (S39)."""
+    """Restart every server in turn with a release that speaks other protocol versions.  The upgrade may stop halfway,
+    or be taken back by a later one (S39).
+    """
     highest = context.dice.pick([version for version in RELEASES if version != context.highest])
     context.highest = highest
     roll(context, "rolling upgrade", (PROTOCOL_VERSIONS[0], highest))

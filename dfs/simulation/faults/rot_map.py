@@ -1,4 +1,4 @@
-"""Where bytes may rot, so that everything that rots can be had again.
+"""Limits bit rot to places from which the cluster can recover the damaged bytes.
 
 - Of each chunk, the copies on *one* chunk server rot, whichever and however many: a chunk that was acknowledged has a
   sound copy on another disk, for it takes two to acknowledge it.  Which server that is, the seed and the chunk decide.
@@ -30,7 +30,7 @@ LOG = f"{DATA}/raft/log-"
 
 @define(eq=False)
 class Spot:
-    """Damaged bytes: what was there before, and what is there now."""
+    """A damaged range of a file, with its bytes before and after the damage."""
 
     node: SimulatedNode
     path: str
@@ -74,7 +74,9 @@ class RotMap:
         return [path for path in found if path.endswith(".chunk") and self.victim(chunk_of(path)) == node]
 
     def areas(self, node: str) -> list[tuple[str, int, int]]:
-        """The same with packed replicas: path, offset and length of each."""
+        """Return the path, offset and length of each replica on a chunk server that may be damaged, packed ones
+        included.
+        """
         disk = self._cluster.chunks[node].host.disk
         cluster = self._cluster.cluster_id
         return [(path, 0, length_of(disk, path)) for path in self.replicas(node)] + [

@@ -23,19 +23,19 @@ STRAY_KEY = b"\xfe stray"
 
 
 def fail_a_check(node: SimulatedNode) -> None:
-    """The next call of the store finds damage."""
+    """Make this member's store report corruption at its next call."""
     store = store_of(node.program)
     assert isinstance(store, MemoryStore)
     store._guard.fail(StoreCorrupt("a page fails its check"))
 
 
 def add_a_stray(node: SimulatedNode) -> None:
-    """The tables get a record that no check of the engine objects to."""
+    """Corrupt this member's tables silently: add a record that no check of the storage engine objects to."""
     store_of(node.program).apply(Batch({STRAY_KEY: b""}))
 
 
 def spin(node: SimulatedNode) -> None:
-    """The next call on the thread of the tables never returns."""
+    """Make the next call on the thread of this member's tables loop for ever."""
     node.program._executor.spins = True
 
 

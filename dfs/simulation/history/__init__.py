@@ -1,4 +1,5 @@
-"""What clients asked and were answered, and whether one order of events explains it.
+"""Records the requests and answers of clients, and checks that they are linearizable: one order of events explains
+them.
 
 ::
 

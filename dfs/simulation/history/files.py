@@ -1,4 +1,4 @@
-"""What clients were told about each name, and whether one order of events explains it all: linearizability.
+"""Records the operations of clients on each file name, and checks that they are linearizable.
 
 A name is a register that is absent or holds the digest of one upload; :mod:`dfs.simulation.history.linearizability`
 finds the order, of each name apart.  What the metadata servers answered, request by request, is in
@@ -19,7 +19,7 @@ from dfs.simulation.history.linearizability import Verdict, explain
 
 
 class Kind(enum.Enum):
-    """What was asked."""
+    """The kind of an operation on a file name."""
 
     UPLOAD = "upload"
     DELETE = "delete"
@@ -34,7 +34,7 @@ ANY = "?"
 
 
 class Outcome(enum.Enum):
-    """What the client knows of it."""
+    """The outcome of an operation, as far as its client knows it."""
 
     DONE = "done"
     REFUSED = "refused"  # an upload: the name exists; a delete or a read: it does not
@@ -89,7 +89,7 @@ class Operation:
 
 
 class FileHistory:
-    """Operations of clients, as they begin and end.
+    """Records the operations of clients on file names as they begin and end, and checks their linearizability.
 
     :ivar undecided: names for which the search took too long.
     """
@@ -108,7 +108,7 @@ class FileHistory:
         return operation
 
     def end(self, operation: Operation, outcome: Outcome, value: str | None = None) -> None:
-        """Record its outcome.  An unknown outcome stays open for ever."""
+        """Record the outcome of an operation.  One with an unknown outcome stays open for ever."""
         if outcome is not Outcome.UNKNOWN:
             operation.ended = self._next()
             operation.outcome = outcome
@@ -134,7 +134,7 @@ class FileHistory:
         ]
 
     def violations(self) -> list[str]:
-        """One sentence, with the whole history, for each name whose outcomes no order explains."""
+        """Return a message, with the whole history, for each name whose operations are not linearizable."""
         found = []
         for name in self.names():
             operations = self.of(name)

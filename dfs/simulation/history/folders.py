@@ -1,4 +1,4 @@
-"""A model of a few small folders, which :mod:`dfs.simulation.history.versions` judges as one register.
+"""A model of a few small folders, which :mod:`dfs.simulation.history.versions` checks as one register.
 
 A quota, a listing and the rename of a folder concern many names at one instant, so this history cannot be cut by name.
 Each method gives the answer that a client must get, and the folders afterwards.  Sizes tell files apart.
@@ -18,9 +18,10 @@ EXPIRING = f"{FREE}old/"
 
 @frozen
 class Tree:
-    """Names with their sizes, the quota of LIMITED, and whether a rule covers EXPIRING.
+    """The model's state: the names with their sizes, the quota of LIMITED, and whether an expiry rule covers EXPIRING.
 
-    That rule may spare the files up to a size, and those without a tag.  A size tells one file from all others."""
+    That rule may spare the files up to a size, and those without a tag.  A size tells one file from all others.
+    """
 
     files: frozenset[tuple[str, int]] = frozenset()
     quota: int | None = None
@@ -49,7 +50,7 @@ class Tree:
         return (FolderNotEmpty, self) if self._below(folder).keys() - {""} else self.delete(folder)
 
     def rename(self, folder: str, target: str, replace: bool) -> Outcome:
-        """Answers how many names were moved, and how many left."""
+        """Model the rename of a folder.  The answer is how many names were moved, and how many stayed."""
         tree = self
         moved = 0
         names = self._below(folder)
@@ -62,7 +63,7 @@ class Tree:
         return (moved, len(names) - moved) if names else FileNotFound, tree
 
     def level(self, folder: str) -> Outcome:
-        """Answers the sizes of its files, and None for each folder in it."""
+        """Model the listing of one folder.  The answer has the size of each file in it, and None for each subfolder."""
         parts = [(*name.partition("/")[:2], size) for name, size in self._below(folder).items()]
         return {folder + first + slash: None if slash else size for first, slash, size in parts}, self
 
@@ -70,7 +71,7 @@ class Tree:
         return (len(self._below(top)), self._bytes(top), self.quota if top == LIMITED else None), self
 
     def expired(self, size: int) -> Tree:
-        """Without the file of this size, if the rule covers it."""
+        """Return the tree without the file of this size, if the expiry rule covers that file."""
         if size <= self.spared_size or (self.needs_tag and size not in self.tagged):
             return self
         old = {each for each in self.files if self.expires and each[0].startswith(EXPIRING) and each[1] == size}

@@ -1,4 +1,4 @@
-"""Whether one order of operations explains all their outcomes.
+"""A linearizability checker: it searches for one order of the operations that explains all their outcomes.
 
 An operation is an interval and what it does to a state.  A history is right if the operations can be put in an order
 that respects the intervals and in which each outcome follows from the state before it (Herlihy and Wing, 1990).  The
@@ -26,7 +26,7 @@ thousands of operations on one name, of which hundreds had an unknown outcome.""
 
 
 class Interval(Protocol[S]):
-    """An operation.
+    """An operation with its beginning and end, as the linearizability checker needs it.
 
     ``began`` and ``ended`` are positions in one order of all beginnings and ends; ``ended`` None: its outcome is not
     known, and it may have taken effect at any time after it began, or never.
@@ -40,14 +40,14 @@ class Interval(Protocol[S]):
 
     @property
     def is_read(self) -> bool:
-        """Whether it never changes the state."""
+        """Whether the operation never changes the state."""
 
     def after(self, state: S) -> tuple[bool, S]:
         """Whether the outcome fits ``state``, and the state that it leaves."""
 
 
 class Verdict(enum.Enum):
-    """The result of a search."""
+    """The result of the search: the history is linearizable, is not, or took too many steps to decide."""
 
     RIGHT = "right"
     WRONG = "wrong"
@@ -55,7 +55,9 @@ class Verdict(enum.Enum):
 
 
 def explain(operations: Iterable[Interval[S]], initial: S, budget: int = STEPS) -> Verdict:
-    """Whether some order explains every outcome; UNDECIDED after ``budget`` steps."""
+    """Search for an order of the operations that explains every outcome.  Gives up with UNDECIDED after ``budget``
+    steps.
+    """
     pending = sorted(operations, key=lambda operation: operation.began)
     required = sum(operation.ended is not None for operation in pending)
     seen: set[tuple[int, int, S]] = set()
@@ -78,7 +80,9 @@ def explain(operations: Iterable[Interval[S]], initial: S, budget: int = STEPS) 
 
 
 def choices(pending: Sequence[Interval[S]], eligible: Iterable[int], state: S) -> list[tuple[int, S, bool]]:
-    """(position, state after it, whether its outcome is known) of the operations worth trying, the best last."""
+    """Return the operations that are worth trying next, the best last.  Each is (position, state after it, whether its
+    outcome is known).
+    """
     known: list[tuple[int, S, bool]] = []
     unknown: list[tuple[int, S, bool]] = []
     for position in eligible:
@@ -112,7 +116,9 @@ def may_come_next(pending: Sequence[Interval[S]], prefix: int, mask: int) -> lis
 
 
 def with_done(prefix: int, mask: int, position: int) -> tuple[int, int]:
-    """The set of finished operations, with one more."""
+    """Add a position to the set of finished operations.  The set is all positions below ``prefix``, and a bit ``mask``
+    of later ones.
+    """
     mask |= 1 << position - prefix
     while mask & 1:
         prefix = prefix + 1

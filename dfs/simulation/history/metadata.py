@@ -1,5 +1,5 @@
-"""What metadata answered to each request of each client, and whether one order explains it: create, commit, abort,
-delete, rename, stat, pages of a listing.
+"""Records each metadata request of each client with its answer, and checks that they are linearizable: create, commit,
+abort, delete, rename, stat, and pages of a listing.
 
 Each name is a register: the id of the file that has it, or none, and the ids that have ended, which never come back
 (S36).  A rename is a step of both its names, and each is judged alone.  A page of a listing is one look at every name
@@ -53,7 +53,7 @@ from dfs.simulation.history.versions import CHANGING
 
 @frozen
 class StoreFile:
-    """One part of a StoreFiles.  Its answer is the id of the file, or 0."""
+    """One file of a StoreFiles batch.  Its answer is the id of the file, or 0."""
 
     name: str
 
@@ -93,7 +93,7 @@ Answered = tuple[object, object]
 
 
 def wrong_answers(answered: Iterable[Answered]) -> Iterator[str]:
-    """One sentence for each answer that cannot be right."""
+    """Yield a message for each answer that is wrong in any order of events."""
     pairs = list(answered)
     committed = {
         request.file_id: (request.size, request.digest)
@@ -150,18 +150,18 @@ ANY = -1
 
 @frozen
 class NameState:
-    """The file that has the name, and the ids of files that have ended."""
+    """The model of one name: the id of the file that has it, and the ids of files that have ended."""
 
     current: int = NONE
     over: frozenset[int] = frozenset()
 
     def without(self, file_id: int) -> NameState:
-        """The state once an id has ended."""
+        """Return the state after the file with this id has ended."""
         return NameState(NONE if self.current == file_id else self.current, self.over | {file_id})
 
 
 class Rule(enum.Enum):
-    """What an answer says about the name, or what a request may have done to it."""
+    """The meaning of a step: what an answer says about the name, or what a request may have done to it."""
 
     ABSENT = "no file has it"
     TAKEN = "some file has it"
@@ -183,7 +183,7 @@ NAMING = (Rule.COMMIT, Rule.DELETE, Rule.LEAVE)
 
 @define(eq=False)
 class Step:
-    """One request, as seen from one name."""
+    """One metadata request, reduced to what it says about one name or does to it."""
 
     began: int
     ended: int | None
@@ -244,7 +244,7 @@ class RequestRecord:
 
 
 class MetadataHistory:
-    """All metadata requests of all clients.
+    """Records the metadata requests of all clients, and checks that their answers are linearizable.
 
     :ivar undecided: names for which the search took too long.
     :ivar count: how many requests there were.
@@ -258,7 +258,7 @@ class MetadataHistory:
         self._position = 0
 
     def begin(self, client: str, request: object, time: float) -> RequestRecord | None:
-        """Record a request; None if it is of another kind."""
+        """Record that a request is sent.  Returns None for a kind of request that is not checked."""
         if not isinstance(request, RECORDED_REQUESTS):
             return None
         self.count += 1
@@ -268,7 +268,8 @@ class MetadataHistory:
         return asked
 
     def end(self, asked: RequestRecord, answer: object) -> None:
-        """Record its answer or error.  Other ends say nothing about its effect."""
+        """Record a request's answer or error.  Any other end, such as a lost connection, says nothing about its
+        effect."""
         self._position += 1
         if isinstance(answer, UploadGranted | FileInfo | FilePage | FileExists | FileNotFound) or (
             isinstance(asked.request, AbortUpload | CommitFile | StoreFile) and not isinstance(answer, BaseException)
@@ -293,7 +294,9 @@ class MetadataHistory:
     # The judgement.
 
     def violations(self) -> list[str]:
-        """One sentence for each name whose answers no order explains, and for each answer that can never be right."""
+        """Return a message for each name whose answers are not linearizable, and for each answer that can never be
+        right.
+        """
         found = list(wrong_answers((asked.request, asked.answer) for asked in self._asked))
         for name, steps in self._by_name().items():
             verdict = explain(steps, NameState())
@@ -334,7 +337,7 @@ class MetadataHistory:
         return self._names.get(request.file_id)
 
     def _step(self, asked: RequestRecord) -> Step | None:
-        """What one request says of its name; None if nothing."""
+        """Turn a request into a step of its name's history, or None if it says nothing about that name."""
         request = asked.request
         answer = asked.answer
         if isinstance(request, CreateUpload):
@@ -376,13 +379,13 @@ class MetadataHistory:
 
 
 def step(asked: RequestRecord, rule: Rule, file_id: int) -> Step:
-    """A request, as seen from its name."""
+    """Make the step with this rule from a recorded request."""
     text = f"{asked.time:.3f} {asked.client} {type(asked.request).__name__}"
     return Step(asked.began, asked.ended, rule, file_id, text)
 
 
 def both_ends(asked: RequestRecord) -> list[tuple[str, Step]]:
-    """A rename, as seen from its two names."""
+    """Turn a rename into steps of the histories of its source name and its target name."""
     request = asked.request
     answer = asked.answer
     if isinstance(answer, FileNotFound):
@@ -395,7 +398,7 @@ def both_ends(asked: RequestRecord) -> list[tuple[str, Step]]:
 
 
 def seen_on(page: RequestRecord, name: str) -> Step | None:
-    """What a page of a listing says about a name; None if the name is beyond the page."""
+    """Turn a page of a listing into a step of this name's history.  None if the page does not cover the name."""
     request = page.request
     answer = page.answer
     if not isinstance(answer, FilePage) or not name.startswith(request.prefix):
@@ -409,7 +412,7 @@ def seen_on(page: RequestRecord, name: str) -> Step | None:
 
 
 class RecordedReads:
-    """A client's reads from any member, recorded."""
+    """Wraps a client's reads from any member, and records them in the history."""
 
     def __init__(
         self, reads: AnyMember, metadata_history: MetadataHistory, client: str, world_time: Callable[[], float]
@@ -437,7 +440,7 @@ class RecordedReads:
 
 
 class RecordedCaller:
-    """A client's requests to the leader, recorded."""
+    """Wraps a client's requests to the leader, and records them in the history."""
 
     def __init__(self, caller: LeaderCaller, metadata_history: MetadataHistory, client: str, world_time: Any) -> None:
         self._caller = caller

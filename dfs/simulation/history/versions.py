@@ -1,4 +1,4 @@
-"""What clients were told about files that change, and whether one order of events explains it.
+"""Checks the linearizability of files that are replaced, appended to or composed.  Each name is modelled as a register.
 
 A name is a register that is absent or holds a :class:`Version`.  Each write has a stamp of its own, and an append adds
 bytes, so stamp and bytes tell versions apart as their ids do, also where nobody heard the id.
@@ -21,7 +21,9 @@ CHANGING = "changing"
 
 @frozen
 class Version:
-    """``mode`` stands for the properties that change in place; None where it is not known."""
+    """The model of one version of a file.  ``mode`` stands for the properties that change in place; None where it is
+    not known.
+    """
 
     stamp: int
     content: bytes
@@ -39,7 +41,9 @@ Effect = Callable[[State], State]
 
 @define(eq=False)
 class Change(Generic[S]):
-    """An Interval: where ``condition`` holds it has its ``effect``.  A read and a refusal have none."""
+    """An operation on a register, for the linearizability checker: where ``condition`` holds it has its ``effect``.  A
+    read and a refusal have none.
+    """
 
     text: str
     began: int
@@ -57,7 +61,9 @@ class Change(Generic[S]):
 
 
 class VersionHistory(Generic[S]):
-    """Changes and reads of registers by name, each of which begins as ``initial``."""
+    """Records changes and reads of named registers, each of which begins as ``initial``, and checks their
+    linearizability.
+    """
 
     def __init__(self, initial: S) -> None:
         self._initial = initial
@@ -67,23 +73,23 @@ class VersionHistory(Generic[S]):
     def begin(
         self, name: str, text: str, condition: Callable[[S], bool], effect: Callable[[S], S] | None = None
     ) -> Change[S]:
-        """Until it ends, it may have taken effect or not."""
+        """Record that a change begins.  Until it ends, it may have taken effect or not."""
         self._changes[name].append(Change(text, next(self._positions), condition, effect))
         return self._changes[name][-1]
 
     def done(self, change: Change[S]) -> None:
-        """It took effect."""
+        """Record that a change has taken effect."""
         change.ended = next(self._positions)
 
     def saw(self, change: Change[S], text: str, condition: Callable[[S], bool]) -> None:
-        """It had no effect, and found the name in such a state."""
+        """Record that an operation had no effect, and found the register in a state for which ``condition`` holds."""
         change.text = f"{change.text} {text}"
         change.condition = condition
         change.effect = None
         self.done(change)
 
     def violations(self) -> Iterator[str]:
-        """One sentence for each name whose outcomes no order is found for."""
+        """Yield a message for each name for whose operations no valid order is found."""
         for name, changes in self._changes.items():
             if (verdict := explain(changes, self._initial)) is not Verdict.RIGHT:
                 listing = "; ".join(f"{each.text} [{each.began}, {each.ended or ''}]" for each in changes)

@@ -1,4 +1,6 @@
-"""Nothing ends before its true age, and everything ends: by expiry, by `history drop` with an age, or with its lock."""
+"""Checks that under wrong clocks nothing ends before its true age, and that everything does end: by expiry, by `history
+drop` with an age, or with its lock.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +37,9 @@ VAULT = "vault/"
 
 @define
 class Kind:
-    """:ivar make: makes one whose age begins now, and returns its id.
+    """One kind of thing that must end at a certain age, such as a lock.
+
+    :ivar make: makes one whose age begins now, and returns its id.
     :ivar left: ends what may be ended by hand, and returns the ids of the others.
     :ivar born: for each that was there at the last look, the true time before it was made.
     """
@@ -102,7 +106,7 @@ class Ages:
             self._sites.check(age >= EARLIEST, f"{kind.title} has ended after {age:.1f} s, not {AGE}")
 
     async def finish(self) -> None:
-        """The faults have ended, and all clocks are right."""
+        """Check that all that is overdue ends soon.  Call it when the faults have ended and all clocks are right."""
         sites = self._sites
         end = self._sites.now + AGE + AGE_TOLERANCE
         while self._overdue() and sites.now < end:

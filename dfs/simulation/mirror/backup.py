@@ -1,4 +1,6 @@
-"""The source is destroyed amid its work, or put back.  What the target keeps must be states that the folder had."""
+"""Destroys the mirror's source or rolls it back, and checks that the target keeps only states that the folder really
+had.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ class Backup:
             await self._copies.history.configure(COPY, schedules=SCHEDULES)
 
     async def destroy_source(self, dice: Dice) -> None:
-        """It ends between two requests of a mirror that has something to copy."""
+        """Crash all servers of the source between two requests of a mirror that has something to copy."""
         sites = self._sites
 
         def destroy() -> None:
@@ -54,7 +56,9 @@ class Backup:
         await sites.sleep(DEFAULT_INTERVAL)
 
     async def put_source_back(self, dice: Dice) -> None:
-        """It returns to a moment before the last round.  The mirror must wait, and leave the copy as it is (S88)."""
+        """Roll the source back to a moment before the mirror's last round.  The mirror must wait, and leave the copy as
+        it is (S88).
+        """
         sites = self._sites
         owner = self._owner
         image = self._sites.source.take_image()
@@ -77,7 +81,9 @@ class Backup:
         sites.check(copy == owner.folder.tree, "a source that was put back has changed the copy")
 
     async def check_snapshots(self) -> None:
-        """Each is restored into a new folder of the target's cluster."""
+        """Restore each snapshot of the copy into a new folder of the target's cluster, and compare it with the source's
+        past.
+        """
         sites = self._sites
         snapshots = await self._copies.history.snapshots(COPY)
         sites.check(snapshots, "the target keeps no snapshot")
@@ -90,7 +96,9 @@ class Backup:
             await self._compare(f"the restore of {snapshot.label}", folder, state.position, result.is_complete)
 
     async def check_promotion(self) -> None:
-        """It undoes an unfinished round, for which it needs the trash.  Deletes that were held back stay undone."""
+        """Promote the copy, and compare it with the source's past.  A promotion needs the trash to undo an unfinished
+        round.  Deletes that were held back stay undone.
+        """
         if self._sites.target.settings.keep_deleted:
             result = await promote(self._setup, SCHEME + COPY)
             if not (state := decode(await self._copies.read(COPY + STATE), COPY)).is_holding:

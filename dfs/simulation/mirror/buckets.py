@@ -36,7 +36,10 @@ BUCKETS = ("a/", "b/", "c/", "d/")
 
 
 class BucketHunt:
-    """:param keep: the numbers of the steps that happen; None is all."""
+    """One simulated run of a mirror of all buckets.
+
+    :param keep: the numbers of the steps that happen; None is all.
+    """
 
     def __init__(self, world: World, keep: Collection[int] | None = None) -> None:
         self.sites = Sites(world)
@@ -81,7 +84,7 @@ class BucketHunt:
         return [name for name in self._contents if name.startswith(bucket)]
 
     async def write(self, dice: Dice) -> None:
-        """Into a bucket that may be new, or outside buckets."""
+        """Upload a few files into a bucket, which may be new, or outside all buckets."""
         bucket = dice.pick((*BUCKETS, ""))
         for _ in range(1 + dice.below(3)):
             name = f"{bucket}{dice.below(4)}"
@@ -89,7 +92,8 @@ class BucketHunt:
             await self._files.upload(self._contents[name], name, replace=True, replication=1)
 
     async def remove_bucket(self, dice: Dice) -> None:
-        """Its copy is not emptied unless an admin confirms that."""
+        """Empty and remove a bucket, and check that the mirror does not empty its copy without an admin's
+        confirmation."""
         if not (names := self._names_in(bucket := dice.pick(BUCKETS))):
             return
         if is_copied := dice.chance(0.6):
@@ -140,7 +144,7 @@ class BucketHunt:
         await self.sites.until(is_current, MIRROR_TIMEOUT, "the mirror catches up")
 
     async def _check_restore(self, dice: Dice, key: BackupKey) -> None:
-        """The first try is cut short."""
+        """Restore a new cluster from the mirror, and check it.  The first try is cut short."""
         sites = self.sites
         settings = {bucket: await Stored.read(self._files, bucket) for bucket in BUCKETS if self._names_in(bucket)}
         cluster = SimulatedCluster(self._world, sites.target.settings, "new-")

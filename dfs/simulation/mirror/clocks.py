@@ -16,7 +16,10 @@ MAX_ERROR_SECONDS = 70.0
 
 
 class WrongClocks:
-    """:ivar errors: of the source's members: by how much a clock was ahead, and from when to when at most."""
+    """Sets the wall clocks of hosts wrong for a while, and remembers when.
+
+    :ivar errors: of the source's members: by how much a clock was ahead, and from when to when at most.
+    """
 
     def __init__(self, sites: Sites) -> None:
         self._sites = sites

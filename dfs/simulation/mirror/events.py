@@ -1,4 +1,4 @@
-"""What the users of the mirrored folder do, and what the mirror's guard must hold back meanwhile."""
+"""The changes that users make in the mirrored folder, and checks that the mirror holds mass deletes back."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Owner:
         self._numbers = count()
 
     async def add(self, dice: Dice, number: int) -> None:
-        """New files, with names that were never used."""
+        """Write so many new files, with names that were never used."""
         paths = [f"{dice.pick(['', 'a/', 'a/b/'])}{next(self._numbers)}" for _ in range(number)]
         await self.folder.write({path: dice.content(10) for path in paths})
 
@@ -49,12 +49,15 @@ class Owner:
         await self.folder.delete(dice.shuffled(self.folder.tree)[: 1 + dice.below(2)])
 
     async def ransomware(self, dice: Dice) -> None:
-        """Every file gets other bytes of the same length, and the source gives up its past."""
+        """Act as ransomware: overwrite every file with other bytes of the same length, and drop the source's
+        history."""
         await self.folder.write({path: dice.content(len(content)) for path, content in self.folder.tree.items()})
         await self.sites.files.history.drop(FOLDER)
 
     async def change_during_round(self, dice: Dice) -> None:
-        """The round that copies a write must not see what comes after its snapshot."""
+        """Change the folder while the mirror copies an earlier write.  That round must not see what comes after its
+        snapshot.
+        """
         await self.write(dice)
         sent: Deferred[None] = Deferred()
         self.sites.mirror.after_requests(5 + dice.below(10), 0.0, partial(sent.callback, None))
@@ -64,7 +67,9 @@ class Owner:
     # ---- mass deletes
 
     async def mass_delete(self, dice: Dice) -> None:
-        """It is held back.  Then the files come back, or it is confirmed, or it is left to wait."""
+        """Delete most files, and check that the mirror holds that back.  Then the files come back, or the delete is
+        confirmed, or it is left to wait.
+        """
         await self.add(dice, 2)
         await self.catch_up()
         tree = self.folder.tree
@@ -82,7 +87,9 @@ class Owner:
             await self._confirm_and_delete_more(dice)
 
     async def _confirm_and_delete_more(self, dice: Dice) -> None:
-        """The rest goes too, just before or just after the confirmation."""
+        """Confirm a mass delete, and delete the remaining files just before or after that.  The confirmation must not
+        cover those.
+        """
         shown = await self._held()
         is_late = dice.chance(0.5)
         copied = [path for path in await paths_of(self.sites.copies, COPY) if path in self.folder.tree]
@@ -97,7 +104,9 @@ class Owner:
             await self._check_kept(copied, "a mass delete after the one that was confirmed")
 
     async def slow_delete(self, dice: Dice) -> None:
-        """Nearly all of a large folder goes, over several rounds."""
+        """Delete nearly all of a large folder over several rounds of the mirror, and check that the target does not
+        lose it all.
+        """
         await self.catch_up()
         paths = dice.shuffled(self.folder.tree)[:-5]
         if len(paths) > 1.2 * MASS_DELETE:
@@ -109,7 +118,9 @@ class Owner:
             self.sites.check(len(lost) < MASS_DELETE, f"a slow delete has taken {len(lost)} files from the target")
 
     async def _delete_at_once(self, paths: Collection[str]) -> bool:
-        """False if a round may have seen only a part of it, which need not be held back."""
+        """Delete these paths.  Returns False if a round of the mirror may have seen only a part of that, which it need
+        not hold back.
+        """
         await self.folder.delete(paths)
         mirror = (await self._mirrors.find(NAME)).mirror
         return max(mirror.round, mirror.position) <= self.folder.changes[-1].after

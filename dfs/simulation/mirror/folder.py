@@ -18,8 +18,9 @@ Tree = Mapping[str, bytes]
 
 @frozen
 class Change:
-    """The folder became ``tree`` between the stamps ``after`` and ``until``.  Unless it did so in one step, each path
-    changed at its own moment."""
+    """One change of the mirrored folder: it became ``tree`` between the stamps ``after`` and ``until``.  Unless it was
+    atomic, each path changed at its own moment.
+    """
 
     after: int
     until: int
@@ -28,13 +29,15 @@ class Change:
 
 
 async def paths_of(client: Client, prefix: str) -> list[str]:
-    """Without markers and the mirror's own files."""
+    """List the paths below a prefix, without folder markers and the mirror's own files."""
     paths = [info.name.removeprefix(prefix) async for info in client.list(prefix) if not info.name.endswith("/")]
     return [path for path in paths if path not in OWN_FILES]
 
 
 class Folder:
-    """One change is made at a time, so its states are known without asking the cluster."""
+    """Changes the mirrored folder, and remembers every state that it had.  One change is made at a time, so the states
+    are known without asking the cluster.
+    """
 
     def __init__(self, sites: Sites) -> None:
         self._sites = sites
@@ -67,13 +70,13 @@ class Folder:
         self._sites.operations["change"] += count
 
     async def read(self, client: Client, prefix: str) -> Tree:
-        """What a copy holds."""
+        """Read all files below a prefix, and return their contents by path."""
         paths = await paths_of(client, prefix)
         contents = await gather(self._sites.laptop.reactor, (client.read(prefix + path) for path in paths))
         return dict(zip(paths, contents, strict=True))
 
     def differing(self, copy: Tree, stamp: int) -> list[str]:
-        """The paths at which a copy is not what the folder was at this stamp."""
+        """Return the paths at which a copy differs from the folder's state at this stamp."""
         index = max(index for index, change in enumerate(self.changes) if change.after < stamp)
         change = self.changes[index]
         former = self.changes[index - 1].tree if stamp <= change.until else change.tree

@@ -32,7 +32,10 @@ PAUSES = (0.1, 2.0, DEFAULT_INTERVAL, 1.5 * DEFAULT_INTERVAL)
 
 
 class Hunt:
-    """:param keep: the numbers of the steps that happen; None is all."""
+    """One simulated run of the mirror of a folder: its steps, and the checks at its end.
+
+    :param keep: the numbers of the steps that happen; None is all.
+    """
 
     def __init__(self, world: World, keep: Collection[int] | None = None) -> None:
         self.sites = sites = Sites(world)
@@ -95,14 +98,17 @@ class Hunt:
 
 
 async def _watch(sites: Sites) -> None:
-    """Raises AssertionError after an hour, not counting blackouts.  The clients would wait for ever."""
+    """Fail the run with AssertionError after a virtual hour, not counting blackouts.  Its clients would wait for
+    ever."""
     for _ in range(60):
         await sites.sleep(60.0)
     raise AssertionError("the run does not end")
 
 
 def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callable[[str], Any] | None = None) -> Result:
-    """One seed in four has a mirror of all buckets.  See World for ``write_trace``."""
+    """Simulate a mirror with one seed, and return the result.  One seed in four has a mirror of all buckets.  See World
+    for ``write_trace``.
+    """
     began = time.perf_counter()
     world = World(seed, write_trace)
     with LogCheck(world) as logs:

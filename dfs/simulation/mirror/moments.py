@@ -1,4 +1,6 @@
-"""A time at which the leader's clock was right keeps its meaning, and a clock that is plainly wrong is reported."""
+"""Checks reads by time under wrong clocks: a time at which the leader's clock was right keeps its meaning, and a clock
+that is plainly wrong is reported.
+"""
 
 from __future__ import annotations
 
@@ -47,15 +49,19 @@ class Moments:
                     sites.check(ProblemKind.CLOCK in kinds, f"health is silent on a clock {leader[1]:+.0f} s ahead")
 
     def _is_plain(self, error: float) -> bool:
-        """A clock that is somewhat ahead looks like an outage.  One that goes back by less than the outages so far
-        looks like the correction of that, and so may any jump in a cluster that was founded with a wrong clock."""
+        """Whether a clock with this error is so plainly wrong that health must report it.  A clock that is somewhat
+        ahead looks like an outage.  One that goes back by less than the outages so far looks like the correction of
+        that, and so may any jump in a cluster that was founded with a wrong clock.
+        """
         shown = self._sites.now + error
         if 1000 * (EPOCH + shown) < EARLIEST_MS:
             return True
         return all(first for _, first, _ in self._clocks.errors) and (error > 2 * YEAR or shown < -120.0)
 
     async def finish(self) -> None:
-        """All clocks are right by now."""
+        """Check that a read at each remembered time returns what the file held then.  Call it when all clocks are right
+        again.
+        """
         sites = self._sites
         for time, content in self._marks:
             if self._clocks.may_have_shown(time):

@@ -47,7 +47,7 @@ FAULTS = [
 
 
 class CountedCaller:
-    """A client's requests to the leader.  ``sent`` is called at each."""
+    """Wraps a client's requests to the leader, and calls ``sent`` at each."""
 
     def __init__(self, caller: Any, sent: Callable[[], None]) -> None:
         self._caller = caller
@@ -62,7 +62,9 @@ class CountedCaller:
 
 
 class MortalClient(Client):
-    """A killed process closes nothing, not even when the collector ends its coroutines."""
+    """A client that behaves like that of a killed process: it closes nothing, not even when the garbage collector ends
+    its coroutines.
+    """
 
     async def close(self) -> None:
         if self._context.runtime.reactor.running:
@@ -75,7 +77,7 @@ def client_of(host: SimulatedHost, cluster: SimulatedCluster, login: Login | Non
 
 
 class MirrorProcess:
-    """`dfs mirror run` with its defaults.
+    """A simulated process that runs `dfs mirror run` with its defaults.
 
     :ivar login: for the source.  It allows only to read and list.
     :ivar ends: why it ended by itself, which it never should.
@@ -116,7 +118,9 @@ class MirrorProcess:
 
 
 class Sites:
-    """:ivar files: a client of the source, and ``copies`` one of the target.  Both wait out any outage.
+    """The source and target clusters of a mirror, with their clients and faults.
+
+    :ivar files: a client of the source, and ``copies`` one of the target.  Both wait out any outage.
     :ivar violations: broken promises, one sentence each.
     """
 
@@ -145,7 +149,7 @@ class Sites:
 
     @property
     def contexts(self) -> list[FaultContext]:
-        """Of the source and of the target."""
+        """The fault contexts of the source and of the target, in this order."""
         return [faults.context for faults in self._faults]
 
     @property
@@ -154,7 +158,9 @@ class Sites:
         return self.source.nodes | self.target.nodes
 
     def leader(self) -> tuple[int, float] | None:
-        """The term of the source's leader, and by how much its clock is ahead."""
+        """Return the term of the source's leader, and by how many seconds its clock is ahead.  None if there is none,
+        or it is paused.
+        """
         node = self.source.leader()
         return None if node is None or node.host.paused else (raft_term(node.program), node.host.wall_offset)
 
@@ -166,11 +172,11 @@ class Sites:
         self.mirror.login = await self.files.users.add(NAME, [f"{FOLDER}:read,list"])
 
     async def sleep(self, seconds: float) -> None:
-        """The users' time, which stands still in a blackout."""
+        """Wait for so many seconds of the users' time, which stands still in a blackout."""
         await pause(self.laptop.reactor, seconds)
 
     async def until(self, is_so: Callable[[], Awaitable[object]], seconds: float, what: str) -> None:
-        """Raises AssertionError."""
+        """Poll until ``is_so`` holds.  Raises AssertionError after ``seconds``."""
         for _ in range(int(seconds / 2)):
             if await is_so():
                 return
@@ -185,7 +191,9 @@ class Sites:
     # ---- faults
 
     def draw_fault(self, number: int, dice: Dice) -> None:
-        """It comes at once, or between two requests of the mirror."""
+        """Inflict a random fault on one of the clusters or on the mirror: at once, or between two of the mirror's
+        requests.
+        """
         context = dice.pick(self.contexts)
         fault = self._kill_mirror if dice.chance(0.4) else dice.weighted(FAULTS)
         context.deciding(number, dice, lambda: None)
@@ -201,7 +209,9 @@ class Sites:
         context.later(0.1, 3.0, self.mirror.start)
 
     async def blackout(self, seconds: float) -> None:
-        """All servers and the mirror are off for so long, and the users wait.  That takes no time to simulate."""
+        """Switch all servers and the mirror off for so many seconds, while the users wait.  That takes no time to
+        simulate.
+        """
         self.contexts[0].note("blackout", f"{seconds:.0f}")
         for context in self.contexts:
             context.active = False  # so no earlier fault ends by starting a server

@@ -1,4 +1,4 @@
-"""Seeds that follow from the commit's hash, and the record of those that were run.
+"""Derives new seeds from the hash of the commit, and keeps a record of those that were run.
 
 A seed is fresh only once: code that was mended until a seed passes is no longer tried by that seed.  So each commit has
 seeds of its own, and a further run on the same commit goes on where the record ends.
@@ -19,7 +19,7 @@ HASH_DIGITS = 10
 
 @frozen
 class Batch:
-    """One line of the record.
+    """A range of seeds that was run on one commit: one line of the record.
 
     :ivar is_modified: the checkout had changes that were not committed.
     :ivar failed: the seeds with a violation.
@@ -39,7 +39,7 @@ class Batch:
 
 
 def _git(*argv: str) -> str:
-    """Raises ValueError with a sentence."""
+    """Run git in the checkout, and return its output.  Raises ValueError with a message for the user."""
     try:
         done = subprocess.run(["git", "-C", str(CHECKOUT), *argv], capture_output=True, text=True, check=True)
     except (OSError, subprocess.CalledProcessError) as error:
@@ -48,7 +48,9 @@ def _git(*argv: str) -> str:
 
 
 def next_batch(focus: str, count: int) -> Batch:
-    """The next seeds of the commit that is checked out.  Raises ValueError with a sentence."""
+    """Return the next ``count`` unused seeds of the commit that is checked out.  Raises ValueError with a message for
+    the user.
+    """
     _git("ls-files", "--error-unmatch", __file__)  # not an installed copy that happens to lie below a checkout
     commit = _git("rev-parse", "HEAD")
     is_modified = bool(_git("status", "--porcelain", "--untracked-files=no"))

@@ -1,4 +1,4 @@
-"""What is told of runs: a line each, and at the end a sum for people or one JSON document.
+"""The output of `dfs sim`: a line for each run, and at the end a summary for people or one JSON document.
 
 Sums are kept as they grow and results are not: a run of a thousand hours takes the memory of one.
 """
@@ -18,7 +18,7 @@ MAX_REPORTED_VIOLATIONS = 100
 
 
 class Totals:
-    """Sums over all runs so far.
+    """Sums up the results of all runs so far.
 
     :ivar violated: how many violations there were.
     """
@@ -38,7 +38,7 @@ class Totals:
         self._last_trace = ""
 
     def add(self, result: Result, command: str) -> None:
-        """Add a result, and the command that repeats it."""
+        """Add the result of a run to the totals, with the command that repeats the run."""
         self._runs += 1
         self.virtual_seconds += result.virtual_seconds
         self._wall_seconds += result.wall_seconds
@@ -55,7 +55,8 @@ class Totals:
             self._violations.append({"seed": result.seed, "violation": violation, "command": command})
 
     def document(self, wall_seconds: float | None = None) -> dict[str, Any]:
-        """As ``--json`` prints it; ``trace`` is that of the only run, or a hash over the traces in order.
+        """Return the totals as ``--json`` prints them.  ``trace`` is that of the only run, or a hash over the traces in
+        order.
 
         ``decisions`` tells in how many runs the product gave each reason, where the runs count that.
 
@@ -75,7 +76,7 @@ class Totals:
         }
 
     def closing(self, wall_seconds: float | None = None) -> list[str]:
-        """The last lines for people."""
+        """Return the lines of the summary that is printed after the last run."""
         total = self.document(wall_seconds)
         virtual = total["virtual_seconds"]
         wall = total["wall_seconds"]
@@ -92,7 +93,7 @@ class Totals:
 
 
 def operations(counts: Mapping[str, int]) -> str:
-    """The number of operations, in words."""
+    """Format the numbers of operations and of metadata requests for a summary line."""
     requests = counts.get(REQUESTS, 0)
     return f"{sum(counts.values()) - requests} operations and {requests} metadata requests"
 

@@ -1,4 +1,4 @@
-"""One thing to run, by seed or by scenario, whole or cut smaller; what it takes to name it and to repeat it.
+"""Describes one simulated run, by seed or by scenario, and gives the command that repeats it.
 
 ``dfs sim`` is the command; :mod:`dfs.simulation.runs.workers` runs many, :mod:`dfs.simulation.runs.report` reports
 them, and :mod:`dfs.simulation.runs.shrink` makes a failing one smaller.
@@ -33,7 +33,7 @@ FOCUSES = (*FOCUS, *HUNTS)
 
 @frozen
 class Run:
-    """What to run: the scenarios of a line (``S24``) with a seed, or the workload of a seed.
+    """The parameters of one run: the scenarios of a line (``S24``) with a seed, or the workload of a seed.
 
     :ivar keep: numbers of the faults that are carried out; None is all.
     :ivar clients, seconds: replace the number of clients and the time with faults that the seed draws.
@@ -51,7 +51,7 @@ class Run:
 
     @property
     def command(self) -> str:
-        """The command that repeats it."""
+        """The `dfs sim` command that repeats this run."""
         command = f"dfs sim --seed {self.seed}"
         if self.scenario:
             command += f" --scenario {self.scenario}"
@@ -69,7 +69,7 @@ class Run:
 
     @property
     def plan(self) -> Plan:
-        """The seed's plan, with the cuts applied."""
+        """The plan that the seed draws, with this run's own faults to keep, clients and seconds."""
         if self.focus:
             drawn = FOCUS[self.focus](self.seed)
         elif self.calm:
@@ -84,7 +84,9 @@ class Run:
         )
 
     def results(self, write_trace: Say | None = None) -> list[Result]:
-        """Run it: a line may have several scenarios.  ``write_trace`` gets the trace in pieces of text."""
+        """Carry out the run.  Returns a list, since a line may have several scenarios.  ``write_trace`` gets the trace
+        in pieces of text.
+        """
         if self.focus in HUNTS:
             return [HUNTS[self.focus](self.seed, self.keep, write_trace)]
         if not self.scenario:
@@ -93,7 +95,9 @@ class Run:
 
 
 def parse_seeds(text: str) -> range:
-    """``7`` or ``0..20``, both ends included.  Raises ValueError with a sentence."""
+    """Parse a seed such as ``7``, or a range such as ``0..20`` with both ends included.  Raises ValueError with a
+    message.
+    """
     first, _, last = text.partition("..")
     try:
         seeds = range(int(first), int(last or first) + 1)
@@ -105,7 +109,7 @@ def parse_seeds(text: str) -> range:
 
 
 def parse_keep(text: str) -> frozenset[int]:
-    """``3,17,21``, or ``none``.  Raises ValueError with a sentence."""
+    """Parse the numbers of the faults to keep: ``3,17,21``, or ``none``.  Raises ValueError with a message."""
     try:
         return frozenset(int(number) for number in text.split(",")) if text != NO_FAULT else frozenset()
     except ValueError:
@@ -113,7 +117,7 @@ def parse_keep(text: str) -> frozenset[int]:
 
 
 def check_scenario(name: str) -> str:
-    """Raises ValueError with a sentence."""
+    """Return the name if it is empty or names a scenario.  Raises ValueError with a message otherwise."""
     if name and name not in SCENARIOS:
         raise ValueError(f"there is no scenario {name!r}; there are {', '.join(sorted(SCENARIOS))}")
     return name
@@ -135,7 +139,7 @@ def prepare() -> None:
 
 @provider(ILogObserver)
 def forget(event: Any) -> None:
-    """Drops a log event."""
+    """A log observer that drops every event."""
 
 
 def writer(stream: Any) -> Say:

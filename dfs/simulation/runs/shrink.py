@@ -1,4 +1,4 @@
-"""Making a failing run smaller: fewer faults, a shorter time, fewer clients, and it still fails in the same way.
+"""Shrinks a failing run: fewer faults, a shorter time and fewer clients, while it still fails in the same way.
 
 A run is decided by its seed; what can be left out of it without changing the rest are numbered faults (``keep``, see
 :mod:`dfs.simulation.faults`), whole clients, and the end of the phase with faults.  The faults are cut by delta
@@ -32,13 +32,14 @@ _CHANGING = re.compile(r"'[^']*'|\[[^\]]*\]|\{[^}]*\}|\b[0-9a-f]{6,}\b|\d+(\.\d+
 
 
 def kind_of(violation: str) -> str:
-    """The part of a violation that stays the same in another run."""
+    """Reduce the message of a violation to the part that stays the same in another run."""
     return _CHANGING.sub("#", violation)[:KIND_LENGTH]
 
 
 def ddmin(items: Sequence[T], fails: Callable[[Sequence[T]], bool]) -> list[T]:
-    """The smallest part of ``items`` found for which ``fails`` holds: no single item can be left out.  ``fails``
-    holds for the whole."""
+    """Delta debugging: return a part of ``items`` for which ``fails`` holds, and of which no single item can be left
+    out.  ``fails`` must hold for the whole.
+    """
     left = list(items)
     pieces = 2
     while left:
@@ -77,7 +78,7 @@ class Shrinker:
         self._live = live
 
     def shrink(self) -> Run:
-        """Return the smallest run that was found."""
+        """Search for smaller runs that still fail, and return the smallest."""
         self._cut_faults()
         self._shorten()
         self._cut_clients()
@@ -116,7 +117,7 @@ class Shrinker:
 
 
 def summary_lines(shrinker: Shrinker) -> list[str]:
-    """The lines to print at the end."""
+    """Return the lines that describe the smallest failing run: its faults, its violations and its command."""
     return [
         f"after {shrinker.tries} runs this is left of it:",
         *(f"  fault {decision}" for decision in shrinker.result.schedule),

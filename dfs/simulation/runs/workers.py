@@ -1,4 +1,5 @@
-"""Runs in several processes, told in the order of their seeds: what is printed does not depend on who was faster.
+"""Carries out runs in several processes, and reports them in the order of their seeds, so the output does not depend on
+which was faster.
 
 Worker processes are spawned, so that each run begins in the same clean state.  A worker is given one run at a time over
 a pipe and answers with its results.  Runs ahead of the one that is waited for are bounded, so one slow seed costs no
@@ -73,8 +74,9 @@ def run_in_order(
 
 
 def end_all() -> None:
-    """Kill every worker, from a signal handler before this process ends at once.  One that was just started and is not
-    known yet has no run and ends by itself, with its pipe."""
+    """Kill every worker process.  A signal handler calls this before the parent exits.  A worker that was just started
+    and is not known yet has no run, and ends when its pipe closes.
+    """
     for process in tuple(_alive):
         with suppress(ProcessLookupError):
             os.kill(process, signal.SIGKILL)
