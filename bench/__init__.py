@@ -4,6 +4,7 @@ s3.compare, files, failover   the tables of doc/performance.md
 scale                         those of doc/limits.md and doc/internals/scale.md
 sides, rounds                 the systems that are compared, and how they take turns
 events                        bucket notifications through kills, and what they cost small PUTs
+years                         what a large cluster costs over the years
 counts                        what an operation costs in calls, sends and syncs
 lab, chaos, upgrade           real clusters on bad links and disks, under random faults, and in an upgrade
 s3, mount                     other people's test suites and programs

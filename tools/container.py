@@ -139,8 +139,8 @@ def refuse_minio_data(folders: Sequence[str]) -> None:
 
 
 def adopt_variables() -> None:
-    """Translate MinIO's environment variables, with those in its file of variables, to ours.  The user that serves may
-    be unable to read that file, and would let it win over what is added here.
+    """Replace MinIO's environment variables by their resolved values, including those from MinIO's file of variables.
+    The user that serves may be unable to read that file, and would let it win over what is added here.
     """
     from dfs.cli.errors import UsageError
     from dfs.cli.minio_environment import read_variables

@@ -7,9 +7,9 @@ module          holds
 ``cluster``     the machines, their disks and the mirror: started, stopped, asked whether all is whole
 ``faults``      what is done to them, drawn from a seed
 ``rot``         bits that flip at rest
-``client``      a process that uses S3 and the Python API, and writes down what it was told
+``client``      a process that uses S3 and the Python API, and writes down each answer
 ``journal``     what it writes down
-``checker``     the model against which all journals are judged (pure)
+``checker``     checks all journals against a model (pure)
 ``run``         one run from the first start to its report
 ``test_short``  the short run of CI
 ==============  ======================================================================================

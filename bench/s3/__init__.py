@@ -2,6 +2,8 @@
 
 ceph       the part of ceph/s3-tests that ceph.txt names
 sequences  seeded calls to `dfs serve` and to MinIO, compared with a model
+policies   random IAM policies at `dfs serve` and at MinIO
+slow       what slow uploads cost other requests
 setup      a cluster with a gateway for HTTP and HTTPS
 compare    speed and memory beside MinIO, SeaweedFS and Garage
 overview   the first tables of doc/performance.md: compare in three setups

@@ -6,7 +6,7 @@ The production code runs unmodified; only what it is given (clock, network, disk
 ::
 
     world/       the simulated clock, network, disks, threads and hosts; the trace
-    cluster/     metadata servers, chunk servers and clients on these hosts; a look into their memory and disks
+    cluster/     metadata servers, chunk servers and clients on these hosts; access to their memory and disks
     history/     what clients asked and were answered, and whether that is linearizable
     faults/      the faults that are drawn from a seed
     checks/      what must hold: Raft's properties, durability, replicas, no logged error
@@ -16,10 +16,9 @@ The production code runs unmodified; only what it is given (clock, network, disk
     mirror/      two clusters and a mirror between them, with wrong clocks
     events       bucket notifications, with gateways that are killed and a receiver that fails
     runs/        run many seeds, report them, find the first failure, shrink a failing run
-    consensus/   the Raft core alone, in a simulation of its own that is a thousand times as fast
 
-Each package may import those above it in this list, except consensus/, which stands beside them.
-`dfs sim` is the command.
+Each package may import those above it in this list.  `dfs sim` is the command.
+The Raft core has a much faster simulation of its own, in dfs.raft.test.simulator.
 """
 
 from dfs.simulation.world.clock import SimulatedClock

@@ -61,7 +61,7 @@ KEPT = 10_000
 class DurabilityCheck:
     """Checks a cluster, again and again while it runs.
 
-    :ivar violations: one sentence each, in the order in which they were found.
+    :ivar violations: one message each, in the order in which they were found.
     :ivar damaged: chunk servers whose disks may have lost what is recorded.
     """
 

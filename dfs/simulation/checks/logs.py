@@ -27,7 +27,7 @@ from dfs.simulation.world.host import World
 class LogCheck:
     """Collects logged failures while it is entered as a context.
 
-    :ivar failures: one sentence each, with the virtual time and the place where it was raised.
+    :ivar failures: one message each, with the virtual time and the place where it was raised.
     :ivar expected: the classes of failures that the scenario causes on purpose.
     :ivar observe: is shown every event.
     """

@@ -45,7 +45,7 @@ class Seen:
 class RaftCheck:
     """Checks the safety properties of Raft.
 
-    :param violated: called with one sentence for each violation.
+    :param violated: called with one message for each violation.
     """
 
     def __init__(self, violated: Callable[[str], None]) -> None:

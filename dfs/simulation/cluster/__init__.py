@@ -2,12 +2,12 @@
 
 ::
 
-    cluster.py        SimulatedCluster: its settings, servers and clients
-    nodes.py          one server on one host: started, stopped, killed, crashed
-    growing_tables.py members that convert their tables to another engine
-    clone.py          a copy of the cluster, in which disks can be destroyed
-    inspection.py     a look into the memory and tables of running servers
-    disk_view.py      a look at files on simulated disks
-    decrypted.py      the same in an encrypted folder
-    replica_view.py   which replicas lie on a disk, and where
+    cluster.py         SimulatedCluster: its settings, servers and clients
+    nodes.py           one server on one host: started, stopped, killed, crashed
+    growing_tables.py  members that convert their tables to another engine
+    clone.py           a copy of the cluster, in which disks can be destroyed
+    inspection.py      reads the memory and tables of running servers
+    disk_view.py       reads and changes files on simulated disks
+    decrypted.py       the same in an encrypted folder
+    replica_view.py    which replicas lie on a disk, and where
 """

@@ -13,7 +13,8 @@ from dfs.metaserver.config import MetaConfig, open_tables
 
 
 class GrowingFolder:
-    """A folder of tables that asks for their conversion a few times.  It passes everything else on to a real folder.
+    """A folder of tables that counts as provisional, so that its tables are converted a few times.  It passes
+    everything else on to a real folder.
 
     :param times: how often its tables are replaced before they stay.
     """

@@ -32,7 +32,7 @@ class Program(Protocol):
 
 
 Build = Callable[[Runtime, IDisk, Callable[[str], None]], Program]
-"""Runtime, disk, and what to call with a sentence when the process cannot go on."""
+"""Runtime, disk, and what to call with a message when the process cannot go on."""
 
 
 class SimulatedNode:

@@ -46,7 +46,7 @@ class FaultContext:
     :ivar squeezed: names of members whose disk was made smaller than its content: they may end for lack of space.
     :ivar highest: the protocol version of the last upgrade.
     :ivar retired: names of servers whose disk is lost for good: they never run again.
-    :ivar violations: broken promises that were seen, one sentence each.
+    :ivar violations: broken promises that were seen, one message each.
     """
 
     def __init__(self, cluster: SimulatedCluster) -> None:

@@ -268,8 +268,7 @@ class MetadataHistory:
         return asked
 
     def end(self, asked: RequestRecord, answer: object) -> None:
-        """Record a request's answer or error.  Any other end, such as a lost connection, says nothing about its
-        effect."""
+        """Record a request's answer or refusal.  Any other error says nothing about its effect."""
         self._position += 1
         if isinstance(answer, UploadGranted | FileInfo | FilePage | FileExists | FileNotFound) or (
             isinstance(asked.request, AbortUpload | CommitFile | StoreFile) and not isinstance(answer, BaseException)
@@ -313,7 +312,7 @@ class MetadataHistory:
             if isinstance(asked.request, ListFiles):
                 pages.append(asked)
                 for info in asked.answer.files if isinstance(asked.answer, FilePage) else ():
-                    steps.setdefault(info.name, [])  # judged though nobody asked for it by name
+                    steps.setdefault(info.name, [])  # checked though nobody asked for it by name
                 continue
             if isinstance(asked.request, RenameFile):
                 for end, renamed in both_ends(asked):

@@ -16,7 +16,7 @@ from attrs import define, frozen
 from dfs.simulation.history.linearizability import S, Verdict, explain
 
 CHANGING = "changing"
-"""Names that begin so are judged here, and by no other history."""
+"""Names that begin so are checked here, and by no other history."""
 
 
 @frozen

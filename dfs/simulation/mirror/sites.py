@@ -121,7 +121,7 @@ class Sites:
     """The source and target clusters of a mirror, with their clients and faults.
 
     :ivar files: a client of the source, and ``copies`` one of the target.  Both wait out any outage.
-    :ivar violations: broken promises, one sentence each.
+    :ivar violations: broken promises, one message each.
     """
 
     def __init__(self, world: World) -> None:

@@ -61,7 +61,7 @@ class Shrinker:
     """Searches for a smaller run that fails in the same way.
 
     :param run: a run that fails, and ``first`` its result.
-    :param say: told of each smaller run that still fails.
+    :param say: is called with a line for each smaller run that still fails.
     :param live: carries out a run.
     :ivar best: the smallest failing run so far, and ``result`` its result.
     :ivar tries: runs so far.

@@ -1,4 +1,4 @@
-"""Health's claims in states that last: each is tried in a copy of the cluster (S57)."""
+"""Scenarios that try Health's claims about fault tolerance in lasting states, each in a clone of the cluster (S57)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ SERVED = ClusterSettings(chunk_servers=4, disks=2, shares_disks=True)
 
 
 async def _tried(env: Environment, claims: ClaimCheck, unit: Unit) -> tuple[int, ...]:
-    """Try all that Health says of this unit.  Returns the counts for files, names, and service without a pause."""
+    """Verify all of Health's claims about the loss of disks or machines.  Returns the claimed counts for files, names,
+    and service without a pause.
+    """
     found = []
     for promise in Promise:
         claim = await claims.check(promise, unit)
@@ -30,7 +32,9 @@ async def _tried(env: Environment, claims: ClaimCheck, unit: Unit) -> tuple[int,
 
 
 async def dying_disks(env: Environment) -> None:
-    """Three copies and three members, of which one after the other is lost and cannot be replaced."""
+    """Health's claims stay true while disks are lost one by one from a cluster of three copies and three members, and
+    cannot be replaced.
+    """
     claims = ClaimCheck(env.durability, env.counts)
     await env.put("a", 100_000)
     check((said := await _tried(env, claims, Unit.DISKS)) == (2, 2, 1), f"with all disks Health says {said}")
@@ -43,7 +47,7 @@ async def dying_disks(env: Environment) -> None:
 
 
 async def fragile_past(env: Environment) -> None:
-    """Only a snapshot keeps a file with a single copy, so no loss is survived."""
+    """Health claims that no loss is survived while a snapshot keeps a deleted file that has a single copy."""
     claims = ClaimCheck(env.durability, env.counts)
     files = await env.client.enter()
     await env.put("d/safe")
@@ -56,19 +60,22 @@ async def fragile_past(env: Environment) -> None:
 
 
 async def members_on_disks(env: Environment) -> None:
-    """Two machines have two disks each, and two of the three members lie on the first, as under `dfs serve`."""
+    """Health's claims are true for two machines of two disks each, where two of the three members lie on the first, as
+    under `dfs serve`.
+    """
     claims = ClaimCheck(env.durability, env.counts)
     await env.put("a", 100_000)
     check((said := await _tried(env, claims, Unit.MACHINES)) == (1, 1, 0), f"of machines Health says {said}")
     check((said := await _tried(env, claims, Unit.DISKS)) == (2, 2, 1), f"of disks Health says {said}")
-    for node in env.cluster.chunks.values():  # the copy must count the members' reserves once, or it has no room
+    for node in env.cluster.chunks.values():  # the copy must count the members' reserves once, or it is full
         node.host.disk.fill(watermarks_of(node.host.disk.capacity).uploads + (8 << 20))
     claim = await claims.check(Promise.WITHOUT_PAUSE, Unit.DISKS)
     check(claim is not None and claim.can_upload, f"with little room Health says {claim!r}")
 
 
 async def unequal_machines(env: Environment) -> None:
-    """With 2+2 on machines of four disks and one, the files do not survive the loss of the first machine."""
+    """With 2+2 on machines of four disks and one, Health does not claim that the files survive the loss of a
+    machine."""
     claims = ClaimCheck(env.durability, env.counts)
     await env.put("d/a", 3 * CHUNK)
     await converted(env, "2+2")
@@ -76,7 +83,9 @@ async def unequal_machines(env: Environment) -> None:
 
 
 async def fresh_failed_sync(env: Environment) -> None:
-    """Syncs have failed too recently for Health to know, so the copy's members start as after a reboot."""
+    """Health's claims hold when syncs have failed too recently for it to know.  The clone's members then start as after
+    a reboot.
+    """
     claims = ClaimCheck(env.durability, env.counts)
     await env.put("a")
     for node in env.cluster.meta.values():

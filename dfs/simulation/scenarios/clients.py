@@ -1,5 +1,6 @@
-"""Clients that are killed in uploads and downloads, files of every length, two clients that want one name, Ctrl-C
-(S40 to S48)."""
+"""Scenarios of clients: killed in uploads and downloads, files of every length, two clients that want one name, Ctrl-C
+(S40 to S48).
+"""
 
 from __future__ import annotations
 
@@ -20,7 +21,7 @@ CHUNK = 64 << 10
 
 
 async def killed_upload_resumes(env: Environment) -> None:
-    """An upload is killed and goes on where it stopped; a changed local file begins anew."""
+    """A killed upload resumes where it stopped.  If the local file has changed, it begins anew."""
     content = env.content(40 * CHUNK)
     client = env.client
     client.put_local(content, "big")
@@ -53,7 +54,7 @@ async def killed_upload_resumes(env: Environment) -> None:
 
 
 async def changed_behind_its_time(env: Environment) -> None:
-    """The local file changed while the upload was killed, and kept its size and time: that is noticed too."""
+    """A resumed upload notices that the local file has changed, even if that kept its size and time."""
     client = env.client
     content = env.content(20 * CHUNK)
     path = client.put_local(content, "three")
@@ -69,13 +70,14 @@ async def changed_behind_its_time(env: Environment) -> None:
 
 
 def held(env: Environment) -> int:
-    """Whole replicas on all disks."""
+    """Count the replicas on all disks."""
     return sum(map(len, env.replicas.all_names().values()))
 
 
 async def killed_download_resumes(env: Environment) -> None:
-    """A download is killed at any point, or with ``sync`` the power is cut: no half file has the final name; the next
-    one goes on and ends well."""
+    """A download is killed at any point, or with ``sync`` loses power.  No partial file gets the final name, and the
+    next download resumes and succeeds.
+    """
     await env.put("f", 30 * CHUNK)
     client = env.cluster.client()
     client.host.disk.make_folders(LOCAL)
@@ -107,7 +109,7 @@ async def killed_download_resumes(env: Environment) -> None:
 
 
 def remove_durably(disk: SimulatedDisk, path: str) -> None:
-    """No power cut brings the file back, which nobody may have synced."""
+    """Delete a local file and sync its folder, so that no power cut brings the file back."""
     disk.unlink(path)
     disk.sync_folder(LOCAL)
 
@@ -130,7 +132,9 @@ async def every_replica_fails(env: Environment) -> None:
 
 
 async def every_length(env: Environment) -> None:
-    """Empty files, one byte, exactly n chunks, one more and one less, from files and from streams."""
+    """Files of boundary lengths are stored right, from paths and from streams: empty, one byte, whole chunks, and one
+    byte more or less.
+    """
     for length in (0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK - 1, 3 * CHUNK, 3 * CHUNK + 1):
         result = await env.put(f"file-{length}", length)
         check((result.size, result.chunks) == (length, -(-length // CHUNK)), f"{result}")
@@ -147,7 +151,7 @@ async def every_length(env: Environment) -> None:
 
 
 async def two_want_one_name(env: Environment) -> None:
-    """Several clients upload one name at once: one wins whole, the others are told."""
+    """Several clients upload to one name at once: one file wins whole, and the other clients get an error."""
     clients = [env.cluster.client() for _ in range(3)]
     for turn in range(4):
         contents = [env.content(100_000) for _ in clients]
@@ -170,7 +174,9 @@ async def two_want_one_name(env: Environment) -> None:
 
 
 async def reader_of_a_deleted_file(env: Environment) -> None:
-    """A file is deleted and uploaded again under its name while it is read: the old bytes to the end, or an error."""
+    """A file is deleted and uploaded again under its name while it is read.  The reader gets the old bytes to the end,
+    or an error.
+    """
     readers = [env.cluster.client() for _ in range(3)]
     outcomes: set[str] = set()
     for turn in range(6):
@@ -197,8 +203,9 @@ async def reader_of_a_deleted_file(env: Environment) -> None:
 
 
 async def ended_by_ctrl_c(env: Environment) -> None:
-    """Any command is cancelled at any moment, with and without a leader: it ends within a second, nothing half has a
-    final name here or there, and the same command given again does its work."""
+    """Commands are cancelled at any moment, with and without a leader.  Each ends within a second, leaves no partial
+    file under a final name locally or in the cluster, and works when it is repeated.
+    """
     await env.put("there", 12 * CHUNK)
     client = env.cluster.client()
     client.host.disk.make_folders(LOCAL)

@@ -1,4 +1,4 @@
-"""Medium files that are coded in memory, and share their streams and their log entry (S68).
+"""Scenarios of medium files that are erasure-coded in memory, and share their streams and their log entry (S68).
 
 Several scenarios append, since an append that took effect twice shows.
 """
@@ -27,7 +27,7 @@ MEDIUM = 100_001
 
 
 async def put_all(env: Environment, client: Client, lengths: Iterable[int], prefix: str = "d/") -> list[str]:
-    """Store files of these lengths at once; their names."""
+    """Store files of these lengths at once, and return their names."""
     files = {f"{prefix}{number}": env.content(length) for number, length in enumerate(lengths)}
     uploads = [client.upload(content, name, chunk_size=MAX_MEDIUM) for name, content in files.items()]
     await gatherResults(list(map(Deferred.fromCoroutine, uploads)), consumeErrors=True)
@@ -36,7 +36,9 @@ async def put_all(env: Environment, client: Client, lengths: Iterable[int], pref
 
 
 async def warmed(env: Environment) -> tuple[Leader, Client]:
-    """The leader has a range, and the client is connected to every chunk server.  ``d/0`` is stored."""
+    """Store a first file, ``d/0``, so that the leader has a range of ids and the client is connected to every chunk
+    server.  Returns both.
+    """
     client = await coded_folder(env)
     leader = await leadership(env)
     await put_all(env, client, [MEDIUM])
@@ -44,7 +46,7 @@ async def warmed(env: Environment) -> tuple[Leader, Client]:
 
 
 async def until_held(env: Environment, count: int) -> None:
-    """Returns as soon as the disks have so many pieces, before their writer can have committed them."""
+    """Wait until the disks have ``count`` pieces.  It returns before their writer can have committed them."""
     for _ in range(round(5.0 / POLL_INTERVAL)):
         if len(held(env)) >= count:
             return
@@ -70,7 +72,9 @@ async def one_entry(env: Environment) -> None:
 
 
 async def every_length(env: Environment) -> None:
-    """All above 64 KiB are shards when they are acknowledged, unless their folder or their writer wants copies."""
+    """Files above 64 KiB are stored as shards when they are acknowledged, unless their folder or their writer wants
+    copies.
+    """
     _, client = await warmed(env)
     lengths = [MAX_SMALL, MAX_SMALL + 1, 4 * MAX_SMALL + 3, 1 << 20, (1 << 20) + 1, MAX_MEDIUM]
     found = [await forms(client, name) for name in await put_all(env, client, lengths, "d/lengths/")]
@@ -85,7 +89,9 @@ async def every_length(env: Environment) -> None:
 
 
 async def plainly(env: Environment) -> None:
-    """Nothing fails, unless a test makes it.  Two of the files are packed, and one is not."""
+    """Store three coded files, of which two are packed, and check them with fsck.  Nothing fails, unless a test makes
+    it.
+    """
     client = await coded_folder(env)
     await leadership(env)
     await put_all(env, client, [MEDIUM, 10 * MEDIUM, 20 * MEDIUM])
@@ -93,7 +99,9 @@ async def plainly(env: Environment) -> None:
 
 
 async def disk_away(env: Environment) -> None:
-    """The file gets copies: after a failed try while the leader does not know, and at once when it does."""
+    """While a disk is away, a file is stored as copies: after a failed try while the leader does not know yet, and at
+    once when it does.
+    """
     _, client = await warmed(env)
     env.cluster.chunks["chunk-3"].kill()
     for prefix in ("d/unknown/", "d/known/"):
@@ -108,7 +116,9 @@ async def disk_away(env: Environment) -> None:
 
 
 async def server_hangs(env: Environment) -> None:
-    """The writer gives the batch up after seconds.  The shards go without waiting for an inventory."""
+    """When a chunk server hangs, the writer gives its batch up after seconds and writes copies.  The shards are deleted
+    without waiting for an inventory.
+    """
     _, client = await warmed(env)
     env.cluster.chunks["chunk-3"].host.pause(20.0)
     began = env.world.clock.now
@@ -162,7 +172,7 @@ async def one_name_twice(env: Environment) -> None:
 
 
 async def policy_changes(env: Environment) -> None:
-    """Shards of a scheme that the folder no longer has are refused, and go."""
+    """The folder's scheme changes during an upload.  The shards of the former scheme are refused, and deleted."""
     _, client = await warmed(env)
     disk = env.cluster.chunks["chunk-3"].host.disk
     disk.freeze()
@@ -196,7 +206,9 @@ async def lost_answer(env: Environment) -> None:
 
 
 async def killed(victim: str, env: Environment) -> None:
-    """The upload goes on when the first or the last shard is durable, and takes effect once."""
+    """The leader or a chunk server dies when the first or the last shard is durable.  The upload goes on, and takes
+    effect once.
+    """
     _, client = await warmed(env)
     for count in (1, 6):
         await leadership(env)

@@ -1,4 +1,4 @@
-"""Writers that code their chunks themselves (S68)."""
+"""Scenarios of writers that erasure-code their chunks themselves (S68)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ async def coded_folder(env: Environment) -> Client:
 
 
 async def forms(client: Client, name: str) -> str:
-    """For each chunk "s" if it is stored as shards, and "c" if as copies."""
+    """Return a letter for each chunk of a file: "s" if it is stored as shards, and "c" if as copies."""
     return "".join(["s" if chunk.stripe else "c" async for chunk in client.chunks(await client.stat(name))])
 
 
@@ -81,14 +81,16 @@ async def every_source(env: Environment) -> None:
 
 
 async def plainly(env: Environment) -> None:
-    """Nothing fails, unless a test makes it."""
+    """Store one coded file, and check it with fsck.  Nothing fails, unless a test makes it."""
     await coded_folder(env)
     await env.put("d/file", CHUNK)
     check(not await findings(env), "fsck finds fault with what the writer coded")
 
 
 async def server_hangs(env: Environment) -> None:
-    """The writer gives the shards up and writes copies.  The shards go with their file, or with its conversion."""
+    """When a chunk server hangs, the writer gives the shards up and writes copies.  Those shards are deleted with their
+    file, or with its conversion.
+    """
     client = await coded_folder(env)
     await env.put("d/first", CHUNK)
     for name, ends in (("d/deleted", delete_all), ("d/converted", converted)):
@@ -107,7 +109,9 @@ async def server_hangs(env: Environment) -> None:
 
 
 def steps(env: Environment) -> list[Callable[[], bool]]:
-    """Whether the next upload has begun, has a durable shard, has all of one chunk, and has committed a chunk."""
+    """Return four conditions on the next upload: it has begun, has a durable shard, has all shards of one chunk, and
+    has committed a chunk.
+    """
     before = len(held(env))
 
     def counted(field: str) -> int:
@@ -123,7 +127,7 @@ def steps(env: Environment) -> list[Callable[[], bool]]:
 
 
 async def killed_at_each_step(victim: str, env: Environment) -> None:
-    """The upload goes on or is resumed, and its file is whole."""
+    """The victim is killed at each step of a coded upload.  The upload goes on or is resumed, and its file is whole."""
     await coded_folder(env)
     for step in range(4):
         name = f"d/{step}"

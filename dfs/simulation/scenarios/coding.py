@@ -1,4 +1,4 @@
-"""Erasure coding: conversions, reads, repair and rebuilds (S60 to S64)."""
+"""Scenarios of erasure coding: conversions, reads, repair and rebuilds (S60 to S64)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,9 @@ RETURNING = evolve(DEFAULTS, chunk_servers=5, chunk_size=CHUNK, settle_after=150
 
 
 async def fill(env: Environment) -> None:
-    """Whole chunks, one whose shards need padding, and chunks that are too small to be coded."""
+    """Store files with whole chunks, with a chunk whose shards need padding, and with chunks that are too small to be
+    coded.
+    """
     await env.put("d/whole", 2 * CHUNK)
     await env.put("d/odd", CHUNK + 70_001)
     await env.put("d/tail", CHUNK + 10)
@@ -38,7 +40,7 @@ async def fill(env: Environment) -> None:
 
 
 async def converted(env: Environment, scheme: str | None = None, timeout: float = 60.0) -> None:
-    """Set the scheme, if one is given, and wait until nothing is left to do."""
+    """Set the redundancy scheme, if one is given, and wait until all conversions have ended."""
     if scheme is not None:
         await (await env.client.enter()).folders.set_redundancy("d", scheme)
 
@@ -57,7 +59,7 @@ def schemes(env: Environment) -> set[str]:
 
 
 def stored_bytes(env: Environment) -> int:
-    """By the disks, without footers."""
+    """Sum the lengths of all replicas and shards on the chunk servers, without footers."""
     servers = env.cluster.chunk_servers()
     return sum(held.length for _, server in servers if server.store for held in server.store.index.page(b"", 999)[0])
 
@@ -68,7 +70,7 @@ def is_in(env: Environment, name: str, state: NodeState) -> bool:
 
 
 async def check_ranges(env: Environment, name: str) -> None:
-    """Ranges within a shard, across shards and across chunks."""
+    """Check reads of ranges of a file: within a shard, across shards and across chunks."""
     file = await (await env.cluster.client().enter()).open(name)
     content = env.stored[name]
     for offset, length in ((5, 10), (CHUNK // 4 - 3, 7), (CHUNK - 9, 40_000), (len(content) - 1, 9), (1, len(content))):
@@ -228,7 +230,9 @@ def coded(env: Environment) -> list[list[Chunk]]:
 
 @lru_cache(1)
 def _stripes_at(store: IKeyValueStore, applied: int) -> list[list[Chunk]]:
-    """A condition is asked after every event, but the tables change only with the ``applied`` index."""
+    """Return the shards of each coded chunk, cached by the ``applied`` index.  A condition is tested after every event,
+    but the tables change only with that index.
+    """
     return list(stripes(store))
 
 
@@ -256,7 +260,7 @@ async def through_crashes(env: Environment) -> None:
 
 
 async def wait_for(env: Environment, predicate: Callable[[], bool]) -> None:
-    """For a few seconds at most."""
+    """Wait until the predicate holds, but at most five virtual seconds.  A timeout is no failure."""
     for _ in range(100):
         if predicate():
             return
@@ -264,13 +268,15 @@ async def wait_for(env: Environment, predicate: Callable[[], bool]) -> None:
 
 
 async def plainly(env: Environment) -> None:
-    """Nothing fails, unless a test makes it."""
+    """Store a file, and convert it to 2+2.  Nothing fails, unless a test makes it."""
     await env.put("d/odd", CHUNK + 70_001)
     await converted(env, "2+2")
 
 
 async def disk_fills(env: Environment) -> None:
-    """A disk is full while chunks are coded: they keep their copies, and the cluster says why, until there is room."""
+    """A disk is full while chunks are coded: they keep their copies, and the cluster says why, until there is free
+    space.
+    """
     await fill(env)
     client = await env.client.enter()
     disk = env.cluster.chunks["chunk-4"].host.disk

@@ -1,4 +1,6 @@
-"""Repair and garbage collection during other failures; two servers with the same folder (S12, S15, S19)."""
+"""Scenarios of repair and garbage collection during other failures, and of two servers with the same folder (S12, S15,
+S19).
+"""
 
 from __future__ import annotations
 
@@ -18,8 +20,9 @@ from dfs.simulation.workload.workload import pieces_of
 
 
 def short_chunks(env: Environment, wanted: int = 0) -> int:
-    """How many committed chunks, all or those of which so many copies are wanted, have fewer recorded replicas on live
-    nodes; -1 without a leader."""
+    """Count the committed chunks that have too few recorded replicas on live nodes: all, or only those of which
+    ``wanted`` copies are wanted.  Returns -1 without a leader.
+    """
     leader = env.cluster.leader()
     if leader is None:
         return -1
@@ -93,21 +96,21 @@ async def deleted_during_repair(env: Environment) -> None:
 
 
 def garbage(env: Environment) -> int:
-    """How many ended files the leader's tables still hold."""
+    """Count the ended files that the leader's tables still hold, or return -1 without a leader."""
     leader = env.cluster.leader()
     machine = machine_of(leader.program) if leader is not None else None
     return -1 if machine is None else machine.head.garbage
 
 
 def uploads(env: Environment) -> int:
-    """How many uploads the leader's tables hold."""
+    """Count the open uploads in the leader's tables, or return -1 without a leader."""
     leader = env.cluster.leader()
     machine = machine_of(leader.program) if leader is not None else None
     return -1 if machine is None else machine.head.uploads
 
 
 def some_chunks(env: Environment) -> int:
-    """How many replicas there are in all."""
+    """Count the replicas on all disks."""
     return sum(len(names) for names in env.replicas.all_names().values())
 
 
@@ -138,7 +141,7 @@ async def two_servers_on_one_folder(env: Environment) -> None:
 
 
 async def delete_of_an_upload(env: Environment) -> None:
-    """Somebody ends an upload by its id while it runs: its writer is told, and its chunks go."""
+    """A running upload is deleted by its id: its writer gets an error, and its chunks are collected."""
     content = env.content(3_000_000)
     writer = env.cluster.client()
     await writer.enter()
@@ -154,7 +157,7 @@ async def delete_of_an_upload(env: Environment) -> None:
 
 
 async def slow_pieces(env: Environment, content: bytes) -> AsyncIterator[bytes]:
-    """A stream that takes its time."""
+    """Yield content in pieces of 64 KiB, one every tenth of a second."""
     async for piece in pieces_of(content, 65536):
         await env.sleep(0.1)
         yield piece

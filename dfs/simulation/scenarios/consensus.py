@@ -1,4 +1,4 @@
-"""Metadata servers that die, are cut off or lose power; clocks that step and drift (S24 to S35)."""
+"""Scenarios of metadata servers that die, are cut off or lose power, and of clocks that step and drift (S24 to S35)."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def leader_dies_in_a_hundred_uploads(env: Environment) -> None:
 
 
 def caller_of(client: ClusterClient, node: SimulatedNode) -> LeaderCaller:
-    """Speaks to one metadata server only."""
+    """Make a caller that sends this client's requests to one metadata server only."""
     runtime = client.host.runtime
     identity = Identity(Role.CLIENT, "stubborn", b"", runtime.entropy(16), b"")
     return LeaderCaller(runtime, with_login(identity, client.cluster.login), [client.cluster.peers[node.name]])
@@ -145,8 +145,9 @@ async def restart_with_the_same_flags(env: Environment) -> None:
 
 
 async def leaders_come_and_go(env: Environment) -> None:
-    """Leaders die one after the other while slow disks delay what a new one must do first: none serves before its
-    no-op is applied (looked at all the time), and no file id is given twice."""
+    """Leaders die one after the other while slow disks delay each new one.  None ever serves before its no-op entry is
+    applied, and no file id is given twice.
+    """
     ids: list[int] = []
     for turn in range(4):
         for node in await env.followers():
@@ -164,7 +165,7 @@ async def leaders_come_and_go(env: Environment) -> None:
 
 
 async def failed_sync_of_a_metadata_server(env: Environment) -> None:
-    """A sync of the leader's log fails: it ends, it never goes on as if nothing had been; the others go on."""
+    """A sync of the leader's log fails.  The leader ends rather than ignore that, and the other members go on."""
     leader = await env.leader()
     leader.host.disk.inject("sync", f"{leader.program.config.folder}/raft", DiskError)  # a probe would use it up
     await env.put("f")
@@ -192,7 +193,7 @@ async def failed_sync_of_a_chunk_server(env: Environment) -> None:
 
 
 async def minority_is_told(env: Environment) -> None:
-    """With a minority of the metadata servers nothing is served, and a client is told so in time."""
+    """With a minority of the metadata servers nothing is served, and a client gets Unavailable in time."""
     await env.put("f")
     for node in await env.followers():
         node.kill()
@@ -207,13 +208,14 @@ async def minority_is_told(env: Environment) -> None:
 
 
 def any_running(env: Environment) -> SimulatedNode:
-    """A metadata server that runs."""
+    """Return any metadata server that is running."""
     return next(node for node in env.cluster.meta.values() if node.up)
 
 
 async def clocks_step_and_drift(env: Environment) -> None:
-    """Monotonic clocks are up to 5 % too fast or too slow, and wall clocks leap by seconds, hours, years, those of
-    clients too: nobody is taken for dead, no leader is unseated, files come as before."""
+    """Monotonic clocks are up to 5 % fast or slow, and the wall clocks of servers and clients leap by seconds, hours or
+    years.  No server is taken for dead, no leader is deposed, and uploads go on.
+    """
     for node in env.cluster.nodes.values():
         node.kill()
         node.host.clock_rate = env.dice.pick([0.95, 1.0, 1.05])
@@ -232,8 +234,9 @@ async def clocks_step_and_drift(env: Environment) -> None:
 
 
 async def half_seen(env: Environment) -> None:
-    """Two members do not hear one another and both hear the third; then one hears the others and is not heard.  Each
-    member has each part once: files come, and once there is a leader there are no more elections."""
+    """Partial partitions: two members reach only the third, and then one member hears the others but is not heard.
+    Each member plays each role once.  Uploads go on, and once there is a leader there are no more elections.
+    """
 
     def highest_term() -> int:
         return max(raft_term(node.program) for node in env.cluster.meta.values())

@@ -1,4 +1,6 @@
-"""Conversions that are interrupted, forgotten by the metadata, short of room, or of shared bytes (S63 to S67)."""
+"""Scenarios of conversions between schemes that are interrupted, forgotten by the metadata, short of free space, or of
+shared bytes (S63 to S67).
+"""
 
 from __future__ import annotations
 
@@ -93,8 +95,9 @@ async def replaced_copy_returns(is_full: bool, env: Environment) -> None:
 
 
 async def with_little_room(env: Environment) -> None:
-    """Copies have filled the disks until uploads are refused.  Coding gets through all the same, but going back to
-    copies is refused."""
+    """Copies have filled the disks until uploads are refused.  A conversion to an erasure code still succeeds, but one
+    back to copies is refused.
+    """
     await env.put("d/many", 3 * CHUNK)
     for node in env.cluster.chunks.values():
         node.host.disk.fill(watermarks_of(node.host.disk.capacity).uploads - CHUNK)
@@ -143,13 +146,13 @@ def _held(stores: Mapping[str, ChunkStore]) -> list[tuple[str, ChunkRef]]:
 
 
 async def forms(env: Environment, *names: str) -> list[str]:
-    """As `dfs ls -l` shows them."""
+    """Return the redundancy of each of these files, as `dfs ls -l` shows it."""
     client = env.client.files
     return [each.word for each in await client.folders.schemes([await client.stat(name) for name in names])]
 
 
 async def soon(env: Environment, expected: dict[str, str]) -> None:
-    """Within seconds, and so not by the hourly walk, the files are stored like this."""
+    """Check that the files get the expected redundancy within seconds, and so not by the hourly walk."""
     for _ in range(40):
         await env.sleep(0.25)
         coding = await env.client.files.folders.coding()
@@ -229,7 +232,7 @@ def everything(env: Environment) -> list[SimulatedNode]:
 
 
 def coding_servers(env: Environment) -> list[SimulatedNode]:
-    """Those that have a job of a conversion or a repair."""
+    """Return the chunk servers that have a job of a conversion or a repair."""
     node = env.cluster.leader()
     if node is None or (leader := leader_of(node.program)) is None:
         return []
@@ -238,7 +241,9 @@ def coding_servers(env: Environment) -> list[SimulatedNode]:
 
 
 def _progress(env: Environment) -> object:
-    """It changes with each step: when a job is ordered or ends, a piece is written or deleted, or a record changes."""
+    """Return a value that changes with each step of a conversion: a job is ordered or ends, a piece is written or
+    deleted, or a record changes.
+    """
     leader = env.cluster.leader()
     records = leader and schema.CHUNKS.scan(store_of(leader.program), 100)
     pieces = [len(server.store.index) for _, server in env.cluster.chunk_servers() if server.store]
@@ -246,7 +251,9 @@ def _progress(env: Environment) -> object:
 
 
 async def _kill_at(env: Environment, step: int, victims: Victims) -> bool:
-    """Returns whether the work had so many steps."""
+    """Kill the victims after so many steps of a conversion, and restart them.  Returns whether the work had so many
+    steps.
+    """
     seen = _progress(env)
     idle = 0.0
     while step and idle < 5.0:

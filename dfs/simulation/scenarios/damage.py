@@ -1,5 +1,6 @@
-"""Disks that hold other bytes than were written, servers that die in the middle of a write (S07, S09, S10, S11,
-S30)."""
+"""Scenarios of disks that hold other bytes than were written, and of servers that die in the middle of a write (S07,
+S09, S10, S11, S30).
+"""
 
 from __future__ import annotations
 
@@ -16,13 +17,14 @@ from dfs.simulation.world.inode import Inode
 
 
 async def settled_replicas(env: Environment) -> None:
-    """Each chunk lies whole on as many disks as wanted."""
+    """Wait until each chunk is intact on as many disks as wanted."""
     await env.until(lambda: not env.durability.replica_problem(full=True), 60.0, "all good replicas of each chunk")
 
 
 async def corrupt_source(env: Environment) -> None:
-    """A node dies and all that another one holds has rotted: whatever is copied comes from what is sound, and the
-    rotten copies are found out on the way."""
+    """One node dies, and all replicas of another have rotted.  Healing copies only intact replicas, and finds the
+    rotten ones on the way.
+    """
     for number in range(6):
         await env.put(f"f{number}", 200_000)
     await settled_replicas(env)
@@ -45,8 +47,9 @@ async def corrupt_source(env: Environment) -> None:
 
 
 async def killed_at_each_step(env: Environment) -> None:
-    """A chunk server dies at one operation of its disk after the other while it takes a chunk: after its restart each
-    replica is whole or absent, and nothing temporary is left."""
+    """A chunk server dies at each disk operation in turn while it stores a chunk.  After its restart each replica is
+    whole or absent, and no temporary file is left.
+    """
     await env.put("before", 70_000)
     node = env.cluster.chunks["chunk-1"]
     for turn in range(24):
@@ -70,8 +73,9 @@ async def killed_at_each_step(env: Environment) -> None:
 
 
 async def cut_short_at_rest(env: Environment) -> None:
-    """While a server is down its replicas become empty, zeros, or lose their tails: at its start none of them counts,
-    what is sound elsewhere is copied to it anew."""
+    """While a server is down, its replicas are emptied, zeroed or cut short.  At its start none of them counts, and
+    intact ones are copied to it anew.
+    """
     for number in range(6):
         await env.put(f"f{number}", 150_000)
     await settled_replicas(env)
@@ -94,8 +98,9 @@ async def cut_short_at_rest(env: Environment) -> None:
 
 
 async def rotten_log(env: Environment) -> None:
-    """In the middle of one member's log a bit flips: it refuses to start with a sentence that names the file, it cuts
-    nothing off, the others go on; with the bytes put back it is a member again."""
+    """A bit flips in the middle of one member's log.  The member refuses to start with a message that names the file,
+    and truncates nothing; the others go on.  With the bytes put back it is a member again.
+    """
     for number in range(5):
         await env.put(f"f{number}", 1000)
     node = (await env.followers())[0]
@@ -117,7 +122,9 @@ async def rotten_log(env: Environment) -> None:
 
 
 async def one_after_the_other(env: Environment) -> None:
-    """Every replica that a reader is given first has rotted, one after the other: it gets good bytes every time."""
+    """The replica that a reader tries first has rotted, for each replica in turn.  The reader gets the right bytes
+    every time.
+    """
     await env.put("f", 260_000)
     await settled_replicas(env)
     for name in ("chunk-1", "chunk-2", "chunk-3"):

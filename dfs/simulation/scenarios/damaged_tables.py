@@ -27,7 +27,9 @@ RESTING = evolve(QUIET, probe_interval=43_200.0)
 
 
 async def outgrow_the_log(env: Environment) -> SimulatedNode:
-    """Store files until the leader cannot make its tables from its log.  Returns the leader."""
+    """Store files until the leader's log is compacted, so that its tables cannot be rebuilt from that.  Returns the
+    leader.
+    """
     leader = await env.leader()
     while not all(boundary(node.program) for node in env.cluster.meta.values()):
         await env.put(f"f{len(env.stored)}", 10)
@@ -41,13 +43,15 @@ async def problems(env: Environment) -> set[tuple[ProblemKind, str]]:
 
 
 async def replaced(env: Environment, node: SimulatedNode, timeout: float) -> None:
-    """It ends once, and comes back with the tables of the others."""
+    """Wait until this member has ended exactly once, and is back with intact tables."""
     await env.until(lambda: node.fatal and has_sound_tables(node), timeout, "the tables are replaced")
     check(len(node.fatal) == 1, f"it ended so: {node.fatal}")
 
 
 async def leader_replaces_its_tables(damage: Callable[[SimulatedNode], None], env: Environment) -> None:
-    """Uploads go on.  Health names the member until the scrub has proven the new tables, and the old ones go then."""
+    """The leader's tables are damaged, and it replaces them while uploads go on.  Health names the member until the
+    scrub has verified the new tables, and the old ones are deleted then.
+    """
     leader = await outgrow_the_log(env)
     damage(leader)
     await env.put("meanwhile")
@@ -60,18 +64,20 @@ async def leader_replaces_its_tables(damage: Callable[[SimulatedNode], None], en
 
 
 async def backup_of_damaged_tables(env: Environment) -> None:
-    """It fails before its end, and the next leader makes a sound one."""
+    """A backup of damaged tables fails before its end, and the next leader makes a good one."""
     leader = await outgrow_the_log(env)
     add_a_stray(leader)
     files = await env.client.enter()
     await refused(files.backups.make(), DFSError)
     await replaced(env, leader, 30.0)
-    await env.sleep(2.0)  # until the leader has heard how much room the disks have
+    await env.sleep(2.0)  # until the leader has heard how much free space the disks have
     await files.backups.make()
 
 
 async def damage_found_while_sending(env: Environment) -> None:
-    """The leader finds its own damage only when it sends its tables.  The third member then fills both."""
+    """The leader finds its own damage only when it sends its tables to a damaged follower.  Both then get the tables of
+    the third member.
+    """
     leader = await outgrow_the_log(env)
     follower = (await env.followers())[0]
     add_a_stray(leader)
@@ -125,7 +131,7 @@ async def slow_tables(env: Environment) -> None:
 
 
 async def tables_wait_for_ever(env: Environment) -> None:
-    """They count as damaged only if the disk passes its probes meanwhile."""
+    """Tables whose call never returns count as damaged only if their disk passes its probes meanwhile."""
     await outgrow_the_log(env)
     blocked, frozen = await env.followers()
     frozen.host.disk.freeze()
@@ -138,7 +144,9 @@ async def tables_wait_for_ever(env: Environment) -> None:
 
 
 async def only_member_is_damaged(env: Environment) -> None:
-    """After a passing error it goes on.  With real damage it answers nothing, keeps all, and names the command."""
+    """The only member goes on after a transient error of its tables.  With real damage it answers nothing, deletes
+    nothing, and names the command to recover.
+    """
     member = await outgrow_the_log(env)
     fail_a_check(member)
     await replaced(env, member, 30.0)
@@ -153,7 +161,7 @@ async def only_member_is_damaged(env: Environment) -> None:
 
 
 async def only_member_has_its_whole_log(env: Environment) -> None:
-    """It makes its tables anew from that."""
+    """The only member rebuilds its damaged tables from its log, if that is complete."""
     await env.put("file")
     member = await env.leader()
     add_a_stray(member)

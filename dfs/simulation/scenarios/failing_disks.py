@@ -100,7 +100,7 @@ async def failed_disk(accident: Accident, env: Environment) -> None:
 
 
 async def hang_between_probes(env: Environment) -> None:
-    """The next probe is hours away.  A disk that hangs in use is replaced within minutes all the same."""
+    """The chunks of a disk that hangs in use are healed within minutes, even though its next probe is hours away."""
     await _fill(env)
     disk = env.cluster.chunks["chunk-1"].host.disk
     disk.freeze()
@@ -164,7 +164,9 @@ async def read_only_disk(env: Environment) -> None:
 
 
 async def hanging_leader(env: Environment) -> None:
-    """The disk of the leading metadata server hangs.  It says so, and another member leads."""
+    """The disk of the leading metadata server hangs.  An alarm names that server, and another member takes over the
+    lead.
+    """
     await _fill(env)
     leader = await env.leader()
     leader.host.disk.freeze()

@@ -1,4 +1,5 @@
-"""Fast hashes of shards, alone or beside a SHA-256 (S60).  The invariants compare each with its shard."""
+"""Scenarios of the fast hashes of shards, alone or beside a SHA-256 (S60).  The invariants compare each with its
+shard."""
 
 from __future__ import annotations
 
@@ -15,18 +16,20 @@ UPGRADED = evolve(SIX, fast_shards=False)
 
 
 async def kinds(client: Client, name: str) -> set[bool]:
-    """Whether the shards of a file are known by their fast hashes."""
+    """Return the kinds of hash that identify a file's shards: True for a fast hash, and False for a SHA-256."""
     stripes = [chunk.stripe async for chunk in client.chunks(await client.stat(name))]
     return {is_fast(shard.sha256) for stripe in stripes if stripe for shard in stripe.shards}
 
 
 async def counts(env: Environment, client: Client) -> set[int]:
-    """How many fast hashes the chunks of all files have."""
+    """Return the different numbers of fast hashes that the chunks of all stored files have."""
     return {len(chunk.fast_hashes) for name in env.stored async for chunk in client.chunks(await client.stat(name))}
 
 
 async def through_schemes(env: Environment) -> None:
-    """Files are coded in a batch, chunk by chunk, and by conversions."""
+    """Chunks have one fast hash for each data shard, whether they were coded in a batch, one by one, or by a
+    conversion.
+    """
     _, client = await warmed(env)
     await env.put("d/odd", CHUNK + 70_001)
     for scheme, count in ((None, 4), ("3+1", 3), ("2", 0), ("2+2", 2)):
@@ -38,7 +41,7 @@ async def through_schemes(env: Environment) -> None:
 
 
 async def plainly(env: Environment) -> None:
-    """Nothing fails, unless a test makes it."""
+    """Store coded files, and read them back.  Nothing fails, unless a test makes it."""
     await warmed(env)
     await env.put("d/odd", CHUNK + 70_001)
     await env.check_readable()

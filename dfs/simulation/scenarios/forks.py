@@ -1,4 +1,4 @@
-"""The metadata is put back, and nothing that the lost branch needs is erased (S85).
+"""Scenarios of forks: the metadata is rolled back, and nothing that the lost branch needs is erased (S85).
 
 These clusters run without `dfs serve`.  Its own forks are in dfs.simulation.serve.
 """
@@ -57,8 +57,9 @@ async def store_across_a_snapshot(env: Environment, scheme: str) -> Image:
 
 
 async def put_back_unnoticed(env: Environment, image: Image) -> None:
-    """Put the metadata back after a power cut that the chunk folders' positions did not survive.  Returns when the
-    older state has given up both uploads, and has had their pieces removed."""
+    """Roll the metadata back without the chunk servers noticing: a power cut has taken the positions in their folders.
+    Returns when the older state has given up both uploads, and has had their pieces removed.
+    """
     for node in env.cluster.chunks.values():
         node.crash()
         remove_file(node.host.disk, f"{DATA}/position")
@@ -76,14 +77,16 @@ def files_in_quarantine(env: Environment) -> set[int]:
 
 
 def pieces(env: Environment) -> set[tuple[str, int, int]]:
-    """What the running chunk servers serve: server, file and index."""
+    """Return the server, file id and index of each piece that the running chunk servers serve."""
     stores = {name: server.store for name, server in env.cluster.chunk_servers() if server.store}
     held = ((name, store.index.page(b"", 1000)[0]) for name, store in stores.items())
     return {(name, each.file_id, each.index) for name, page in held for each in page}
 
 
 async def served_branch_is_kept(scheme: str, env: Environment) -> None:
-    """The served branch has both files as unfinished uploads.  The end of the fork adds them all the same."""
+    """The served, older branch of a fork is kept, in which both files are unfinished uploads.  The end of the fork adds
+    them all the same.
+    """
     env.cluster.put_back(await store_across_a_snapshot(env, scheme))
     await env.cluster.wait_ready()
     await env.sleep(2 * env.cluster.settings.upload_ttl)
@@ -98,7 +101,8 @@ async def end_fork(env: Environment) -> None:
 
 
 async def witness_comes_late(keeps_garbage: bool, env: Environment) -> None:
-    """The fork shows only after the uploads have expired.  Its end finds their pieces, which were in the quarantine.
+    """The evidence of a fork shows only after the uploads have expired.  The end of the fork finds their pieces, which
+    were in the quarantine.
 
     :param keeps_garbage: a disk is away, so the records of the expired uploads are still there.
     """

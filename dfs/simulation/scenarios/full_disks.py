@@ -99,7 +99,7 @@ async def last_applied(env: Environment) -> int:
 
 
 async def endless_upload(env: Environment) -> None:
-    """One upload is larger than the room.  It is refused, and leaves nothing behind."""
+    """An endless upload outgrows the free space.  It is refused, and leaves nothing behind."""
     await env.put("a")
     await env.put("b")
     await leave_for_uploads(env, 12 * MIB)
@@ -115,7 +115,9 @@ async def endless_upload(env: Environment) -> None:
 
 
 async def stale_leader(env: Environment) -> None:
-    """The disks pass their mark right before an upload.  The leader does not know that yet, and no byte is stored."""
+    """The disks pass their watermark right before an upload.  The leader does not know that yet, but still no byte is
+    stored.
+    """
     await leave_for_uploads(env, 12 * MIB)
     await env.put("a")
     for disk in disks(env):
@@ -143,7 +145,7 @@ async def garbage_at_a_restart(env: Environment) -> None:
 
 
 async def too_large(env: Environment) -> None:
-    """A file that cannot fit is refused before its first byte, so the trash does not yield to it."""
+    """A file that cannot fit is refused before its first byte, so the trash is not emptied for it."""
     await env.put("a")
     await delete(env, "a")
     await leave(env, WATERMARKS.warning)
@@ -156,7 +158,7 @@ async def too_large(env: Environment) -> None:
 
 
 async def trash_yields(env: Environment) -> None:
-    """All files of full disks are deleted.  The next upload waits a moment, and is stored."""
+    """All files on full disks are deleted.  The next upload waits a moment while the trash gives way, and is stored."""
     await leave_for_uploads(env, 12 * MIB)
     error = await fill(env)
     check("files " in error.message and "add a disk" in error.hint, f"the refusal says: {error.message}; {error.hint}")
@@ -167,7 +169,9 @@ async def trash_yields(env: Environment) -> None:
 
 
 async def trash_yields_last(env: Environment) -> None:
-    """The trash stays while uploads have room on enough disks, and then only as much of it ends as is needed."""
+    """The trash is kept while enough disks have space for uploads.  After that, only as much of it is erased as is
+    needed.
+    """
     for number in range(4):
         await env.put(f"{number}", 2 * MIB)
     await delete(env, *env.stored)
@@ -184,7 +188,9 @@ async def trash_yields_last(env: Environment) -> None:
 
 
 async def trash_stays(env: Environment) -> None:
-    """No deleted file ends for a disk that the whole trash could not help, nor for a chunk that is lost."""
+    """No file in the trash is erased early for a disk that the whole trash could not help, nor for a chunk that is
+    lost.
+    """
     await env.put("a", 2 * MIB)
     await delete(env, "a")
     before = {(disk, path) for disk in disks(env) for path in paths(disk, DATA)}
@@ -205,7 +211,9 @@ async def trash_stays(env: Environment) -> None:
 
 
 async def trash_is_spread(env: Environment) -> None:
-    """The trash is larger than what a disk lacks, but each of many disks has only a part of it."""
+    """The trash is kept if it is larger than what a disk lacks, but so spread over many disks that none would gain
+    enough.
+    """
     for number in range(12):
         await env.put(f"{number}", MIB)
     await delete(env, *env.stored)
@@ -216,7 +224,9 @@ async def trash_is_spread(env: Environment) -> None:
 
 
 async def trash_yields_to_large_chunks(env: Environment) -> None:
-    """The disks are above the mark of the trash, but a writer needs more room than they have."""
+    """The trash gives way to a writer of large chunks that do not fit, although the disks have more free space than the
+    trash's watermark.
+    """
     await env.put("a", 8 * MIB)
     await delete(env, "a")
     await leave(env, WATERMARKS.uploads + MAX_CHUNK_SIZE - 4 * MIB)
@@ -225,7 +235,9 @@ async def trash_yields_to_large_chunks(env: Environment) -> None:
 
 
 async def versions_hold_it(env: Environment) -> None:
-    """Versions and snapshots never yield.  The refusal names the command that ends them, and then uploads work."""
+    """Versions and snapshots are never erased to free space.  The refusal names the command that ends them, and then
+    uploads work.
+    """
     files = await env.client.enter()
     await files.versions.enable("d/")
     await leave(env, WATERMARKS.quarantine)
@@ -263,8 +275,9 @@ async def healing_fills(env: Environment) -> None:
 
 
 async def foreign_program(env: Environment) -> None:
-    """Another program writes until each disk is full to its last byte. The members give back their ballast only after
-    that, and take it again when there is room (R32)."""
+    """Another program writes until each disk is full to its last byte.  The members give back their ballast only after
+    that, and take it again when there is free space (R32).
+    """
     for name in "abc":
         await env.put(name)
     await leave_for_uploads(env, 12 * MIB)
@@ -291,8 +304,9 @@ async def foreign_program(env: Environment) -> None:
 
 
 async def room_returns(env: Environment) -> None:
-    """The only member's disk is full, and then has room again, each time at another moment between two looks at it.
-    An upload succeeds as soon as that has to be noticed."""
+    """The only member's disk is full, and then has free space again, each time at another moment between two
+    measurements.  An upload succeeds as soon as the cluster must have noticed.
+    """
     (member,) = env.cluster.meta.values()
     await env.sleep(2.0)
     for turn in range(5):
@@ -307,7 +321,7 @@ async def room_returns(env: Environment) -> None:
 
 
 def run_away(env: Environment, victims: list[SimulatedDisk]) -> LoopingCall:
-    """A program that takes every free byte of these disks, until it is stopped."""
+    """Start a program that takes every free byte of these disks, until the returned loop is stopped."""
 
     def take() -> None:
         for disk in victims:
@@ -320,7 +334,9 @@ def run_away(env: Environment, victims: list[SimulatedDisk]) -> LoopingCall:
 
 
 async def slow_runaway(env: Environment) -> None:
-    """Another program takes the last free bytes only after many changes. These have left some reserve (R32)."""
+    """Another program takes the last free bytes only after many changes.  Those must have left some of the log's
+    reserve (R32).
+    """
     await env.put("a")
     await leave(env, WATERMARKS.log + 2 * MIB)
     await env.sleep(7.0)
@@ -341,7 +357,9 @@ async def slow_runaway(env: Environment) -> None:
 
 
 async def runaway_beside_a_dead_member(env: Environment) -> None:
-    """The majority needs the one member whose disk is full, so its reserve is kept for elections (R32)."""
+    """One member is dead, and another's disk is full.  The majority needs that one, so its reserve is kept for
+    elections (R32).
+    """
     await env.put("a")
     await env.sleep(2.0)
     dead, full = await env.followers()
@@ -388,7 +406,9 @@ async def runaway_program(env: Environment) -> None:
 
 
 async def disk_is_added(env: Environment) -> None:
-    """New disks end a full cluster within a minute: what rebalancing moves does not wait in the quarantine."""
+    """With a new disk, a full cluster takes uploads again within a minute, because what rebalancing moves does not wait
+    in the quarantine.
+    """
     await leave_for_uploads(env, 30 * MIB)
     await fill(env)
     new = env.cluster.add_chunk_server("chunk-9")

@@ -43,7 +43,7 @@ class User:
         return f"{folder}/{self._machine.host.name}-{self._count}"
 
     async def put(self, folder: str, length: int) -> None:
-        """A new name is refused if the put takes effect twice."""
+        """Upload a file under a new name, which would be refused if the upload took effect twice."""
         name = self._name(folder)
         content = self._env.content(length)
         source = content if length < CHUNK else self._machine.put_local(content)
@@ -65,7 +65,9 @@ class User:
 
 
 async def requests(env: Environment) -> list[tuple[str, float, Callable[[], Awaitable[None]]]]:
-    """Each kind of request with the seconds that it may take.  Their clients have open connections."""
+    """Prepare one client with open connections for each kind of request.  Returns each kind's name, time limit in
+    seconds, and function.
+    """
     await env.sleep(7.0)  # until the followers know the chunk servers too
     files = await env.client.enter()
     await files.folders.set_redundancy("coded", "4+2")
@@ -90,7 +92,7 @@ async def hang(env: Environment, is_leader: bool, seconds: float) -> None:
 
 
 async def a_machine_hangs(env: Environment, is_leader: bool, idle: float = 0.0) -> None:
-    """No request fails or waits long.  Before the hang, nothing happens for ``idle`` seconds."""
+    """One machine hangs after ``idle`` seconds of rest, and no request fails or waits long."""
     kinds = await requests(env)
     await env.sleep(idle)
     await hang(env, is_leader, HANG)

@@ -1,4 +1,4 @@
-"""People and ransomware: undo, snapshots, versions and locks through the client (S34, S52 to S55)."""
+"""Scenarios of mistakes and ransomware: undo, snapshots, versions and locks through the client (S34, S52 to S55)."""
 
 from __future__ import annotations
 
@@ -47,7 +47,9 @@ async def _wreck(files: Client) -> None:
 
 
 async def _is_forgotten(env: Environment, files: Client) -> None:
-    """With no name left in photos/, the check at the end of a scenario finds any chunk that stays."""
+    """Delete all files and history of photos/, and check that no usage is left.  The check at the end of a scenario
+    then finds any chunk that stays.
+    """
     for info in [info async for info in files.list("photos/")]:
         await files.delete(info.name)
     await files.history.drop("photos")
@@ -79,7 +81,7 @@ async def slip_of_the_hand(env: Environment) -> None:
 
 
 async def stored_again(env: Environment) -> None:
-    """A file whose bytes only the past still shows is stored anew when the same local file is uploaded again."""
+    """A file whose bytes are left only in a snapshot is stored anew when the same local file is uploaded again."""
     files = await _fill(env)
     path = env.client.put_local(content := env.content(150_000))
     await files.upload(path, "photos/a")
@@ -207,7 +209,9 @@ async def wrong_clock(env: Environment) -> None:
 
 
 async def coded_past(env: Environment) -> None:
-    """What only a snapshot holds is coded too, comes back with two disks away, and leaves no byte when dropped."""
+    """Files that only a snapshot holds are erasure-coded too, can be restored with two disks away, and leave no byte
+    when the snapshot is dropped.
+    """
     files = await _fill(env)
     before = await _tree(files)
     await files.history.create_snapshot("photos", "clean")

@@ -16,14 +16,14 @@ from dfs.simulation.scenarios.scenario import Environment, Scenario, check, refu
 
 
 async def _become_user(env: Environment) -> None:
-    """All clients from now on have a key that does not follow from the cluster's."""
+    """Make all later clients use a new admin, whose key is not derived from the cluster's key."""
     env.cluster.login = await (await env.client.enter()).users.add("operator", admin=True)
     env.client = env.cluster.client()
 
 
 @asynccontextmanager
 async def _traffic(env: Environment) -> AsyncIterator[None]:
-    """Uploads and downloads meanwhile, of which none may fail."""
+    """Upload and download files while the block runs.  None of that may fail."""
 
     async def work() -> None:
         while running:
@@ -40,7 +40,9 @@ async def _traffic(env: Environment) -> AsyncIterator[None]:
 
 
 async def rotation(env: Environment) -> None:
-    """Nothing fails; nodes that were down catch up; all start again with their first key file."""
+    """The cluster's key is rotated under traffic, and no request fails.  Nodes that were down catch up, and all start
+    again with their first key file.
+    """
     cluster = env.cluster
     first_admin = env.client
     await _become_user(env)
@@ -160,7 +162,7 @@ async def long_read(env: Environment) -> None:
 
 
 async def unregistered(env: Environment) -> None:
-    """A chunk server that starts without reaching the leader serves the last replicas."""
+    """A chunk server that starts without reaching the leader still serves its replicas, which are the last ones."""
     await env.put("file")
     node = env.cluster.chunks["chunk-1"]
     for each in env.cluster.chunks.values():

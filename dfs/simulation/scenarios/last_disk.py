@@ -31,7 +31,9 @@ async def _headline(env: Environment) -> str:
 
 
 async def one_left(scheme: str, env: Environment) -> None:
-    """Every kind of upload goes on, and Health says with how many copies.  Empty disks then get the other pieces."""
+    """With one disk left every kind of upload goes on, and Health says with how many copies.  Empty disks then get the
+    other pieces.
+    """
     await _begin(env, scheme)
     client = env.client.files
     _, *others = env.cluster.chunks.values()
@@ -78,7 +80,7 @@ async def under_way(env: Environment) -> None:
 
 
 async def back_again(env: Environment) -> None:
-    """An upload that began with one disk asks for two again once the other one is back."""
+    """An upload that began with one disk asks for two copies again once the other disk is back."""
     await _begin(env)
     client = env.client.files
     second = env.cluster.chunks["chunk-2"]
@@ -114,7 +116,9 @@ async def not_dead(env: Environment) -> None:
 
 
 async def fixed_quorum(env: Environment) -> None:
-    """In a cluster that was made by hand, or whose owner has set the write quorum, uploads are refused."""
+    """With one disk left, uploads are refused in a cluster that was made by hand, or whose owner has set the write
+    quorum.
+    """
     await _begin(env)
     env.cluster.chunks["chunk-2"].kill()
     await _until(env, "chunk-2", NodeState.DEAD)

@@ -80,7 +80,9 @@ def losses(parts: list[Part], names: Collection[str], disks: int) -> Losses:
 
 
 async def as_the_guide_says(scheme: str, disks: int, machines: int, has_spare: bool, env: Environment) -> None:
-    """What `auto` stores survives just so many lost disks and machines, by `dfs whatif` on every combination."""
+    """The redundancy that `auto` chooses survives exactly so many lost disks and machines, as `dfs whatif` shows for
+    every combination.
+    """
     await (await env.client.enter()).folders.set_redundancy("d", "auto")
     await env.put("d/some", 3 * CHUNK)
     await converted(env)

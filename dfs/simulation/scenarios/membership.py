@@ -20,7 +20,7 @@ SMALL_LOG = ClusterSettings(trailing_entries=20, sync_interval=0.5, segment_leng
 
 
 class Writers:
-    """Uploads go on, one after the other, from several clients; every one must succeed."""
+    """Several clients that upload one file after the other in the background.  Every upload must succeed."""
 
     def __init__(self, env: Environment, pause: float = 0.3, count: int = 2) -> None:
         self._stage = env
@@ -43,7 +43,7 @@ class Writers:
             await env.sleep(self._pause)
 
     async def stop(self) -> None:
-        """Raises what an upload raised."""
+        """Stop the writers, and check that at least ten uploads were made.  Raises the error of any that failed."""
         self._going = False
         results: Sequence[tuple[bool, Any]] = await DeferredList(self._ended, consumeErrors=True)
         for succeeded, result in results:
@@ -53,7 +53,7 @@ class Writers:
 
 
 async def grow(env: Environment, name: str) -> SimulatedNode:
-    """A new member: started, let in, caught up, promoted."""
+    """Add a metadata member: start it, admit it, wait until it has caught up, and promote it to a voter."""
     node = env.cluster.joiner(name)
     node.start()
     files = await env.client.enter()
@@ -64,7 +64,7 @@ async def grow(env: Environment, name: str) -> SimulatedNode:
 
 
 async def shrink(env: Environment, name: str) -> SimulatedNode:
-    """A member less; it ends by itself if it runs."""
+    """Remove a metadata member.  If it runs, wait until it has heard of that and ended by itself."""
     files = await env.client.enter()
     await files.membership.remove(name)
     node = env.cluster.removed(name)
@@ -75,7 +75,9 @@ async def shrink(env: Environment, name: str) -> SimulatedNode:
 
 
 async def address_is_free(env: Environment) -> None:
-    """That of a member that was removed, although it has not heard of that.  That of a present one is not."""
+    """A new member may take the address of a removed one, even if that has not heard of its removal.  The address of a
+    present member is refused.
+    """
     files = await env.client.enter()
     leader = await env.leader()
     gone = next(name for name in env.cluster.meta if name != leader.name)
@@ -88,19 +90,20 @@ async def address_is_free(env: Environment) -> None:
 
 
 async def members(env: Environment) -> Members:
-    """As the leader has them."""
+    """Ask the leader for the members of the metadata cluster."""
     files = await env.client.enter()
     return await files.membership.members()
 
 
 def voters(found: Members) -> list[str]:
-    """Their names."""
+    """Return the names of the members that vote."""
     return [member.name for member in found.members if member.voter]
 
 
 async def grow_and_shrink(env: Environment) -> None:
-    """From one member to three and five, and back by removing the leader each time, while files are uploaded (R51, R53,
-    R54, R55)."""
+    """The cluster grows from one member to three and five, and shrinks again by removing the leader each time, while
+    files are uploaded (R51, R53, R54, R55).
+    """
     writers = Writers(env)
     for number in (2, 3, 4, 5):
         await grow(env, f"meta-{number}")
@@ -140,9 +143,10 @@ async def flags_name_a_follower(env: Environment) -> None:
 
 
 async def dead_member_is_replaced(env: Environment) -> None:
-    """A member's machine is lost with its disk. A wiped folder under its name is not listened to and does not vote; the
-    member is removed, its name is used up, another one takes its place by a snapshot, and one more may fail (R35, R54,
-    R56)."""
+    """A member's machine is lost with its disk.  A wiped folder under its name is ignored and does not vote.  The
+    member is removed, and its name cannot be used again.  A new one catches up by a snapshot, after which one more may
+    fail (R35, R54, R56).
+    """
     await env.sleep(3.0)  # the members' folders are pinned
     for number in range(8):
         await env.put(f"f{number}", 1000)
@@ -186,14 +190,15 @@ async def tables_are_lost(env: Environment) -> None:
 
 
 def head_index(node: SimulatedNode) -> int:
-    """The last entry in a member's tables."""
+    """Return the index of the last entry that a member has applied to its tables, or 0 if it is down."""
     head = head_of(node.program) if node.up else None
     return head.index if head is not None else 0
 
 
 async def restart_of_one_that_joined(env: Environment) -> None:
-    """A member that joined restarts with --join still on its command line, alone and then with the others: it is the
-    member that it was, and founds nothing; one that was never let in founds nothing either."""
+    """A member that joined restarts with --join still on its command line, alone and then with the others.  It stays
+    the same member, and founds no new cluster.  Nor does a server that was never admitted.
+    """
     await env.put("f")
     await grow(env, "meta-4")
     waiting = env.cluster.meta_server("meta-9", lambda config: evolve(config, join=True, advertise="10.9.9.9:1"))
@@ -213,8 +218,9 @@ async def restart_of_one_that_joined(env: Environment) -> None:
 
 
 async def removed_behind_its_back(env: Environment) -> None:
-    """A member is cut off while it is removed, and comes back: it disturbs nobody, hears of it, and ends; started again
-    it says so at once."""
+    """A member is removed while it is cut off.  When it comes back it disturbs nobody, hears of its removal, and ends.
+    Started again, it says so at once.
+    """
     await env.put("f")
     (cut, _) = await env.followers()
     env.world.isolate(cut.name)
@@ -233,8 +239,9 @@ async def removed_behind_its_back(env: Environment) -> None:
 
 
 async def quorum_is_kept(env: Environment) -> None:
-    """With one of three dead no live member can be removed, and one that was let in and never came can; an operator's
-    repeated command changes nothing (R54)."""
+    """With one of three members dead, no live one can be removed, but one that was admitted and never came can.  An
+    operator's repeated command changes nothing (R54).
+    """
     (dead, alive) = await env.followers()
     dead.kill()
     await env.sleep(3.0)
@@ -268,8 +275,9 @@ async def planned_restart(env: Environment) -> None:
 
 
 async def reads_of_any_member(env: Environment) -> None:
-    """A reader asks any member, while files come, leaders are killed and members are cut off: every list has all that
-    was acknowledged before it was asked for, and nothing that it had is missing later (R47, R49)."""
+    """A reader asks any member during uploads, while leaders are killed and members are cut off.  Every listing has all
+    that was acknowledged before it was asked for, and no later listing lacks what it had (R47, R49).
+    """
     reader = env.cluster.client(any_member=True)
     writers = Writers(env)
     answered: set[str] = set()
@@ -297,7 +305,9 @@ async def reads_of_any_member(env: Environment) -> None:
 
 
 def stray_founder(env: Environment, name: str) -> SimulatedNode:
-    """A metadata server that was started with the cluster's key and with itself alone as --peers."""
+    """Make a metadata server that has the cluster's key, but only itself as --peers, so that it founds a second
+    cluster.
+    """
 
     def alone(config: MetaConfig) -> MetaConfig:
         return evolve(config, peers={name: f"{env.world.hosts[name].ip}:{PORT}"})
@@ -306,8 +316,9 @@ def stray_founder(env: Environment, name: str) -> SimulatedNode:
 
 
 async def one_key_two_clusters(env: Environment) -> None:
-    """A second cluster is founded under the same key by another member list, at an address that the chunk servers
-    were given too: they stay with the one that they met first, also when they start again while it is away."""
+    """A second cluster is founded with the same key, at an address that the chunk servers were given too.  They stay
+    with the cluster that they met first, even when they restart while it is away.
+    """
     cluster = env.cluster
     await env.put("before")
     stray = stray_founder(env, "meta-9")

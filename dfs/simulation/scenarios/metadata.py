@@ -29,7 +29,8 @@ CALL_TIMEOUT = 5.0
 
 async def lost_answers(env: Environment) -> None:
     """The leader's answers to a client are held up, so the client asks again, over a new connection and of a new
-    leader: each create, commit and delete takes effect once and is acknowledged."""
+    leader.  Each create, commit and delete takes effect once and is acknowledged.
+    """
     for turn in range(3):
         leader = await env.leader()
         env.world.partition(leader.name, env.client.host.name, both=False)
@@ -65,8 +66,9 @@ def files_are(env: Environment, count: int) -> bool:
 
 
 async def connections_break(env: Environment) -> None:
-    """Answers of metadata take their time, and connections break again and again before they come: all operations take
-    effect once."""
+    """The metadata servers answer slowly, and connections break again and again before the answers come.  Each
+    operation takes effect once.
+    """
     for node in env.cluster.meta.values():
         env.world.network.slow(node.host.ip, env.client.host.ip, 0.02)
     env.cluster.world.clock.callLater(0, breaking, env, 150)
@@ -97,8 +99,9 @@ async def follower_was_away(env: Environment) -> None:
 
 
 async def no_room_for_a_snapshot(env: Environment) -> None:
-    """A follower needs a snapshot and cannot write it: that is an alarm and not a silence, the others go on, and with
-    room it catches up."""
+    """A follower needs a snapshot, but has no space to write it.  That raises an alarm, the others go on, and with free
+    space it catches up.
+    """
     away = await behind_the_log(env)
     leader = await env.leader()
     full = away.host.disk.inject("open", f"{DATA}/tables/tables-000002", DiskFull, errno.ENOSPC, count=None)
@@ -114,7 +117,9 @@ async def no_room_for_a_snapshot(env: Environment) -> None:
 
 
 async def behind_the_log(env: Environment) -> SimulatedNode:
-    """A follower that is down, and has missed more than the log keeps."""
+    """Kill a follower, and make changes until it has missed more than the log keeps.  Returns the follower, which is
+    still down.
+    """
     away = (await env.followers())[0]
     away.kill()
     for turn in range(12):
@@ -129,7 +134,9 @@ async def behind_the_log(env: Environment) -> SimulatedNode:
 
 
 def has_caught_up(follower: SimulatedNode, leader: MetaServer) -> bool:
-    """Whether its tables and its log both reach where the leader's log begins.  A snapshot moves the tables first."""
+    """Whether the follower's tables and log both reach the start of the leader's log.  A snapshot moves the tables
+    first.
+    """
     if not follower.up or (machine := machine_of(follower.program)) is None:
         return False
     core = core_of(follower.program)
@@ -155,8 +162,9 @@ async def metadata_was_away(env: Environment) -> None:
 
 
 async def very_large_file(env: Environment) -> None:
-    """What one more chunk changes in the tables does not grow with the file, and the pages of a listing name each name
-    once, while others come and go."""
+    """Adding a chunk to a file costs the same changes in the tables however large the file is.  The pages of a listing
+    show each name once, while other names come and go.
+    """
     chunk = env.cluster.settings.chunk_size
     changed: dict[int, int] = {}
 
@@ -201,8 +209,9 @@ async def records(env: Environment) -> dict[bytes, bytes]:
 
 
 async def a_member_differs(env: Environment) -> None:
-    """One member's tables are changed behind its back: as soon as entries touch it the leader names that member in an
-    alarm, and before that there is none."""
+    """One member's tables are changed behind its back.  As soon as log entries touch the change, the leader names that
+    member in an alarm, and not before.
+    """
     interval = JOBS[PeriodicJob.STATE_CHECK].interval
     await env.put("before")
     victim = (await env.followers())[0]
@@ -224,12 +233,12 @@ async def a_member_differs(env: Environment) -> None:
 
 
 async def alarms(env: Environment) -> tuple[str, ...]:
-    """What `dfs status` shows of them."""
+    """Return the alarms that `dfs status` shows."""
     return (await (await env.client.enter()).status()).alarms
 
 
 def boundary(server: object) -> int:
-    """The last compacted entry of a member's log."""
+    """Return the index of the last compacted entry of a member's log, or 0 if it does not serve."""
     core = core_of(server)  # type: ignore[arg-type]  # a MetaServer
     return 0 if core is None else core.state.log.boundary.index
 

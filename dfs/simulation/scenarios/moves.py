@@ -41,7 +41,7 @@ def is_exact(env: Environment) -> bool:
 
 
 def whole_without(env: Environment, name: str) -> bool:
-    """Whether each chunk lies whole on as many disks as wanted besides a node's."""
+    """Whether each chunk is intact on as many disks as wanted, not counting the disk of this node."""
     found = chunks(env)
     others = [other for other in env.cluster.chunks if other != name]
     return bool(found) and all(
@@ -50,18 +50,18 @@ def whole_without(env: Environment, name: str) -> bool:
 
 
 def quarantined(env: Environment) -> int:
-    """How many files are set aside on all disks."""
+    """Count the files in the quarantine on all disks."""
     return sum(len(paths(node.host.disk, f"{DATA}/quarantine")) for node in env.cluster.chunks.values())
 
 
 async def change(env: Environment, name: str, wish: NodeChange, seconds: float = 0.0) -> None:
-    """What an operator asks of a node."""
+    """Ask for a change of a chunk server's state, such as a drain, as an operator does."""
     client = await env.client.enter()
     await client.operator.change(name, wish, seconds)
 
 
 async def fill(env: Environment, count: int = 6) -> None:
-    """Some files, with every replica there."""
+    """Store ``count`` files, and wait until each chunk has all its replicas."""
     for number in range(count):
         await env.put(f"f{number}")
     await env.until(lambda: not env.durability.replica_problem(full=True), 10.0, "three replicas of each chunk")
@@ -81,7 +81,9 @@ async def surplus_is_trimmed(env: Environment) -> None:
 
 
 async def rotten_survivors(env: Environment) -> None:
-    """When the surplus is to be trimmed, most of what would stay has rotted unseen: nothing good goes for its sake."""
+    """Surplus replicas are to be trimmed, but most of those that would stay have rotted unnoticed.  No intact replica
+    is dropped in their favour.
+    """
     await fill(env)
     env.cluster.chunks["chunk-1"].crash()
     await env.until(lambda: whole_without(env, "chunk-1"), 60.0, "three replicas without chunk-1")
@@ -99,7 +101,7 @@ async def rotten_survivors(env: Environment) -> None:
 
 
 async def moves_through_crashes(env: Environment) -> None:
-    """Nodes are drained and taken back while whoever has a part in it is killed or loses power at any moment."""
+    """Nodes are drained and undrained while random servers are killed or lose power at any moment."""
     await fill(env)
     everybody = list(env.cluster.nodes)
     for turn in range(8):
@@ -164,8 +166,9 @@ async def dead_node_is_removed(env: Environment) -> None:
 
 
 async def announced_restart(env: Environment) -> None:
-    """A node whose absence was announced is away for much longer than the time-out: nothing is copied.  Its time over,
-    and still away, it is dead and everything is healed."""
+    """A node in announced maintenance is away much longer than the timeout, and nothing is copied.  When the announced
+    time is over and it is still away, it counts as dead and everything is healed.
+    """
     await fill(env)
     before = env.replicas.all_names()
     settings = env.cluster.settings
@@ -180,7 +183,7 @@ async def announced_restart(env: Environment) -> None:
 
 
 def badly_spread(env: Environment) -> list[str]:
-    """Chunks whose replicas could lie farther apart, by the racks of the leader's tables."""
+    """Describe the chunks whose replicas could lie farther apart, by the racks in the leader's tables."""
     records = nodes(env)
     racks = sorted({record.rack for record in records.values()})
     found = []
@@ -195,8 +198,9 @@ def badly_spread(env: Environment) -> list[str]:
 
 
 async def labels_change(env: Environment) -> None:
-    """Two replicas of a chunk never share a rack while another has room; when labels change it is corrected, and
-    nothing is trimmed before it is copied."""
+    """Two replicas of a chunk never share a rack while another rack has space.  When rack labels change the placement
+    is corrected, and nothing is trimmed before it is copied.
+    """
     await fill(env)
     check(not badly_spread(env), f"from the beginning: {badly_spread(env)[:3]}")
     for name, rack in (("chunk-2", "dc1/r1"), ("chunk-5", "dc2/r1")):

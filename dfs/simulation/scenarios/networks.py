@@ -20,7 +20,9 @@ FAR = ("chunk-3", "chunk-4")
 
 
 def links(env: Environment, here: Iterable[str], there: Iterable[str] | None = None) -> list[Link]:
-    """Both directions between two groups of machines; without a second group, between the first and all others."""
+    """Return the links in both directions between two groups of machines.  Without a second group, that is all other
+    machines.
+    """
     hosts = env.world.hosts
     network = env.world.network
     pairs = product(here, [name for name in hosts if name not in here] if there is None else there)
@@ -50,13 +52,14 @@ async def within(env: Environment, seconds: float, what: str, doing: Awaitable[o
 
 
 async def alarms(env: Environment) -> str:
-    """Those of `dfs status`, once what happened so far has been reported."""
+    """Wait two seconds for pending reports, and return the alarms of `dfs status`, one on each line."""
     await env.sleep(2.0)
     return "\n".join((await env.client.files.status()).alarms)
 
 
 async def a_dripping_server(env: Environment) -> None:
-    """One server's link drips.  Reads and writes go on without it, and it is named and gets no new chunks."""
+    """One server's link is very slow.  Reads and writes go on without it, an alarm names it, and it gets no new
+    chunks."""
     await env.put("before", FILE)
     shape(links(env, ["chunk-3"]), 200e3)
     await within(env, 3.0, "the download", env.check_readable(env.client))
@@ -92,7 +95,7 @@ async def a_vanished_server(env: Environment) -> None:
 
 
 async def two_sites(env: Environment) -> None:
-    """No chunk travels between a client and the far site."""
+    """In a cluster on two sites, no chunk travels between a client and the far site."""
     reader = env.cluster.client()
     shape(links(env, FAR), 0, 0.015)
     await env.put("file", FILE)
@@ -102,14 +105,16 @@ async def two_sites(env: Environment) -> None:
 
 
 async def a_leader_behind_a_small_mtu(env: Environment) -> None:
-    """The error names the MTU."""
+    """Large packets between a client and the leader are lost, and the client's error names the MTU."""
     lose_large(links(env, [(await env.leader()).name], [env.client.host.name]))
     error = await refused(env.put("file", MIB), Unavailable)
     check("MTU" in error.hint, f"the error is {error}")
 
 
 async def a_chunk_server_behind_a_small_mtu(env: Environment) -> None:
-    """Uploads go on without it, and an alarm names the MTU until large packets pass again."""
+    """Large packets to one chunk server are lost.  Uploads go on without it, and an alarm names the MTU until they pass
+    again.
+    """
     lose_large(links(env, ["chunk-3"], env.cluster.chunks))
     await within(env, 25.0, "the upload", env.put("file", MIB))
     await env.sleep(4.0)
@@ -121,7 +126,7 @@ async def a_chunk_server_behind_a_small_mtu(env: Environment) -> None:
 
 
 async def an_unplugged_client(env: Environment) -> None:
-    """When everybody is silent, the error points at the client's own network."""
+    """When no server answers a client, its error points at the client's own network."""
     await env.put("before")
     env.world.isolate(env.client.host.name)
     error = await refused(env.put("file"), Unavailable)
@@ -129,7 +134,9 @@ async def an_unplugged_client(env: Environment) -> None:
 
 
 async def a_small_file_from_afar(env: Environment) -> None:
-    """A new client stores it in seven round trips, whichever member it asks first.  The same call again finds it."""
+    """A new, distant client stores a small file in seven round trips, whichever member it asks first.  The same call
+    again finds the file.
+    """
     await env.sleep(2.0)  # until followers know the chunk servers too
     for number in range(4):
         client = env.cluster.client()

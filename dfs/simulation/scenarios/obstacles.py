@@ -23,8 +23,9 @@ SOON = 8.0
 
 
 async def no_place_for_some(env: Environment) -> None:
-    """A server is gone for good.  Chunks of which each server had a copy have no place for another one: they hold up
-    none of the others, and are copied as soon as a server joins."""
+    """A server is gone for good.  Chunks that had a copy on every server have no place for a new one.  They do not hold
+    up the healing of other chunks, and are copied as soon as a server joins.
+    """
     for number in range(5):
         await env.put(f"stuck/{number}", 60_000, replication=4)
         await env.put(f"movable/{number}", 60_000, replication=3)
@@ -40,8 +41,9 @@ async def no_place_for_some(env: Environment) -> None:
 
 
 async def one_candidate(env: Environment) -> None:
-    """Two of three copies are lost and one server has room for one: it gets one, and when another server joins the rest
-    follows without a nudge."""
+    """Two of three copies are lost, and only one server can take another.  It gets one, and the third copy is made by
+    itself when another server joins.
+    """
     for number in range(4):
         await env.put(f"f{number}", 150_000)
     await env.until(lambda: not env.durability.replica_problem(full=True), 10.0, "three replicas of each chunk")
@@ -64,7 +66,7 @@ def is_dead(env: Environment, node: str) -> bool:
 
 
 async def a_pair_that_does_not_hear(env: Environment) -> None:
-    """Two chunk servers do not hear one another, both hear the leader: every upload is done soon."""
+    """Two chunk servers cannot reach each other, but both reach the leader.  Every upload still ends soon."""
     env.world.partition("chunk-1", "chunk-2")
     for number in range(12):
         began = env.world.clock.now
@@ -74,8 +76,9 @@ async def a_pair_that_does_not_hear(env: Environment) -> None:
 
 
 async def a_slow_disk(env: Environment) -> None:
-    """A chunk server's disk takes ten seconds for a sync, then the leader's own: whoever meets the disk first may wait
-    for what a put waits for a disk, all later uploads are done soon; leadership moves to where the disk is well."""
+    """Syncs take ten seconds on a chunk server's disk, and then on the leader's.  Only the first upload that meets the
+    slow disk may wait, up to its timeout for a disk.  Leadership moves to a member with a healthy disk.
+    """
     env.cluster.chunks["chunk-1"].host.disk.slowness = 25_000.0
     met = 0
     for number in range(8):
@@ -139,8 +142,10 @@ async def strangers(env: Environment) -> None:
 
 
 async def odd_names(env: Environment) -> None:
-    """Names that look like paths out of the store, with line ends, other scripts, 4,096 bytes: stored as data, and no
-    server writes outside its folder; NUL, nothing, and one byte too many are refused."""
+    """Names that look like paths out of the store, have line ends or other scripts, or have 4,096 bytes are stored as
+    data, and no server writes outside its folder.  A name with NUL, an empty one, and one that is a byte too long are
+    refused.
+    """
     before = {name: outside(env, name) for name in env.cluster.nodes}
     for name in ("../../etc/passwd", "/etc/cluster.key", "a\nb\r\n", "名前/ключ", "..", ".", "//", " ", "é" * 2048):
         await env.put(name, 100)

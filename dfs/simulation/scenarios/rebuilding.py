@@ -29,7 +29,7 @@ LOST_FOR = 15.0
 async def rebuilt(
     env: Environment, found: list[Finding], operator: ClusterClient | None = None, **options: bool
 ) -> Report:
-    """What an operator's `dfs rebuild` does, on a machine of its own unless one is named."""
+    """Do what `dfs rebuild` does, on a new machine unless ``operator`` is given.  Returns its report."""
     cluster = env.cluster
     host = (operator or cluster.client()).host
     key = read_key_file(next(iter(cluster.meta.values())).host.disk, KEY_FILE)
@@ -45,8 +45,9 @@ async def rebuilt(
 
 
 def lose_metadata(env: Environment, moved: bool) -> None:
-    """All its nodes, with their disks; empty ones are started in their place, with the same key.  ``moved``: one less,
-    so the new cluster has a founding of its own."""
+    """Destroy all metadata servers with their disks, and start empty ones with the same key in their place.  With
+    ``moved`` there is one less, so the new cluster has a founding of its own.
+    """
     cluster = env.cluster
     for node in cluster.meta.values():
         node.kill()
@@ -58,13 +59,13 @@ def lose_metadata(env: Environment, moved: bool) -> None:
 
 
 def start_again(env: Environment) -> None:
-    """Whatever ended by itself."""
+    """Start every chunk server that is down."""
     for node in env.cluster.chunks.values():
         node.start()
 
 
 async def store_all_kinds(env: Environment) -> None:
-    """Files of one chunk and of many, in folders, from streams, one in place of a deleted one."""
+    """Store files of one chunk and of many, in folders, from streams, and one in place of a deleted one."""
     await env.put("one", 1)
     await env.put("many/chunks", 300_000)
     await env.put("full", 2 * env.cluster.settings.chunk_size)
@@ -78,8 +79,9 @@ async def store_all_kinds(env: Environment) -> None:
 
 
 async def metadata_is_lost(env: Environment) -> None:
-    """All metadata is lost while a chunk server is down, and its nodes begin anew: the others name every acknowledged
-    file; what only the late one has is found by a second run, and what was deleted in between stays deleted."""
+    """All metadata is lost while a chunk server is down.  A rebuild finds every acknowledged file on the other servers.
+    A second run finds what only the late server has, and what was deleted in between stays deleted.
+    """
     lost, only_there = await lose_all(env, moved=False)
     await cut_off(env)
     report = await rebuilt(env, lost, allow_missing=True)
@@ -116,7 +118,7 @@ async def check_no_fork(env: Environment) -> None:
 
 
 async def cut_off(env: Environment) -> None:
-    """Rebuilds that are cut off in the middle, each a little later: whoever begins anew finds what was done."""
+    """Start three rebuilds, and kill each a little later than the one before.  Each next one finds what was done."""
     for recorded in (1, 4, 9):
         operator = env.cluster.client()
         ending(operator.run(rebuilt(env, [], operator, allow_missing=True)))
@@ -125,15 +127,16 @@ async def cut_off(env: Environment) -> None:
 
 
 def holds_chunks(env: Environment, count: int) -> bool:
-    """Whether so many chunks are recorded."""
+    """Whether the leader's tables record ``count`` chunks by now."""
     leader = env.cluster.leader()
     machine = machine_of(leader.program) if leader is not None else None
     return machine is not None and machine.head.chunks >= count
 
 
 async def metadata_is_lost_and_moves(env: Environment) -> None:
-    """The same, and the new metadata has other members: chunk servers leave the lost cluster by the rebuild alone, and
-    not while they hear of it."""
+    """All metadata is lost, and the new metadata cluster has other members.  Only the rebuild makes chunk servers leave
+    the lost cluster, and not while they still hear from it.
+    """
     found, only_there = await lose_all(env, moved=True)
     late = env.cluster.chunks["chunk-1"]
     await env.sleep(LOST_FOR)
@@ -155,8 +158,9 @@ async def metadata_is_lost_and_moves(env: Environment) -> None:
 
 
 async def lose_all(env: Environment, moved: bool) -> tuple[list[Finding], list[str]]:
-    """Everything is stored, one upload is not finished, one chunk server is down: then the metadata is lost.  The
-    findings, still empty, and the names of two files that only the one that is down has."""
+    """Store files of all kinds, leave one upload unfinished, stop one chunk server, and then lose the metadata.
+    Returns an empty list for the findings, and the names of two files that only the stopped server has.
+    """
     env.durability.stop()  # it watches one history of the metadata
     await store_all_kinds(env)
     late = env.cluster.chunks["chunk-1"]
@@ -175,8 +179,9 @@ async def lose_all(env: Environment, moved: bool) -> tuple[list[Finding], list[s
 
 
 async def recovered_without(env: Environment, only_there: list[str]) -> None:
-    """The servers that are up are let in, all that they had is readable, and life goes on: a name that is not known to
-    be anybody's is given anew."""
+    """Check the state after a rebuild without the late server: the running servers are admitted, all their files are
+    readable, and a name that seems free can be used anew.
+    """
     await env.until(lambda: ready_without(env, "chunk-1"), 60.0, "the servers are let in")
     contents = [env.stored.pop(name) for name in only_there]
     client = env.cluster.client()
@@ -189,7 +194,7 @@ async def recovered_without(env: Environment, only_there: list[str]) -> None:
 
 
 async def recovered_with_all(env: Environment, only_there: list[str]) -> None:
-    """The late server is back."""
+    """Start the late chunk server, rebuild a second time, and check what that finds."""
     start_again(env)
     await env.cluster.wait_ready(60.0)
     found: list[Finding] = []
@@ -208,7 +213,7 @@ async def recovered_with_all(env: Environment, only_there: list[str]) -> None:
 
 
 async def check_stored(env: Environment, client: ClusterClient) -> None:
-    """All that was stored is readable under its name; whatever else there is lies under lost+found."""
+    """Check that every stored file is readable under its name, and that any unexpected file lies under lost+found."""
     for name, content in env.stored.items():
         found = await client.download(name)
         check(found == content, f"{name!r} came back as other bytes")
@@ -218,8 +223,9 @@ async def check_stored(env: Environment, client: ClusterClient) -> None:
 
 
 async def lonely(env: Environment, node: str, prefix: str) -> str:
-    """A file whose one copy is at ``node``.  Those that came elsewhere are deleted, and may come back with a rebuild:
-    not all of their bytes are gone yet."""
+    """Store a file whose only copy is on ``node``, and return its name.  Tries that landed elsewhere are deleted, but
+    may come back with a rebuild, since not all of their bytes are gone yet.
+    """
     for turn in range(20):
         name = f"{prefix}-{turn}"
         await env.put(name, 1000, replication=1)
@@ -233,14 +239,16 @@ async def lonely(env: Environment, node: str, prefix: str) -> str:
 
 
 def ready_without(env: Environment, absent: str) -> bool:
-    """Whether the leader takes all others for alive."""
+    """Whether the leader counts all chunk servers except ``absent`` as alive."""
     leader = env.cluster.leader()
     names = [name for name in env.cluster.chunks if name != absent]
     return leader is not None and not env.cluster.not_alive(leader, names)
 
 
 async def nothing_to_rebuild(env: Environment) -> None:
-    """A rebuild of a cluster that has its metadata changes nothing and says so; a look is allowed."""
+    """A rebuild of a cluster that has its metadata is refused with a message, and changes nothing.  A dry run is
+    allowed.
+    """
     await env.put("f", 100_000)
     found: list[Finding] = []
     report = await rebuilt(env, found, dry_run=True)
@@ -251,7 +259,7 @@ async def nothing_to_rebuild(env: Environment) -> None:
 
 
 async def compose_all_kinds(env: Environment) -> None:
-    """Files that were appended to, copied, renamed, made of parts and of more rows than one recipe has."""
+    """Store files that are appended to, copied, renamed, made of parts, and made of more rows than one recipe has."""
     files = await env.client.enter()
     stored = env.stored
     await env.put("log", 70_000)
@@ -276,8 +284,9 @@ async def compose_all_kinds(env: Environment) -> None:
 
 
 async def composed_files_come_back(env: Environment) -> None:
-    """Composed files are rebuilt as they were, twice over; a part of an open upload takes no name; a file whose part is
-    away is reported, and comes with a second run, which does not bring back what was deleted."""
+    """Composed files are rebuilt as they were, twice over.  A part of an open upload gets no name.  A file whose part
+    is away is reported, and comes back with a second run, which does not bring back what was deleted.
+    """
     env.durability.stop()
     await compose_all_kinds(env)
     files = env.client.files
@@ -318,7 +327,9 @@ async def composed_files_come_back(env: Environment) -> None:
 
 
 async def made_up_recipe(env: Environment) -> None:
-    """Metadata refuses the hash of a recipe that is not its own, and a rebuild other bytes under the true hash."""
+    """Forged recipes of composed files are refused: the metadata refuses a hash that is not that of its own recipe, and
+    a rebuild refuses other bytes under the true hash.
+    """
     await env.put("a", 10)
     await env.client.files.copy("a", "b")
     env.client.host.kill()  # before it has stored the recipe
@@ -339,7 +350,9 @@ async def made_up_recipe(env: Environment) -> None:
 
 
 async def properties_come_back(env: Environment) -> None:
-    """Small and large files keep time, mode and content type, a link its target, and no file a key of its own."""
+    """After a rebuild, small and large files have their time, mode and content type, and a link has its target.  A
+    file's own keys do not come back.
+    """
     kept = Properties(10**18, 0o750, "text/é")
     link = Properties().changed({LINK: "a1.0.0.0."})
     files = env.client.files

@@ -1,4 +1,6 @@
-"""Replicas and nodes: power cuts of the room, silence, restarts, corruption, full disks (S01 to S21)."""
+"""Scenarios of replicas and chunk servers: power cuts of all of them, silence, restarts, corruption, full disks (S01 to
+S21).
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,7 @@ FIVE = ClusterSettings(chunk_servers=5)
 
 
 def state(env: Environment, node: str) -> NodeState | None:
-    """What the leader thinks of a chunk server; None without a leader."""
+    """Return the state of a chunk server as the leader sees it, or None without a leader."""
     leader = env.cluster.leader()
     return None if leader is None else chunk_server_states(leader.program).get(node)
 
@@ -43,7 +45,7 @@ async def power_cut_of_the_room(env: Environment) -> None:
 
 
 async def new_leader_gives_time(env: Environment) -> None:
-    """A node was silent for most of its time-out when the leader dies: the new leader gives it a whole one."""
+    """A node was silent for most of its timeout when the leader dies.  The new leader gives it a whole new timeout."""
     settings = env.cluster.settings
     env.cluster.chunks["chunk-1"].kill()
     await env.sleep(settings.dead_after * 0.8)
@@ -95,7 +97,8 @@ async def dead_node_comes_back(env: Environment) -> None:
 
 
 async def cut_off_node_comes_back(env: Environment) -> None:
-    """A node that was cut off long enough to be declared dead, and never restarted, beats again: it is alive."""
+    """A node was cut off until it was declared dead, and never restarted.  With its next heartbeat it counts as
+    alive."""
     await env.put("f")
     env.world.isolate("chunk-2")
     await env.until(lambda: state(env, "chunk-2") is NodeState.DEAD, 10.0, "chunk-2 declared dead")
@@ -104,7 +107,9 @@ async def cut_off_node_comes_back(env: Environment) -> None:
 
 
 async def planned_restart(env: Environment) -> None:
-    """A node restarts within the grace time: nothing is copied.  It stays away: everything of it is copied."""
+    """Nothing is copied for a node that restarts within the grace period.  If it stays away, all its replicas are
+    copied.
+    """
     for number in range(4):
         await env.put(f"f{number}")
     await env.until(lambda: not env.durability.replica_problem(full=True), 10.0, "three replicas of each chunk")
@@ -124,8 +129,9 @@ async def planned_restart(env: Environment) -> None:
 
 
 async def acknowledged_is_durable(env: Environment) -> None:
-    """The whole room loses power at the very moment of each acknowledgement, while some disks are slow: what was
-    acknowledged is there, on as many disks as the write quorum."""
+    """All servers lose power at the very moment of each acknowledgement, while some disks are slow.  What was
+    acknowledged is there, on as many disks as the write quorum.
+    """
     for number in range(6):
         for node in env.cluster.chunks.values():
             node.host.disk.slowness = env.dice.pick([1.0, 100.0, 300.0])
@@ -158,7 +164,8 @@ async def below_the_quorum(env: Environment) -> None:
 
 
 async def inventories_beside_writes(env: Environment) -> None:
-    """Chunk servers register and tell what they hold, again and again, while files are written: no write is lost."""
+    """Chunk servers register and report their inventories again and again while files are written.  No write is
+    lost."""
     others = [env.cluster.client() for _ in range(2)]
     for turn in range(5):
         uploads = [client.run(env.put(f"{turn}/{number}", 150_000, client)) for number, client in enumerate(others)]
@@ -228,8 +235,9 @@ async def full_disk(env: Environment) -> None:
 
 
 async def old_inventory(env: Environment) -> None:
-    """What a chunk server tells of its replicas is on its way for long, while others commit chunks that it has stored
-    meanwhile: the old inventory takes none of them off the record."""
+    """A chunk server's inventory is delayed on its way, while chunks that it has stored since are committed.  The stale
+    inventory takes none of those off the record.
+    """
     slow = env.cluster.chunks["chunk-1"]
     for turn in range(4):
         for meta in env.cluster.meta.values():
@@ -251,7 +259,7 @@ async def old_inventory(env: Environment) -> None:
 
 
 def replicas_on_record(env: Environment, node: str) -> int:
-    """How many replicas of a chunk server the tables of the leader have."""
+    """Count the replicas that the leader's tables record for a chunk server."""
     leader = env.cluster.leader()
     if leader is None:
         return 0

@@ -37,13 +37,13 @@ PATIENT = evolve(ONE, suspect_after=10.0, dead_after=600.0, heartbeat_interval=1
 
 
 def held(env: Environment) -> set[tuple[str, int, int]]:
-    """Every replica: its server, file id and index."""
+    """Return the server, file id and index of every replica on the running chunk servers."""
     stores = [(name, server.store) for name, server in env.cluster.chunk_servers() if server.store]
     return {(name, each.file_id, each.index) for name, store in stores for each in store.index.page(b"", 999)[0]}
 
 
 async def restored(env: Environment, name: str, cuts: tuple[float, ...] = ()) -> list[str]:
-    """Lose all members, and do what `dfs serve --recover` does.  Returns all that it says.
+    """Lose all metadata members, and do what `dfs serve --recover` does.  Returns the messages of that recovery.
 
     :param cuts: each step is first killed after so many seconds.
     """
@@ -123,8 +123,9 @@ async def nobody_sees_it(env: Environment) -> None:
 
 
 async def only_changes_count(env: Environment) -> None:
-    """A backup stays current in an idle cluster, though an expiry rule is looked at.  A name or a tag is a change, and
-    a new redundancy makes a backup due within a minute."""
+    """A backup stays current in an idle cluster, even though an expiry rule is evaluated.  A name or a tag is a change,
+    and a new redundancy makes a backup due within a minute.
+    """
     files = await env.client.enter()
     await env.put("d/f", 1000)
     await files.folders.set_expiry("d", [m.ExpiryRule("d/", 0, 60_000)])
@@ -145,9 +146,10 @@ async def only_changes_count(env: Environment) -> None:
 
 
 async def wrong_tables_do_not_count(env: Environment) -> None:
-    """Tables that lack their state hash give no backup, and displace no good one however often it is tried.
+    """Tables that do not match their state hash give no backup, and displace no good one however often it is tried.
 
-    The member's own checks are off, as if the records were damaged after it had added them up (S80 has those)."""
+    The member's own checks are off, as if the records were damaged after it had added them up (S80 has those).
+    """
     files = await env.client.enter()
     await env.put("f", 1000)
     await files.backups.make()
@@ -168,7 +170,7 @@ async def wrong_tables_do_not_count(env: Environment) -> None:
 
 
 async def not_on_full_disks(env: Environment) -> None:
-    """A backup takes no space from disks on which the trash would have to yield."""
+    """A backup is refused if the disks are so full that the trash would have to give way to it."""
     files = await env.client.enter()
     while all(node.fullness < Fullness.YIELDING for node in await files.operator.nodes()):
         for node in env.cluster.chunks.values():
@@ -194,13 +196,17 @@ async def with_late_disks(env: Environment, delay: float) -> m.Backups:
 
 
 async def right_after_a_start(env: Environment) -> None:
-    """Disks that have not told the new leader their space yet are not taken for full."""
+    """A backup right after a start succeeds: disks that have not reported their free space to the new leader yet are
+    not taken for full.
+    """
     await env.put("f", 1000)
     check((await with_late_disks(env, 3.0)).count == 1, "no backup was made")
 
 
 async def late_full_disks(env: Environment) -> None:
-    """Nor are they taken for roomy once they have become suspect, or if they do not come."""
+    """A backup is refused if full disks report late or never.  Disks that have become suspect are not assumed to have
+    free space.
+    """
     await env.put("f", 1000)
     for name, server in env.cluster.chunk_servers():
         assert server.store is not None
@@ -212,8 +218,9 @@ async def late_full_disks(env: Environment) -> None:
 
 
 async def nothing_is_deleted(env: Environment) -> None:
-    """After the backup, all that its tables would end is given a new life.  The restore keeps every replica, for longer
-    than the trash, the window, uploads and expiry rules last, though it is killed in each step."""
+    """After a backup, everything that its tables would erase is put to use again.  The restore keeps every replica for
+    longer than the trash, the window, uploads and expiry rules last, though it is killed in each step.
+    """
     files = await env.client.enter()
     stored = env.stored
     await env.sleep(2.0)
@@ -315,7 +322,7 @@ async def converted_since(before: str, after: str, env: Environment) -> None:
 
 
 async def stronger_since(before: str, after: str, env: Environment) -> None:
-    """Files that got a safer redundancy after the backup keep it, until a person sets one again."""
+    """Files that got a safer redundancy after the backup keep it after a restore, until a person sets one again."""
     await env.put("d/odd", CHUNK + 70_001)
     await converted(env, before)
     await env.client.files.backups.make()
@@ -376,8 +383,9 @@ async def restored_twice(env: Environment) -> None:
 
 
 async def ids_of_the_lost_history(env: Environment) -> None:
-    """Ids have leapt since the backup, further than a restore does by itself.  New ones lie above those all the same,
-    and no range of ids stays open, whose end would take newer files along."""
+    """File ids have leapt since the backup, further than a restore skips by itself.  New ids are still higher than all
+    those, and no range of ids stays open, whose end would delete newer files.
+    """
     files = await env.client.enter()
     await env.sleep(2.0)
     env.stored["small"] = b"opens a range of ids"
@@ -398,7 +406,9 @@ async def ids_of_the_lost_history(env: Environment) -> None:
 
 
 async def lost_and_killed(env: Environment) -> None:
-    """A backup that is lost makes a new one due, which ends it, and the upload of a backup that was killed."""
+    """When a backup's only replica is lost, a new backup is due.  That one deletes the lost backup, and the upload of a
+    backup that was killed.
+    """
     files = await env.client.enter()
     await files.folders.set_redundancy("", "1")
     await env.put("f", 1000, replication=3)

@@ -53,7 +53,7 @@ class Scenario:
 
 
 class Environment:
-    """What a scenario works with: a running cluster, a client, and what was stored so far."""
+    """The running cluster and the client that a scenario works with, and the files that it has stored so far."""
 
     def __init__(self, world: World, settings: ClusterSettings) -> None:
         self.world = world
@@ -75,7 +75,7 @@ class Environment:
     # What scenarios use.
 
     def content(self, length: int) -> bytes:
-        """Random bytes."""
+        """Return ``length`` random bytes."""
         return self.dice.content(length)
 
     async def put(self, name: str, length: int = 200_000, client: ClusterClient | None = None, **options: Any) -> Any:
@@ -97,11 +97,11 @@ class Environment:
         check(names == sorted(self.stored), f"the names are {names}, not {sorted(self.stored)}")
 
     async def leader(self) -> SimulatedNode:
-        """The metadata server that leads."""
+        """Wait until a metadata server leads, and return it."""
         return await self.cluster.wait_leader()
 
     async def followers(self) -> list[SimulatedNode]:
-        """The other metadata servers that are running."""
+        """Return the running metadata servers other than the leader."""
         leader = await self.leader()
         return [node for node in self.cluster.meta.values() if node is not leader and node.up]
 
@@ -120,7 +120,7 @@ class Environment:
 
 
 def check(condition: object, message: str) -> None:
-    """Raises AssertionError with a sentence."""
+    """Raise AssertionError with this message unless the condition holds."""
     if not condition:
         raise AssertionError(message)
 
@@ -135,7 +135,7 @@ async def refused(doing: Awaitable[Any], *errors: type[BaseException]) -> Any:
 
 
 def ending(doing: Deferred[Any]) -> list[Any]:
-    """A list that will get the result of ``doing``, or its error; nobody else need handle it."""
+    """Return a list that will get the result or the error of ``doing`` when it ends.  The error counts as handled."""
     ends: list[Any] = []
 
     def ended(result: Any) -> None:
@@ -146,7 +146,7 @@ def ending(doing: Deferred[Any]) -> list[Any]:
 
 
 async def outcome(doing: Awaitable[Any]) -> Any:
-    """The result of ``doing``, or the DFSError that it ends with."""
+    """Wait for an operation, and return its result or its DFSError."""
     try:
         return await doing
     except DFSError as error:

@@ -1,4 +1,4 @@
-"""Damage that nobody reads: the scrub finds it, and it is repaired (S11)."""
+"""Scenarios of scrubbing: bit rot that no reader meets is found and repaired (S11)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ FOUR = ClusterSettings(chunk_servers=4, scrub_period=20.0)
 
 
 async def _stored(env: Environment) -> list[StoredReplica]:
-    """Files with three replicas of each chunk; those on chunk-1."""
+    """Store three files with three replicas of each chunk, and return the replicas on chunk-1."""
     for number in range(3):
         await env.put(f"f{number}", 300_000)
     await env.until(lambda: not env.durability.replica_problem(full=True), 10.0, "three replicas of each chunk")
@@ -26,7 +26,7 @@ async def _stored(env: Environment) -> list[StoredReplica]:
 
 
 def _store(env: Environment) -> ChunkStore:
-    """That of chunk-1."""
+    """Return the chunk store of the server chunk-1."""
     store = dict(env.cluster.chunk_servers())["chunk-1"].store
     assert store is not None
     return store
@@ -44,7 +44,9 @@ async def rot_that_nobody_reads(env: Environment) -> None:
 
 
 async def rot_through_restarts(env: Environment) -> None:
-    """The node restarts again and again, by SIGTERM and by kill: the scrub comes to its end all the same."""
+    """A node restarts again and again, by SIGTERM and by SIGKILL. Its scrub still completes, and finds the rotten
+    replicas.
+    """
     rotten = await _stored(env)
     node = env.cluster.chunks["chunk-1"]
     for replica in rotten:
@@ -64,7 +66,7 @@ async def rot_through_restarts(env: Environment) -> None:
 
 
 async def unreadable_sector(env: Environment) -> None:
-    """The disk does not read one replica any more: it is set aside and replaced, and the node goes on serving."""
+    """One replica has an unreadable sector.  It is quarantined and replaced, and its node goes on serving."""
     bad = (await _stored(env))[0]
     node = env.cluster.chunks["chunk-1"]
     node.host.disk.inject("pread", bad.path, DiskError, count=None, area=bad.area)
@@ -75,7 +77,7 @@ async def unreadable_sector(env: Environment) -> None:
 
 
 async def vanished_file(env: Environment) -> None:
-    """Somebody deletes the files that replicas lie in: the scrub misses them, and they are made anew."""
+    """Somebody deletes the files of replicas.  The scrub notices that they are missing, and they are copied anew."""
     gone = await _stored(env)
     disk = env.cluster.chunks["chunk-1"].host.disk
     for path in {replica.path for replica in gone}:
@@ -95,7 +97,9 @@ async def vanished_file(env: Environment) -> None:
 
 
 async def rot_leaves_the_disk(env: Environment) -> None:
-    """What is rotten is replaced elsewhere, kept for its time, and then deleted on metadata's word."""
+    """A rotten replica is replaced elsewhere, stays in the quarantine for its time, and is deleted when the leader
+    allows that.
+    """
     rotten = await _stored(env)
     disk = env.cluster.chunks["chunk-1"].host.disk
     for replica in rotten:

@@ -22,14 +22,18 @@ LONG = 512 << 10  # a chunk size whose shards are not small
 
 
 async def beside(env: Environment) -> Client:
-    """Its first upload, ``d/0``, has told it that the servers are beside it, and the second has used shared memory."""
+    """Return a client that uses the short circuit: its first upload, ``d/0``, has shown it that the servers are local,
+    and the second has used shared memory.
+    """
     _, client = await warmed(env)
     await put_all(env, client, [MEDIUM], "d/shared/")
     return client
 
 
 async def power_cut(env: Environment) -> None:
-    """Of all servers.  The client finds out that its connections have ended."""
+    """Cut the power of all servers, restart them, and wait until the client has noticed that its connections have
+    ended.
+    """
     for node in env.cluster.nodes.values():
         node.crash()
     env.cluster.start()
@@ -38,7 +42,7 @@ async def power_cut(env: Environment) -> None:
 
 
 async def opened_by_reads(env: Environment, client: Client, names: list[str]) -> int:
-    """Compare these files; how many files of chunk servers the client opened for that."""
+    """Read these files and compare their bytes.  Returns how many files of chunk servers the client opened for that."""
     before = env.cluster.machine.opened
     for name in names:
         check(await client.read(name) == env.stored[name], f"{name} has other bytes")
@@ -65,7 +69,9 @@ async def every_length(env: Environment) -> None:
 
 
 async def long_files(env: Environment) -> None:
-    """Each chunk is one request, and each piece is read from its server's file.  Empty files need no memory."""
+    """Over the short circuit, each chunk of a long file is one request, and each piece is read from its server's file.
+    Empty files need no shared memory.
+    """
     machine = env.cluster.machine
     client = await beside(env)
     for prefix, pieces in ("d/long/", 6), ("copies/long/", 3):
@@ -100,7 +106,7 @@ async def long_file_meets_trouble(env: Environment) -> None:
 
 
 async def other_machine(env: Environment) -> None:
-    """A client elsewhere is offered nothing, although its machine has files and memory too."""
+    """A client on another machine is offered no short circuit, although its machine has files and shared memory too."""
     env.world.network.loopback.remove(env.client.host.ip)
     _, client = await warmed(env)
     check(not await opened_by_reads(env, client, ["d/0"]), "a client on another machine was told a path")
@@ -116,7 +122,9 @@ async def without_the_key(env: Environment) -> None:
 
 
 async def memory_unreadable(env: Environment) -> None:
-    """The servers cannot read the memory, as when they run as another user.  It is tried again after a minute."""
+    """The servers cannot read the client's shared memory, as when they run as another user.  The client uses sockets,
+    and tries the memory again after a minute.
+    """
     machine = env.cluster.machine
     client = await beside(env)
     before = machine.copied
@@ -130,7 +138,7 @@ async def memory_unreadable(env: Environment) -> None:
 
 
 async def late_server(env: Environment) -> None:
-    """One server reads the memory late, when other bytes are in it.  It stores none of them."""
+    """One server reads the shared memory late, when it holds other bytes.  The server stores none of them."""
     _, client = await warmed(env)
     (disk := env.cluster.chunks["chunk-3"].host.disk).freeze()
     began = env.world.clock.now
@@ -178,7 +186,9 @@ async def disk_hangs(env: Environment) -> None:
 
 
 async def copy_hangs(env: Environment) -> None:
-    """A reader that has left a hanging disk to its server does not wait long for that server either."""
+    """A reader whose direct read of a disk hangs asks that disk's server instead, and does not wait long for the server
+    either.
+    """
     _, client = await warmed(env)
     (name,) = await put_all(env, client, [MEDIUM], "copies/")
     file = await client.open(name)
@@ -194,7 +204,8 @@ async def copy_hangs(env: Environment) -> None:
 
 
 async def damaged(prefix: str, env: Environment) -> None:
-    """A reader finds other bytes in the file.  It gets the right ones from the servers, which heal the damage."""
+    """A reader finds wrong bytes in a server's file.  It gets the right ones from the servers, which heal the
+    damage."""
     _, client = await warmed(env)
     known = env.replicas.all_names()
     (name,) = await put_all(env, client, [MEDIUM], prefix)
@@ -212,7 +223,7 @@ async def damaged(prefix: str, env: Environment) -> None:
 
 
 async def unreadable(env: Environment) -> None:
-    """After an error a disk is left to its server for a minute."""
+    """After a direct read of a disk has failed, the client reads through that disk's server for a minute."""
     _, client = await warmed(env)
     faults = [(node.host.disk, node.host.disk.inject("pread", count=1)) for node in env.cluster.chunks.values()]
     check(await opened_by_reads(env, client, ["d/0"]) == 4, "the files were not tried")

@@ -14,7 +14,7 @@ from dfs.simulation.scenarios.scenario import Environment, Scenario, check, endi
 
 
 async def leadership(env: Environment) -> Leader:
-    """The leader, once it has the inventories."""
+    """Wait until the leader has the inventories of the chunk servers, and return it."""
     await env.sleep(3.0)
     leader = leader_of((await env.leader()).program)
     assert leader is not None
@@ -22,13 +22,15 @@ async def leadership(env: Environment) -> Leader:
 
 
 async def put(env: Environment, name: str, length: int) -> int:
-    """Store a file from memory; its id."""
+    """Store a file from memory, and return its id."""
     env.stored[name] = env.content(length)
     return (await (await env.client.enter()).upload(env.stored[name], name)).file_id
 
 
 async def warmed(env: Environment) -> tuple[Leader, Client]:
-    """The leader has a range, and the client is connected to every chunk server."""
+    """Store some files, so that the leader has a range of ids and the client is connected to every chunk server.
+    Returns both.
+    """
     leader = await leadership(env)
     for number in range(20):
         await put(env, f"f{number}", 100)
@@ -36,7 +38,7 @@ async def warmed(env: Environment) -> tuple[Leader, Client]:
 
 
 def cut_from_metadata(env: Environment) -> None:
-    """What chunk servers send to metadata is held back."""
+    """Partition every chunk server from every metadata server."""
     for chunk in env.cluster.chunks:
         for meta in env.cluster.meta:
             env.world.partition(chunk, meta)
@@ -71,7 +73,9 @@ async def few_rounds(env: Environment) -> None:
 
 
 async def ids_rise(env: Environment) -> None:
-    """Later files have higher ids, small or not, as a rebuild needs it.  A range without failures leaves no record."""
+    """Later files have higher ids, small or not, which a rebuild relies on.  A range of ids without failures leaves no
+    record.
+    """
     leader, _ = await warmed(env)
     ids = [await put(env, f"g{at}", length) for at, length in enumerate([1, 0, 0, 70_000, 1, 1, 70_000, 1])]
     check(ids == sorted(set(ids)), f"the ids are {ids}")
@@ -88,7 +92,7 @@ async def one_name_twice(env: Environment) -> None:
 
 
 async def lost_answer(env: Environment) -> None:
-    """The file is committed, and the primary's answer never comes."""
+    """An append is committed, but the primary's answer never reaches the client.  It still takes effect once."""
     _, files = await warmed(env)
     for chunk in env.cluster.chunks:
         env.world.partition(chunk, env.client.host.name, both=False)
@@ -97,7 +101,7 @@ async def lost_answer(env: Environment) -> None:
 
 
 async def late_commit(env: Environment) -> None:
-    """The commit comes after the writer gave its id up."""
+    """The commit of an append arrives after the writer has given up its id.  The append still takes effect once."""
     _, files = await warmed(env)
     cut_from_metadata(env)
     appending = Deferred.fromCoroutine(files.upload(b"more", "f0", append=True))

@@ -15,15 +15,16 @@ NEW = (1, 2)
 
 
 async def restarted(env: Environment, node: SimulatedNode, versions: tuple[int, int]) -> None:
-    """One server goes down in order and comes up with another release."""
+    """Stop a server cleanly, and start it again with a release that speaks these protocol versions."""
     env.cluster.versions[node.name] = versions
     await node.stop()
     node.start()
 
 
 async def rolling_upgrade(env: Environment) -> None:
-    """One server after the other gets a release that speaks a later version as well, in the middle one goes back, and
-    clients of the old release work all the while: each pair speaks the highest version that both know."""
+    """The servers are upgraded in turn to a release that also speaks a later protocol version, and one is downgraded
+    midway.  Clients of the old release work all the while, and each pair speaks the highest version that both know.
+    """
     await env.put("before")
     for number, node in enumerate(list(env.cluster.nodes.values())):
         upload = env.client.run(env.put(f"f{number}", 300_000))
@@ -41,9 +42,9 @@ async def rolling_upgrade(env: Environment) -> None:
 
 
 async def packing_on_and_off(env: Environment) -> None:
-    """Chunk servers begin to pack small chunks one after the other, while replicas of the same chunks lie in files
-    elsewhere, and leave off again: what is there stays where it is and is read, copied between both layouts, and
-    deleted."""
+    """Chunk servers turn the packing of small chunks on in turn, and off again, so replicas of one chunk have both
+    layouts.  Stored replicas stay where they are, and can be read, copied between the layouts, and deleted.
+    """
     await env.put("files")
     check(layouts(env) == {name: {FILE} for name in env.cluster.chunks}, f"at first: {layouts(env)}")
     for name, node in list(env.cluster.chunks.items()):
@@ -71,7 +72,7 @@ async def packing_on_and_off(env: Environment) -> None:
 
 
 async def packs(env: Environment, node: SimulatedNode, wanted: bool) -> None:
-    """A chunk server goes down in order and comes up with DFS_SEGMENTS on or off."""
+    """Stop a chunk server cleanly, and start it again with DFS_SEGMENTS on or off."""
     env.cluster.packs[node.name] = wanted
     await node.stop()
     node.start()
@@ -83,7 +84,7 @@ SEGMENT = "segment"
 
 
 def layouts(env: Environment) -> dict[str, set[str]]:
-    """In which way replicas lie on each chunk server."""
+    """Return for each chunk server whether its replicas lie in files of their own, in segments, or both."""
     return {
         name: {FILE if replica.sha256 is None else SEGMENT for replica in env.replicas.stored(name)}
         for name in env.cluster.chunks

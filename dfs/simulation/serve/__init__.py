@@ -8,11 +8,11 @@
     switch     the links between the machines, which can be cut
     changes    what was acknowledged, and whether a served state shows it
     holdings   which pieces and entries lie on a drive
-    ledger     the first check: only an event takes the last piece or entry away
-    served     the second check: no machine steps back from what it has served
+    ledger     checks that only an event takes the last piece or entry away
+    served     checks that no machine steps back from what it has served
     owner      what the owner types and sees
-    events     what can happen
-    images     what can bring the past back
+    events     the faults and actions that a seed draws
+    images     events that bring an older state back
     mix        what a seed draws before it begins
     rest       the owner follows the advice until the cluster is at rest
     decisions  counts the reasons for which the product erases or chooses

@@ -1,4 +1,4 @@
-"""The changes that clients made, and whether a served state shows them."""
+"""The changes that clients made under simulated `dfs serve`, and whether a served state shows them."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ AUDITED_AS = {
 
 @frozen
 class ServedState:
-    """What a client is shown.
+    """The state of the cluster as one client sees it: its file names, its users' keys and its recovery epoch.
 
     :ivar has_key: for each user, whether a key of that user works.
     :ivar epoch: of the leader's term.  It changes with each recovery.
@@ -65,7 +65,7 @@ class ServedState:
     epoch: int
 
     def lists(self, name: str) -> bool:
-        """Whether the name is there, also as a part of one in lost+found."""
+        """Whether a file of this name is listed, also as a part of a name in lost+found."""
         return any(name in listed for listed in self.names)
 
 
@@ -87,7 +87,7 @@ class Change:
         return f"the {self.kind.value} of {self.subject}"
 
     def is_shown_by(self, state: ServedState) -> bool:
-        """Whether the state has its effect, or that of a later change which hides it."""
+        """Whether the served state has the effect of this change, or that of a later change which hides it."""
         if self.file is None:
             if self.kind is Kind.NEW_KEY:
                 return self.subject in state.has_key

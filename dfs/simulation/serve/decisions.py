@@ -1,4 +1,6 @@
-"""Counts the results of the pure functions by which the product erases or chooses, to show which ones seeds reach."""
+"""Coverage of decisions: counts the results of the pure functions by which the product erases or chooses, to show which
+results the seeds reach.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ from dfs.serve import bases, branches
 
 @frozen
 class Decision:
-    """A function that decides.
+    """A function of the product whose results are counted.
 
     :ivar reasons: all that it can answer.
     :ivar reason_of: finds the reason in its result.
@@ -41,7 +43,8 @@ DECISIONS = (
 
 @contextmanager
 def counting() -> Iterator[dict[str, int]]:
-    """Count each result while the block runs.  A reason that is never given has the count 0."""
+    """Count the results of the deciding functions while the block runs.  A reason that is never given has the count
+    0."""
     counts = Counter({each.label(reason): 0 for each in DECISIONS for reason in each.reasons})
     with ExitStack() as stack:
         for decision in DECISIONS:

@@ -1,4 +1,4 @@
-"""Drives, and the operating system as `dfs serve` sees it."""
+"""Simulated drives, and the operating system as `dfs serve` sees it."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class _WatchedDisk(SimulatedDisk):
 
 
 class Drive:
-    """A drive, wherever it is plugged in.
+    """A simulated drive, which can fail, be copied, and be moved to another machine.
 
     :ivar files: its file system.  That is a new one after each failure, and the former stays shut down.
     :ivar on_erasure: is called in the course of each operation that may erase something, and of a power cut.
@@ -71,7 +71,9 @@ class Drive:
         return self.files.held is not None
 
     def fail(self) -> None:
-        """Every program that uses it gets errors from now on.  If it is mounted again, it has what was written."""
+        """Fail the drive: every program that uses it gets errors from now on.  If it is mounted again, it has what was
+        written.
+        """
         former = self.files
         self.files = self._format()
         self.files.volume.foreign = former.volume.foreign
@@ -80,19 +82,20 @@ class Drive:
         former.thaw()
 
     def image(self) -> SimulatedDisk:
-        """What a snapshot of its file system holds."""
+        """Return a copy of the drive's files, as a snapshot of its file system would hold them."""
         clone(self.files, image := self._format(), ROOT)
         return image
 
     def put_back(self, image: SimulatedDisk) -> None:
-        """It has to be mounted again."""
+        """Roll the drive back to an image.  It has to be mounted again afterwards."""
         self.files.shut_down()
         self.files.thaw()
         self.files = self._format()
         clone(image, self.files, ROOT)
 
     def holds(self, folder: str, words: Iterable[bytes]) -> set[bytes]:
-        """Those of the words that lie in the folders whose names begin so."""
+        """Return those of the byte strings that occur in any file below the folders whose names begin with
+        ``folder``."""
         names = [path for path in paths(self.files, ROOT) if path.startswith(f"{ROOT}/{folder}")]
         contents = [content for path in names if (content := peek(self.files, path))]
         return {word for word in words if any(word in content for content in contents)}
@@ -146,7 +149,7 @@ class DriveThreads:
 
 
 class SimulatedSystem:
-    """See :class:`dfs.serve.system.ISystem`.
+    """The operating system of a simulated machine; see :class:`dfs.serve.system.ISystem`.
 
     :ivar mounts: the file systems by mount point.  That of a failed drive stays until it is unmounted.
     :ivar memory: what the system's own disk remembers.
@@ -173,11 +176,13 @@ class SimulatedSystem:
         return Folder(path, FileSystem(path, str(device)), (device, 2), files, ROOT)
 
     def fingerprint(self, path: str, names: Iterable[str]) -> object:
-        """Simulated files have no time of change, so each look is a full one."""
+        """Return None, so that the disk is always read in full.  Simulated files have no time of change."""
         return None
 
     def lock(self, folder: Folder) -> LockedFolder:
-        """A machine runs one `dfs serve` at a time."""
+        """Open a disk's folder as if it were locked.  No real lock is needed, since a machine runs one `dfs serve` at a
+        time.
+        """
         assert folder.inode is not None and folder.files is not self._own, "an empty mount point is used as a disk"
         if self.find(folder.path).inode != folder.inode:
             raise DiskError(folder.path, "it was mounted or unmounted just now", errno.ESTALE)

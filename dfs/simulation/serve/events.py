@@ -1,4 +1,5 @@
-"""What can happen to machines that run `dfs serve`.  Each event draws its victim, and does nothing if it finds none.
+"""The faults and the owner's actions that can happen to machines that run `dfs serve`.  Each event draws its victim,
+and does nothing if it finds none.
 
 An event that takes pieces or entries away does so in a block of :meth:`dfs.simulation.serve.ledger.Ledger.event`.
 """
@@ -33,7 +34,7 @@ def _mounted(machine: ServedMachine) -> list[str]:
 
 
 async def sound_health(owner: Owner) -> Health | None:
-    """None unless all is mounted and running, and the cluster has no problem."""
+    """Return the cluster's Health if everything is mounted and running and there is no problem; otherwise None."""
     if owner.switch.has_cuts or owner.stand_ins:
         return None
     if not all(machine.is_announced and drive in machine.usable_drives() for machine, _, drive in owner.drives()):
@@ -43,7 +44,7 @@ async def sound_health(owner: Owner) -> Health | None:
 
 
 async def _may_lose_a_disk(owner: Owner) -> bool:
-    """The cluster is sound, and says that files and names survive one more loss."""
+    """Whether the cluster is healthy, and says that files and names survive the loss of one more disk."""
     survives = health.survives if (health := await sound_health(owner)) else None
     return survives is not None and survives.total.disks > 0
 
@@ -60,7 +61,7 @@ async def disk_returns(owner: Owner, machine: ServedMachine, dice: Dice) -> None
 
 
 async def disk_hangs(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """No call on it returns for a while."""
+    """Freeze one of the machine's drives, so that no call on it returns for a while."""
     if drives := machine.usable_drives():
         drive = dice.pick(drives)
         owner.world.note(f"{drive.name} hangs")
@@ -69,7 +70,9 @@ async def disk_hangs(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
 
 
 async def disk_is_replaced(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """It fails, and goes to the shelf.  A machine keeps a disk that knows the cluster."""
+    """Fail a drive, replace it with an empty one, and keep it on the shelf.  A machine's only drive is spared, so that
+    one still knows the cluster.
+    """
     if len(machine.drives) > 1 and await _may_lose_a_disk(owner):
         path = dice.pick(list(machine.drives))
         machine.pull(path)
@@ -78,7 +81,7 @@ async def disk_is_replaced(owner: Owner, machine: ServedMachine, dice: Dice) -> 
 
 
 async def disk_leaves_the_shelf(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """It was replaced or retired."""
+    """Plug in again a drive that was replaced or retired."""
     if owner.shelf:
         owner.bring_back(dice.pick(owner.shelf))
 
@@ -90,7 +93,9 @@ async def disk_is_added(owner: Owner, machine: ServedMachine, dice: Dice) -> Non
 
 
 async def ssd_is_named(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """A start with --metadata: for the first time, or again.  If the last one had the flag, this one leaves it out."""
+    """Restart the machine with --metadata on an SSD, for the first time or again.  If the last start had that flag,
+    this one leaves it out.
+    """
     if machine.metadata:
         machine.leaves_out = not machine.leaves_out
     else:
@@ -99,7 +104,9 @@ async def ssd_is_named(owner: Owner, machine: ServedMachine, dice: Dice) -> None
 
 
 async def disk_is_retired(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """Also a machine's last one.  The command refuses to leave fewer disks than a file has pieces."""
+    """Retire one of the machine's disks, even its last.  As with the command, no fewer disks may be left than a file
+    has pieces.
+    """
     path = dice.pick(machine.data_paths or list(machine.drives))
     if await _may_lose_a_disk(owner) and (record := record_of(machine.drives[path])):
         async with owner.client() as client:
@@ -110,13 +117,13 @@ async def disk_is_retired(owner: Owner, machine: ServedMachine, dice: Dice) -> N
 
 
 async def disk_fills(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """Another program fills it, or removes its files again."""
+    """Let another program fill one of the machine's drives, or remove its files again."""
     files = machine.drives[dice.pick(list(machine.drives))].files
     files.fill(files.capacity if files.volume.foreign else 0)
 
 
 async def file_rots(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """One bit of the record or the key, while the other copy is sound."""
+    """Flip one bit in a drive's record or key file, while the other copy of that file is intact."""
     files = machine.drives[dice.pick(list(machine.drives))].files
     name, other = dice.shuffled(dice.pick([RECORD_FILES, KEY_FILES]))
     if (content := peek(files, f"{ROOT}/{name}")) and content == peek(files, f"{ROOT}/{other}"):
@@ -124,8 +131,9 @@ async def file_rots(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
 
 
 async def tables_are_lost(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """Those of all members, after a backup and a later change.  They must heal without the owner, also over a power
-    cut.  It happens once in a run, and the logs stay short from then on."""
+    """Damage the tables of all members, after a backup and a later change.  They must heal without the owner, also over
+    a power cut.  It happens once in a run, and the logs stay short from then on.
+    """
     if any(each.launcher.member_config is ShortLogConfig for each in owner.machines) or not await sound_health(owner):
         return
     for _, _, drive in owner.drives():
@@ -157,7 +165,7 @@ async def tables_are_lost(owner: Owner, machine: ServedMachine, dice: Dice) -> N
 
 
 async def member_loses_its_tables(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """One member does, whatever else is amiss.  Its log stays."""
+    """Damage the tables of one member, whatever else is wrong at the time.  Its Raft log stays."""
     if drives := machine.usable_drives():
         machine.kill()
         drive = dice.pick(drives)
@@ -187,7 +195,7 @@ async def leadership_moves(owner: Owner, machine: ServedMachine, dice: Dice) -> 
 
 
 def redraw_links(owner: Owner, dice: Dice) -> None:
-    """All links work again.  Then one machine may be cut off while it runs on, or only from one other."""
+    """Heal all links between the machines.  Then perhaps cut one running machine off from all others, or from one."""
     owner.switch.heal()
     victim, *others = dice.shuffled(owner.all_machines)
     for other in dice.weighted([(others, 6.0), (others[:1], 1.0), ([], 3.0)]):
@@ -207,7 +215,8 @@ async def process_is_killed(owner: Owner, machine: ServedMachine, dice: Dice) ->
 
 
 async def power_is_cut(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """Now, or between two steps on a disk.  The machine stays off until it boots."""
+    """Cut the machine's power, now or between two later operations on one of its disks.  It stays off until it
+    boots."""
     if dice.chance(0.7) and (paths := _mounted(machine)):
         machine.drives[dice.pick(paths)].files.crash_at(1 + dice.below(300))
     else:
@@ -215,7 +224,9 @@ async def power_is_cut(owner: Owner, machine: ServedMachine, dice: Dice) -> None
 
 
 async def machine_boots(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """Its disks are mounted in any order, and some of them only later.  Its clock may be wrong, or its system new."""
+    """Boot a machine.  Its disks are mounted in any order, and some of them only later.  Its clock may be wrong, or its
+    system newly installed.
+    """
     machine = dice.pick([each for each in owner.machines if each.state is None] or [machine])
     machine.cut_power()
     machine.system.mounts.clear()
@@ -230,7 +241,9 @@ async def machine_boots(owner: Owner, machine: ServedMachine, dice: Dice) -> Non
 
 
 async def owner_follows_advice(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """Too soon, as people do: what seems to be lost for good comes back later."""
+    """Let the owner follow the product's advice too soon, as people do: what seems to be lost for good comes back
+    later.
+    """
     if machine.state is None or not machine.usable_drives():
         return
     if await owner.health(machine) is None:
@@ -261,7 +274,7 @@ async def _replace_when_told(owner: Owner, machine: ServedMachine) -> None:
 
 
 async def disks_swap(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """The disks that were there go, and those that were missing come back."""
+    """Reboot the machine without the disks that were mounted, and with those that were missing."""
     machine.cut_power()
     away = [path for path in machine.drives if not machine.is_mounted(path)]
     machine.system.mounts.clear()

@@ -1,4 +1,6 @@
-"""Reads from a drive which pieces and entries it holds.  It asks no server, and no operation is counted or fails."""
+"""Reads from a drive which pieces of files and which log entries it holds.  It asks no server, and no operation is
+counted or fails.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,7 @@ Piece = tuple[int, int]
 
 @define
 class Holdings:
-    """What one drive holds, or several together.
+    """The pieces of files and the log entries that one drive holds, or several together.
 
     :ivar pieces: all, also those in the quarantine.  ``replicas`` are without those.
     :ivar entries: the changes in any member's folder, also in one that is set aside.
@@ -86,7 +88,7 @@ def _files_below(place: Folder | Inode | None) -> Iterator[tuple[str, Inode]]:
 
 
 class DriveReader:
-    """Reads drives, and remembers what a file of a replica holds."""
+    """Reads the holdings of drives.  It caches which piece each replica's file holds."""
 
     def __init__(self) -> None:
         self._pieces: WeakKeyDictionary[Inode, Piece] = WeakKeyDictionary()
@@ -113,7 +115,7 @@ class DriveReader:
         found.pieces |= found.replicas
 
     def _piece_in(self, inode: Inode) -> list[Piece]:
-        """Empty if the file has no footer."""
+        """Return the piece that a replica's footer names, in a list that is empty if the file has no footer."""
         if inode not in self._pieces:
             try:
                 described = footer.decode(bytes(inode.content[-footer.MAX_FOOTER :]), len(inode.content))
@@ -138,7 +140,9 @@ def _read_segment(number: int, content: bytearray, found: Holdings) -> None:
 
 
 def _read_member(folder: Folder, changes: Sequence[Change], found: Holdings) -> None:
-    """Tables that are marked as damaged hold nothing."""
+    """Add to ``found`` the changes that a member's folder holds in its tables or its log.  Tables that are marked as
+    damaged hold nothing.
+    """
     tables = list(_files_below(folder.entries.get("tables")))
     if all(name != DAMAGED for name, _ in tables):
         for _, inode in tables:

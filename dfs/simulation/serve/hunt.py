@@ -1,4 +1,5 @@
-"""One seed of ``dfs sim --focus serve``: events happen, then all is mended, and the cluster must come to rest."""
+"""One seed of ``dfs sim --focus serve``: random events happen, then all faults end, and the cluster must recover
+fully."""
 
 from __future__ import annotations
 
@@ -42,7 +43,8 @@ MAX_MEMBER_NAMES = 12
 
 
 class Hunt:
-    """The steps of a seed, and the checks at its end.  Scripted scenarios use only :meth:`finish`.
+    """One simulated run of `dfs serve`: the steps of a seed, and the checks at its end.  Scripted scenarios use only
+    :meth:`finish`.
 
     :param keep: the numbers of the steps whose events happen; None is all.
     """
@@ -62,14 +64,17 @@ class Hunt:
         return [*self.owner.ledger.violations, *self.owner.served.violations, *self._violations]
 
     def observe(self, event: LogEvent) -> None:
-        """Check the logged events that need a reason."""
+        """Watch the product's log, and check the events that are allowed only for a reason, such as an early end of the
+        trash.
+        """
         if "so the trash ends early" in (event.get("log_format") or ""):
             self._check_early_end(event["count"])
         if isinstance(event.get("cause"), OtherHistory) and self.owner.ledger.is_whole:
             self._violations.append("a member has met another history, although no drive was put back")
 
     def _check_early_end(self, count: int) -> None:
-        """The trash may end early only at a moment when full drives leave too few others for a new file."""
+        """Check that the trash was allowed to end early just now: full drives must leave too few others for a new
+        file."""
         full = [bool(drive.files.volume.foreign) for drive in self.owner.data_drives()]
         if any(full) and full.count(False) < DEFAULT_COPIES:
             self._ended_early += count
@@ -141,7 +146,7 @@ class Hunt:
         self.owner.served.review()
 
     async def _work(self, machine: ServedMachine, dice: Dice, delete_chance: float = 0.25) -> None:
-        """An upload, and perhaps another change."""
+        """Do a client's work of one step: mostly an upload, and perhaps another change."""
         owner = self.owner
         if dice.chance(0.85) or not owner.ledger.files:
             self.operations["upload"] += await owner.store(machine, dice.content(dice.pick(LENGTHS)))
@@ -160,9 +165,10 @@ class Hunt:
     # ---- the end
 
     async def finish(self, other_branch: bool = False, work: Work | None = None) -> None:
-        """Mend all, do what `dfs serve` advises, and check what is there.  Raises AssertionError, DFSError.
+        """End all faults, follow the advice of `dfs serve`, and check what the cluster then serves.  Raises
+        AssertionError or DFSError.
 
-        :param other_branch: the owner first chooses against the served side of a fork.
+        :param other_branch: the owner first chooses against the served branch of a fork.
         :param work: what clients do while a fork is open.
         """
         owner = self.owner
@@ -209,7 +215,7 @@ class Hunt:
                 machine.start()
 
     async def _check_trash(self) -> None:
-        """No name leaves the trash before its time, unless status tells of it.  Raises DFSError."""
+        """Check that no file has left the trash before its time, unless status reports that.  Raises DFSError."""
         owner = self.owner
         if not owner.ledger.is_whole or owner.lifetimes.trash < self.world.clock.now:
             return
@@ -228,7 +234,7 @@ class Hunt:
 
 
 def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callable[[str], Any] | None = None) -> Result:
-    """See World for ``write_trace``."""
+    """Simulate `dfs serve` with one seed, and return the result.  See World for ``write_trace``."""
     began = time.perf_counter()
     world = World(seed, write_trace)
     timeouts = []

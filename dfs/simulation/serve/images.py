@@ -1,4 +1,4 @@
-"""Events that bring the past back: drives are copied, put back to an image, and served by another machine."""
+"""Events that bring an older state back: drives are copied, rolled back to an image, and served by another machine."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ class _MountedDrive:
 
 
 async def image_is_taken(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """Of all drives and of the machines' memories, at one moment.  The machines run, or are off."""
+    """Take a snapshot of all drives, and of what the machines remember, at one moment.  Each machine runs meanwhile, or
+    is off.
+    """
     stopped = [each for each in owner.machines if each.state is not None and dice.chance(0.3)]
     for each in stopped:
         each.cut_power()
@@ -34,8 +36,9 @@ def _in(image: Image, owner: Owner) -> list[_MountedDrive]:
 
 
 async def drives_are_put_back(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """All, those of one machine, or any.  Their machines get their memory back too, or keep it.  The outage that was
-    the reason may have left other drives and machines off."""
+    """Roll drives back to an image: all, those of one machine, or a random set.  What their machines remember is rolled
+    back too, or kept.  The outage that was the reason may have left other drives and machines off.
+    """
     image = dice.pick(owner.images)
     all_drives = _in(image, owner)
     some = [each for each in all_drives if dice.chance(0.5)] or all_drives
@@ -56,9 +59,10 @@ async def drives_are_put_back(owner: Owner, machine: ServedMachine, dice: Dice) 
 
 
 async def image_is_plugged(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """A copy of a data disk is named beside the original, before it or behind it.
+    """Start a machine with a clone of one of its data disks, named before or after the original.
 
-    A sound cluster must go on as if the copy were not there."""
+    A sound cluster must go on as if the copy were not there.
+    """
     image = dice.pick(owner.images)
     places = [each for each in _in(image, owner) if each.machine is machine and each.path != machine.metadata]
     if places and len(list(owner.drives())) < MAX_DRIVES:
@@ -80,8 +84,9 @@ async def image_is_plugged(owner: Owner, machine: ServedMachine, dice: Dice) -> 
 
 
 async def drive_is_lent(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """While the cluster is off, a machine with any clock reads it with `--recover`, and may store a file.  The drive
-    returns later."""
+    """Lend a drive to another machine while the cluster is off.  That machine, whose clock may be wrong, serves it with
+    `--recover` and may store a file.  The drive returns later.
+    """
     paths = [path for path in machine.data_paths if (record := record_of(machine.drives[path])) and record.member]
     if not paths:
         return
@@ -94,7 +99,7 @@ async def drive_is_lent(owner: Owner, machine: ServedMachine, dice: Dice) -> Non
 
 
 async def stand_in_recovers(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """A spare machine on the same network serves a clone of a drive, mostly during an outage.  It stays on."""
+    """Let a spare machine on the same network serve a clone of a drive, mostly during an outage.  It stays on."""
     image = dice.pick(owner.images)
     clones = [files for drive, files in image.drives.items() if (record := record_of(drive)) and record.has_chunks]
     if owner.stand_ins or not clones:

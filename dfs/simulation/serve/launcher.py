@@ -38,14 +38,17 @@ class Lifetimes:
 
 
 class ShortLogConfig(MetaConfig):
-    """A member that keeps only the log which a backup or another member needs, as if the run had written much."""
+    """The configuration of a member that keeps only the log which a backup or another member needs, as if the run had
+    written much.
+    """
 
     def raft(self) -> NodeConfig:
         return evolve(super().raft(), trailing_length=0, segment_length=4096, sync_interval=1.0)
 
 
 class SimulatedLauncher:
-    """See :class:`dfs.serve.launching.ILauncher`.  It is the key file too.  There is no gateway.
+    """Starts the servers of a simulated `dfs serve`; see :class:`dfs.serve.launching.ILauncher`.  It also stands in for
+    the key file.  There is no gateway.
 
     :param machine: the host of `dfs serve` itself.  The servers' ports are forwarded from its IP.
     :ivar running: the servers that were started and are not known to have ended, by the number of their start.
@@ -120,11 +123,11 @@ class SimulatedLauncher:
                 del self.running[start.number]
 
     def members(self) -> list[MetaServer]:
-        """The metadata members that run."""
+        """Return this machine's running metadata members."""
         return [node.program for node in self.nodes() if isinstance(node.program, MetaServer)]
 
     def nodes(self) -> list[SimulatedNode]:
-        """The servers that run."""
+        """Return this machine's running servers."""
         return [node for _, node in self.running.values() if node.up]
 
 

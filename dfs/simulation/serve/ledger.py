@@ -1,4 +1,5 @@
-"""The first check: only an event of the simulator may take the last piece or entry away.
+"""Checks that the product never erases the last piece of a file or the last log entry of a change.  Only a simulated
+event may take those away.
 
 The ledger reads the drives after each operation that may erase something, and before and after each event that takes
 something.  It knows neither runs nor epochs, and nothing of how the product decides to erase.  A drive that has lost
@@ -32,7 +33,8 @@ Found = Mapping[str, bytes | Exception]
 
 
 class Ledger:
-    """What was acknowledged, and where it lies.
+    """Tracks the acknowledged files and changes, and the drives that hold them.  It reports a violation when the
+    product erases a last copy.
 
     :param drives: gives the drives that are plugged in anywhere, mounted or not.
     :param is_in_open_fork: tells whether a leader that has applied a change has an open fork.
@@ -65,7 +67,7 @@ class Ledger:
     # ---- what the drives hold
 
     def holdings(self, drives: Iterable[Drive]) -> Holdings:
-        """What these drives hold now."""
+        """Return the pieces and log entries that these drives hold now."""
         return together(map(self._read, drives))
 
     def _read(self, drive: Drive) -> Holdings:
@@ -86,20 +88,24 @@ class Ledger:
     # ---- the rule
 
     def _audit_soon(self) -> None:
-        """The operation has not happened yet, and it may be one of several that belong together."""
+        """Schedule an audit for the next turn.  The erasing operation has not happened yet, and may be one of several
+        that belong together.
+        """
         if not self._is_audit_due:
             self._is_audit_due = True
             self._world.clock.callLater(0, self.audit)
 
     def audit(self) -> None:
-        """Blame the product for whatever has gone since the drives were last read."""
+        """Read all drives, and report each last copy that has gone since they were last read as the product's fault."""
         self._is_audit_due = False
         before = self._held
         self._held = self._read_all()
         self._blame(before, together(self._held.values()), "erased")
 
     def check_advice_to_erase(self, drive: Drive) -> None:
-        """The owner was just told to erase this drive, so the others must have all that it holds."""
+        """Check that the other drives have all that this one holds.  Call it when the owner was advised to erase this
+        drive.
+        """
         self.audit()
         others = together(held for each, held in self._held.items() if each is not drive)
         self._blame(self._held, others, "advised erasing")
@@ -142,14 +148,17 @@ class Ledger:
 
     @contextmanager
     def event(self, name: str) -> Iterator[None]:
-        """Whatever leaves the drives in this block is taken by the event.  No virtual time may pass in it."""
+        """Blame the named event, and not the product, for whatever leaves the drives in this block.  No virtual time
+        may pass in it.
+        """
         self.audit()
         yield
         self.excuse(name)
 
     @contextmanager
     def discarding(self, drive: Drive, event: str, state: ServedState) -> Iterator[None]:
-        """While `dfs meta discard` runs, this drive may lose the entries without which the end would be right.
+        """Allow this drive to lose log entries while `dfs meta discard` runs, but only those without which the final
+        check would still pass.
 
         :param state: what is served before the command.
         """
@@ -164,7 +173,7 @@ class Ledger:
             self._discardable = {}
 
     def excuse(self, event: str) -> None:
-        """Whatever has gone since the drives were last read was taken by this event."""
+        """Blame this event, and not the product, for whatever has gone since the drives were last read."""
         before = self._held
         self._held = self._read_all()
         for drive, held in before.items():
@@ -178,20 +187,24 @@ class Ledger:
                 self.taken[file_id] = event
 
     def end_trash(self) -> None:
-        """Full drives have ended the trash early."""
+        """Allow deleted files to be erased from now on, because full drives have ended the trash early."""
         for file in self.files.values():
             if file.may_be_deleted:
                 file.kept_until = self._world.clock.now
 
     def end_forks(self) -> None:
-        """The owner has chosen.  A fork that opens later does not protect what was deleted in an earlier one."""
+        """Note that the owner has chosen a branch.  A fork that opens later does not protect what was deleted in an
+        earlier one.
+        """
         for file in self.files.values():
             file.is_deleted_in_fork = False
 
     # ---- the end
 
     def check_end(self, state: ServedState, found: Found) -> None:
-        """Of a cluster at rest, with all its drives mounted and no fork open."""
+        """Check that every acknowledged file and change is served, unless its loss is excused.  The cluster must be at
+        rest, with all its drives mounted and no fork open.
+        """
         self.audit()
         held = together(self._held.values())
         for name, content in found.items():
@@ -207,7 +220,9 @@ class Ledger:
             self._report("a file id was issued twice")
 
     def check_audit_log(self, state: ServedState, lines: Iterable[Line], admits_gap: bool) -> None:
-        """Each acknowledged change has one line.  After a recovery each listed file has, or there is a gap."""
+        """Check that the audit log has one line for each acknowledged change.  After a recovery, each listed file must
+        have one, unless the log admits a gap.
+        """
         users = {each.subject for each in self.changes if each.file is None}
         own = []
         for logged in lines:  # a file is known by the name of its upload
@@ -252,7 +267,7 @@ class Ledger:
             self._report(f"{name} has other bytes than were stored")
 
     def _has_lost_its_bytes(self, file: StoredFile, held: Holdings) -> bool:
-        """Whether the drives cannot give the file, for a reason that the rule allows."""
+        """Whether too few pieces of the file are left on the drives, and an event or its deletion excuses that."""
         if not file.file_id:  # the ledger cannot tell its pieces
             return not self.is_whole
         return not gives_file(held.replicas, file) and (file.file_id in self.taken or self._may_go(file))

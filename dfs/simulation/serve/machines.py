@@ -1,4 +1,4 @@
-"""A machine that runs `dfs serve`."""
+"""A simulated machine that runs `dfs serve`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ from dfs.simulation.world.host import World
 
 
 class ServedMachine:
-    """It is also the command's announcer, which prints nothing.
+    """A simulated machine with its drives and its `dfs serve`.  It is also the command's announcer, which prints
+    nothing.
 
     :ivar drives: that belong at each mount point, mounted or not.  All these paths are named at a start.
     :ivar metadata: that one of the paths which is named with --metadata, or "".
@@ -87,7 +88,7 @@ class ServedMachine:
         return self.drives.pop(path)
 
     def usable_drives(self) -> list[Drive]:
-        """Those that are named at a start, are mounted, and do not hang."""
+        """Return the drives that are named at a start, are mounted, and do not hang."""
         named = self.data_paths if self.leaves_out else self.drives
         return [self.drives[path] for path in named if self.is_mounted(path) and not self.drives[path].hangs]
 
@@ -103,7 +104,8 @@ class ServedMachine:
         return self.system.mounts.get(path) is self.drives[path].files
 
     def pull(self, path: str) -> None:
-        """The drive fails, or loses its cable.  Its mount point gives errors until the next boot."""
+        """Fail the drive at this path, as if its cable were pulled.  Its mount point gives errors until the next
+        boot."""
         self.host.world.note(f"pull {self.name}:{path}")
         self.drives[path].fail()
 
@@ -111,13 +113,13 @@ class ServedMachine:
 
     @property
     def log(self) -> list[str]:
-        """What `dfs serve` has said since its latest start."""
+        """The messages that `dfs serve` has logged since its latest start."""
         return self.messages[self._messages_before_start :]
 
     def start(
         self, recover: bool = False, is_new: bool = False, invitation: Login | None = None, base: str = ""
     ) -> None:
-        """`dfs serve --existing`, or without that flag for a new machine.  One that runs is killed first.
+        """Start `dfs serve --existing`, or without that flag on a new machine.  One that runs is killed first.
 
         :param base: of --from.
         """
@@ -176,7 +178,7 @@ class ServedMachine:
         self.on_message(message)
 
     def kill(self) -> None:
-        """kill -9 of `dfs serve`, with which its servers end."""
+        """Kill `dfs serve` and its servers, as kill -9 does."""
         self.state = None
         self.is_announced = False
         for node in self.launcher.nodes():
@@ -198,7 +200,7 @@ class ServedMachine:
                 drive.files.crash(self.host.world.random(f"{drive.name} {drive.files.boot}"))
 
     async def save_login(self) -> None:
-        """Nobody is logged in here."""
+        """Do nothing, since nobody logs in on a simulated machine."""
 
     async def announce(self, reconciler: Reconciler, view: View) -> bool:
         self.is_announced = True

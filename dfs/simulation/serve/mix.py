@@ -1,4 +1,5 @@
-"""What a seed draws before it begins: its machines, and its own few kinds of event (swarm testing).
+"""The plan that a seed of `dfs serve` draws before it begins: its machines, and its own few kinds of event (swarm
+testing).
 
 With all kinds in every seed, each would be too rare to meet itself or one certain other kind within a few steps.
 """

@@ -1,4 +1,4 @@
-"""The owner of some machines that run `dfs serve`: what the owner types, and sees."""
+"""The simulated owner of machines that run `dfs serve`, who types commands, reads status, and moves drives."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ SETTLED = 2.0
 OUTCOMES = (
     "the cluster goes on from", "the cluster keeps", "the cluster serves", "the metadata is restored", "no backup of",
 )  # fmt: skip
-"""How the last sentence of a recovery begins."""
+"""How the last message of a recovery begins."""
 
 RECOVER_COMMAND = re.compile(r"Run `dfs serve --recover(?: --from (\S+))?")
 ADVICE_TO_ERASE = re.compile(r"(/mnt/\d+)\b.*\berase (it|that folder)")
@@ -59,7 +59,7 @@ ADVICE_TO_ERASE = re.compile(r"(/mnt/\d+)\b.*\berase (it|that folder)")
 
 @frozen
 class Image:
-    """A snapshot of drives, and of the machines' memories."""
+    """A snapshot of drives, and of what their machines remember outside them."""
 
     drives: Mapping[Drive, SimulatedDisk]
     memories: Mapping[ServedMachine, Mapping[str, str]]
@@ -78,13 +78,14 @@ def _is_outcome(message: str) -> bool:
 
 
 def _last_operation(client: Client) -> bytes:
-    """The bytes that name the client's latest request for a change."""
+    """Return the session and sequence number of the client's latest change, as the bytes that its log entry
+    contains."""
     with client._context.session.operation() as following:
         return following.session + (following.sequence - 1).to_bytes(8, "big")
 
 
 class Owner:
-    """Types commands, and enters what was acknowledged into the ledger.
+    """The simulated owner of a cluster.  It types commands, and enters each acknowledged change into the ledger.
 
     :ivar machines: those of the cluster.
     :ivar stand_ins: other machines that serve a drive or a clone of one, for a while.
@@ -125,7 +126,7 @@ class Owner:
         return filter(None, (record_of(drive) for _, _, drive in self.drives()))
 
     def data_drives(self) -> list[Drive]:
-        """Those that machines serve now."""
+        """Return the mounted data drives of the machines that run."""
         served = ((machine, path) for machine in self.machines if machine.state for path in machine.data_paths)
         return [machine.drives[path] for machine, path in served if machine.is_mounted(path)]
 
@@ -155,7 +156,9 @@ class Owner:
     # ---- looking
 
     def _shell(self, machine: ServedMachine | None) -> SimulatedHost:
-        """Where a command runs.  One that is typed on a machine shares that machine's cuts."""
+        """Return the host on which the owner's command runs.  If that is typed on a machine, the host is cut off
+        whenever the machine is.
+        """
         if machine is None:
             return self._host
         name = f"{machine.name} shell"
@@ -166,7 +169,9 @@ class Owner:
 
     @asynccontextmanager
     async def client(self, at: ServedMachine | None = None, timeout: float = CLIENT_TIMEOUT) -> AsyncIterator[Client]:
-        """With the login that this machine has saved, or the first that runs.  Raises DFSError."""
+        """Connect a client with the login that the machine ``at`` has saved, or else the first machine that runs.
+        Raises DFSError.
+        """
         states = [each.state for each in ([at] if at else self.machines) if each.state and each.state.in_use()]
         self._login = login = states[0].login if states else self._login
         assert login is not None
@@ -176,7 +181,7 @@ class Owner:
             yield client
 
     async def status(self, at: ServedMachine | None = None) -> Health | None:
-        """What `dfs status` shows, also without a leader."""
+        """Return what `dfs status` shows, even without a leader.  None if it has nothing to show."""
         try:
             async with self.client(at) as client:
                 return await client.monitor.health()
@@ -185,7 +190,7 @@ class Owner:
             return unreachable(None, error.message, outage) if outage else None
 
     async def health(self, at: ServedMachine | None = None) -> Health | None:
-        """None without a leader."""
+        """Return the cluster's Health as seen from this machine, or None without a leader."""
         health = await self.status(at)
         return health if health and health.is_serving else None
 
@@ -194,21 +199,23 @@ class Owner:
         return [problem for problem in health.problems if problem.kind is kind] if health else []
 
     async def served_state(self, client: Client) -> ServedState:
-        """Raises DFSError."""
+        """Read the names, the users' keys and the epoch that this client is served.  Raises DFSError."""
         names = tuple([info.name async for info in client.list("")])
         accounts = await client.users.list() if self.users else []
         has_key = {account.user.name: bool(account.keys) for account in accounts}
         return ServedState(names, has_key, epoch_of((await client.monitor.lineage()).term))
 
     async def inspect_machines(self) -> list[ServedMachine]:
-        """Check what each machine serves.  Returns those that serve anything."""
+        """Check the state that each machine serves.  Returns the machines that serve anything."""
         machines = [machine for machine in self.all_machines if machine.state and machine.state.in_use()]
         looks = [Deferred.fromCoroutine(self._inspect(machine)) for machine in machines]
         serves = await gatherResults(looks, consumeErrors=True)
         return [machine for machine, does in zip(machines, serves, strict=True) if does]
 
     async def _inspect(self, machine: ServedMachine) -> bool:
-        """A state of an epoch that the machine does not follow is judged only if a second look shows it too."""
+        """Check the state that one machine serves, and return whether it serves any.  If that state is of an epoch that
+        the machine does not follow, it is read again after a pause, and only then checked.
+        """
         for is_last in (False, True):
             changes = list(self.ledger.changes)
             try:
@@ -225,12 +232,12 @@ class Owner:
         return True
 
     async def names(self) -> list[str]:
-        """Raises DFSError."""
+        """List all names in the cluster.  Raises DFSError."""
         async with self.client() as client:
             return [info.name async for info in client.list("")]
 
     async def erased(self) -> list[str]:
-        """The files that were deleted, and that the trash lacks.  Raises DFSError."""
+        """Return the names of the deleted files that are no longer in the trash.  Raises DFSError."""
         async with self.client() as client:
             kept = {each.info.name.removesuffix(RENAMED) async for each in client.trash()}
         return [name for name, file in self.ledger.files.items() if file.is_deleted and name not in kept]
@@ -258,7 +265,7 @@ class Owner:
         return self.ledger.files[name]
 
     async def store(self, at: ServedMachine, content: bytes) -> bool:
-        """Returns whether it was acknowledged."""
+        """Upload a new file with this content.  Returns whether it was acknowledged."""
         file = self._new_file(content)
         path = f"/{file.name}"
         write_file(self._shell(at).disk, path, content)
@@ -286,7 +293,7 @@ class Owner:
         return bool(file.file_id)
 
     async def rename(self, at: ServedMachine, name: str) -> None:
-        """A change that no chunk knows of."""
+        """Rename a file, which is a change that only the metadata records, and no chunk."""
         with suppress(DFSError):
             async with self.client(at) as client:
                 await client.rename(name, name + RENAMED)
@@ -327,7 +334,9 @@ class Owner:
         self.ledger.acknowledge(Change(kind, subject, _last_operation(client), self.ledger.files.get(subject)))
 
     async def _settle(self) -> None:
-        """Only where drives are put back, because elsewhere a fault right after a change must lose nothing."""
+        """Wait until all members have applied a change.  This is done only in runs that roll drives back, because
+        elsewhere a fault right after a change must lose nothing.
+        """
         if self.images and self.settles:
             await self.sleep(SETTLED)
 
@@ -346,7 +355,9 @@ class Owner:
             self.ledger.check_advice_to_erase(machine.drives[advice[1]])
 
     async def add_machine(self, disks: int, has_ssd: bool = False) -> None:
-        """Raises DFSError."""
+        """Start a new machine with empty disks.  The first founds the cluster, and later ones join by invitation.
+        Raises DFSError.
+        """
         invitation = None
         if self.machines:
             async with self.client() as client:
@@ -366,14 +377,15 @@ class Owner:
             machine.cut_power()
 
     def reinstall(self, machine: ServedMachine) -> None:
-        """The machine's system is new, so it remembers nothing."""
+        """Reinstall the machine's operating system, so that it remembers nothing outside its drives."""
         machine.system.memory.clear()
         self.served.forget(machine)
 
     # ---- commands that status or the log prints
 
     async def recover(self, machine: ServedMachine, base: str = "") -> None:
-        """`dfs serve --recover`, with --from if there is a base.  If that is refused, the plain command follows."""
+        """Type `dfs serve --recover`, with --from if there is a base.  If that is refused, the plain command
+        follows."""
         self.world.note(f"the owner recovers on {machine.name} {base}")
         ledger = self.ledger
         refusals = len(machine.refusals)
@@ -398,7 +410,8 @@ class Owner:
             await self._give_up(machine, offered, f"--from {base} on {machine.name}")
 
     async def _give_up(self, machine: ServedMachine, offered: set[Change], command: str) -> None:
-        """Those of the changes are given up that the chosen state lacks."""
+        """Record in the ledger that this command gave up those of the ``offered`` changes that the chosen state
+        lacks."""
         held_here = self.ledger.holdings(machine.usable_drives()).entries
         lacking = offered - held_here
         with suppress(DFSError):
@@ -430,14 +443,14 @@ class Owner:
         return False
 
     def _named_in(self, text: str) -> ServedMachine | None:
-        """The machine on which a step is to be taken."""
+        """Return the machine that a step of advice names, or None."""
         for machine in self.all_machines:
             if re.search(rf" on ({machine.name}|{re.escape(machine.host.ip)})\b", text):
                 return machine
         return None
 
     async def choose(self, other_branch: bool, at: ServedMachine | None = None) -> bool:
-        """Type one of the commands that the problem of a fork shows.  Returns whether there was such a command."""
+        """End a fork by typing one of the commands that status advises.  Returns whether there was such a command."""
         forks = await self.problems(ProblemKind.FORKED, at)
         steps = [step for fork in forks for step in fork.advice if step.commands and "--recover" in step.commands[0]]
         if not steps:
@@ -461,7 +474,7 @@ class Owner:
         return False
 
     async def rebuild(self) -> None:
-        """`dfs rebuild`.  Status warns that it may bring deleted files back.  Raises DFSError."""
+        """Type `dfs rebuild`, which may bring deleted files back, as status warns.  Raises DFSError."""
         self.world.note("the owner rebuilds")
         self.served.forget_all()
         state = next(machine.state for machine in self.machines if machine.state)
@@ -483,7 +496,9 @@ class Owner:
         return self.images[-1]
 
     def put_back(self, image: Image, machine: ServedMachine, paths: Iterable[str], with_memory: bool) -> None:
-        """The machine is off afterwards."""
+        """Roll the drives at these paths back to an image, and with ``with_memory`` also what the machine remembers.
+        The machine is off afterwards.
+        """
         machine.cut_power()
         self.world.note(f"put back {machine.name}: {paths}, {'with' if with_memory else 'without'} its memory")
         with self.ledger.event(f"drives of {machine.name} are put back"):
@@ -497,7 +512,7 @@ class Owner:
         self.may_need_recovery = True
 
     async def start_stand_in(self, drive: Drive | SimulatedDisk, clock_error: float = 0.0) -> ServedMachine:
-        """Another machine on the same network serves a drive, or a clone of an image, with `--recover`."""
+        """Start another machine on the same network that serves a drive, or a clone of an image, with `--recover`."""
         stand_in = self._new_machine(f"spare{next(self._names)}")
         stand_in.host.wall_offset = clock_error
         path = stand_in.plug()
@@ -516,14 +531,14 @@ class Owner:
         return stand_in
 
     def dismiss(self, stand_in: ServedMachine) -> None:
-        """Switch a stand-in off for good.  A clone goes with it."""
+        """Switch a stand-in machine off for good.  A cloned drive goes with it."""
         stand_in.cut_power()
         with self.ledger.event(f"{stand_in.name} is switched off"):
             self.stand_ins.remove(stand_in)
         self.machines[0].defects += stand_in.defects
 
     async def lend(self, machine: ServedMachine, path: str, clock_error: float = 0.0, content: bytes = b"") -> None:
-        """Another machine reads this drive with `--recover`, and stores the content if there is any."""
+        """Let another machine serve this drive with `--recover`, and store the content there if there is any."""
         machine.system.mounts.pop(path, None)
         laptop = await self.start_stand_in(machine.drives[path], clock_error)
         await self.until(lambda: laptop.is_announced or laptop.state is None, 60.0)
@@ -543,7 +558,7 @@ class Owner:
         self.may_need_recovery = True
 
     def bring_back(self, shelved: Shelved) -> None:
-        """Name a drive from the shelf at a new path.  Its machine is started again if it runs."""
+        """Plug a drive from the shelf in at a new path.  Its machine is restarted if it runs."""
         machine = shelved.machine if shelved.machine in self.machines else self.machines[0]
         self.world.note(f"{shelved.drive.name} returns from the shelf")
         self.shelf.remove(shelved)
@@ -555,7 +570,7 @@ class Owner:
             machine.start()
 
     def shelve_retired(self) -> int:
-        """Unplug the drives that dfs has retired.  That is no event, so it excuses nothing.  Returns their number."""
+        """Unplug the drives that dfs has retired, and return their number.  The ledger excuses no loss by that."""
         retired = [each for each in self.drives() if (record := record_of(each[2])) and record.is_retired]
         for machine, path, _ in retired:
             self.ledger.audit()
@@ -566,9 +581,11 @@ class Owner:
         return len(retired)
 
     async def discard(self, health: Health, is_wanted: Callable[[Drive], bool] = lambda drive: True) -> int:
-        """Type each `dfs meta discard` that this status prints for such a drive.  Returns how many were obeyed.
+        """Type each `dfs meta discard` that this status advises for a drive which ``is_wanted`` accepts.  Returns how
+        many succeeded.
 
-        Raises DFSError."""
+        Raises DFSError.
+        """
         with_warning = [step for problem in health.problems for step in problem.advice]
         erased = 0
         for step in (*with_warning, *health.advice):
@@ -580,7 +597,9 @@ class Owner:
         return erased
 
     async def _discard(self, machine: ServedMachine, drive: Drive, folder: str, is_warned: bool) -> bool:
-        """Without a warning the ledger is not told, so whatever leaves the drive counts against the product."""
+        """Discard one metadata folder.  Unless status has warned of a loss, whatever leaves the drive counts against
+        the product.
+        """
         allowance: AbstractContextManager[None] = nullcontext()
         if is_warned:
             async with self.client(machine) as client:
@@ -597,14 +616,16 @@ class Owner:
         return False
 
     async def undrain(self, at: ServedMachine, name: str) -> None:
-        """`dfs node undrain`.  Raises DFSError."""
+        """Take a disk's drain back, as `dfs node undrain` does.  Raises DFSError."""
         self.world.note(f"the owner undrains {name}")
         self.retiring.discard(name)
         async with self.client(at) as client:
             await client.operator.change(name, NodeChange.UNDRAIN)
 
     async def retire(self, name: str, timeout: float) -> bool:
-        """The requests of `dfs retire`.  Returns whether the disk is gone; else it is kept.  Raises DFSError."""
+        """Send the requests of `dfs retire`.  Returns whether the disk has left within ``timeout``; otherwise it is
+        kept.  Raises DFSError.
+        """
         self.world.note(f"the owner retires {name}")
         self.retiring.add(name)
         end = self.world.clock.now + timeout

@@ -1,4 +1,6 @@
-"""The end of a run: the owner looks at every machine, and does what status or the log says, until all is at rest."""
+"""The end of a run: the owner inspects every machine, and does what status or the log advises, until the cluster is at
+rest, with nothing left to do.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +42,7 @@ Work = Callable[[ServedMachine], Awaitable[None]]
 
 
 class Unrest(enum.Enum):
-    """Why the cluster is not at rest, where the owner has a step to take."""
+    """A reason why the cluster is not at rest that needs a step by the owner."""
 
     NO_LEADER = "a machine has no leader"
     FORKED = "a fork is open"
@@ -49,7 +51,7 @@ class Unrest(enum.Enum):
 
 
 class Rest:
-    """Brings a cluster to rest whose drives and links are all mended.
+    """Follows the product's advice until the cluster is at rest.  All faults of drives and links must have ended.
 
     :param operations: counts what the owner types.
     :param has_trash_ended_early: tells whether full drives have ended the trash, which status shows for a day.
@@ -62,9 +64,9 @@ class Rest:
         self._health: dict[ServedMachine, Health | None] = {}
 
     async def reach(self, other_branch: bool, work: Work | None) -> None:
-        """Raises AssertionError if the cluster does not come to rest.
+        """Poll the cluster, and follow its advice, until it is at rest.  Raises AssertionError after REST_TIMEOUT.
 
-        :param other_branch: the owner first chooses against the served side of a fork.
+        :param other_branch: the owner first chooses against the served branch of a fork.
         :param work: what the clients of a machine do while it shows a fork.
         """
         owner = self._owner
@@ -113,7 +115,9 @@ class Rest:
                 return
 
     async def _choose(self, other_branch: bool) -> None:
-        """The pause lets the product do what it must not do while a fork is open."""
+        """End a fork by choosing a branch.  A pause before that gives the product time to do what it must not do while
+        a fork is open.
+        """
         self._operations["fork"] += 1
         await self._owner.sleep(DEAD_AFTER)
         await self._owner.inspect_machines()
@@ -122,7 +126,9 @@ class Rest:
                 return
 
     async def _unplug_clones(self) -> None:
-        """What only a clone holds may go with it if status has warned of that."""
+        """Unplug the cloned drives that are not in use.  Data that only a clone holds may go with it only if status has
+        warned of that.
+        """
         owner = self._owner
         await owner.sleep(DEAD_AFTER)
         if await self._unrest() is not Unrest.CLONES:
@@ -142,7 +148,7 @@ class Rest:
     # ---- looking
 
     def _showing(self, kind: ProblemKind) -> list[ServedMachine]:
-        """The machines whose status had such a problem at the latest look."""
+        """Return the machines whose latest status had a problem of this kind."""
         return [
             machine
             for machine, health in self._health.items()
@@ -150,13 +156,13 @@ class Rest:
         ]
 
     def _warns_of(self, machine: ServedMachine, path: str) -> bool:
-        """Whether the machine's status said at the latest look that this clone may have files of its own."""
+        """Whether the machine's latest status said that the clone at this path may have files of its own."""
         health = self._health.get(machine)
         problems = health.problems if health else ()
         return any(each.subject.endswith(f":{path}") and KEPT_CLONE in each.sentence for each in problems)
 
     async def _unrest(self) -> Unrest | str:
-        """Why the cluster is not at rest, or ""."""
+        """Poll all machines, and return why the cluster is not at rest, or "" if it is."""
         owner = self._owner
         self._operations["retire"] += owner.shelve_retired()
         for machine in owner.machines:
@@ -188,7 +194,9 @@ class Rest:
         return Unrest.UNKNOWN if self._showing(ProblemKind.UNKNOWN_REPLICAS) else ""
 
     async def _problem_at(self, at: ServedMachine, health: Health) -> Unrest | str:
-        """What is amiss as this machine sees the cluster, or "".  Raises DFSError."""
+        """Return what is wrong with the cluster as seen from this machine, or "".  Advice to undrain, retire or discard
+        is followed on the way.  Raises DFSError.
+        """
         owner = self._owner
         async with owner.client(at) as client:
             nodes = await client.operator.nodes()
@@ -235,12 +243,16 @@ class Rest:
         return ""
 
     async def _clear_removed_disks(self, nodes: list[NodeInfo], health: Health) -> None:
-        """A removed disk is not retired while a folder lies on it that status says to discard."""
+        """Discard the metadata folders on removed disks, as status advises.  Such a disk is not retired while that
+        folder lies on it.
+        """
         names = {node.name for node in nodes}
         await self._owner.discard(health, lambda drive: bool((record := record_of(drive)) and record.name not in names))
 
     def _next_to_retire(self, nodes: list[NodeInfo], health: Health, present: set[str]) -> str:
-        """A disk whose `dfs retire` has not ended in this state, or a missing one for which status prints that."""
+        """Return a disk whose `dfs retire` has not ended in this state, or a missing one that status says to retire; or
+        "".
+        """
         advised = _advised(health, "dfs", "retire")
         for node in nodes:
             is_missing = node.name not in present
@@ -264,7 +276,7 @@ class Rest:
 
 
 def _advised(health: Health, *argv: str) -> list[str]:
-    """The arguments of the commands that status prints, and that begin with these words."""
+    """Return the further arguments of each command that status advises and that begins with ``argv``."""
     commands = [command for problem in health.problems for step in problem.advice for command in step.commands]
     return [name for command in commands if command[: len(argv)] == argv for name in command[len(argv) :]]
 

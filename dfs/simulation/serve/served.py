@@ -1,4 +1,5 @@
-"""The second check: a machine never serves a state that lacks a change which it has served and still holds.
+"""Checks that a machine never steps back: it serves no state that lacks a change which it has served before and still
+holds.
 
 It may leave its branch in two cases.  The owner has chosen another with `--recover --from`.  Or an event has taken the
 change from members, and these have elected a leader without it; that shows in an epoch that has stayed the same.  A
@@ -31,7 +32,7 @@ class ServedCheck:
         self._choices: set[tuple[int, int]] = set()  # an epoch, and the one that the owner has chosen over it
 
     def observe(self, machine: ServedMachine, state: ServedState, changes: list[Change]) -> None:
-        """A client of the machine was shown this state.
+        """Check a state that a client of this machine was shown against the changes that the machine has served before.
 
         :param changes: those that were acknowledged before it asked.
         """
@@ -53,21 +54,27 @@ class ServedCheck:
         self.violations.append(violation)
 
     def review(self) -> None:
-        """Forget what a machine cannot read at the moment.  It may go on without that, and get the drive back later."""
+        """Forget the served changes that a machine's usable drives lack at the moment.  It may go on without them, and
+        get the drive back later.
+        """
         for machine, served in self._served.items():
             held = self._ledger.holdings(machine.usable_drives()).applied
             self._served[machine] = {change: epoch for change, epoch in served.items() if change in held}
 
     def forget(self, machine: ServedMachine) -> None:
-        """An event has taken the machine's memory of what it has served."""
+        """Forget what this machine has served, because an event has erased its own record of that."""
         self._served.pop(machine, None)
 
     def note_choice(self, chosen: int, others: Iterable[int]) -> None:
-        """The machines of the other epochs go on serving them until they learn of the choice."""
+        """Record which epoch the owner has chosen.  The machines of the other epochs may go on serving those until they
+        learn of the choice.
+        """
         self._choices = {(other, chosen) for other in others if other != chosen}
 
     def forget_all(self) -> None:
-        """The owner has chosen a branch, or has had files added that may have been deleted."""
+        """Forget what all machines have served, because the owner has chosen a branch, or has had files added that may
+        have been deleted.
+        """
         self._served.clear()
 
 

@@ -30,7 +30,7 @@ class Switch:
             self._world.heal()
 
     def apply(self) -> None:
-        """Extend the cuts to hosts that are new."""
+        """Apply the present cuts to hosts that were added since."""
         network = self._world.network
         for one, other in self._cuts:
             for source, target in product(self._addresses(one), self._addresses(other)):

@@ -1,5 +1,6 @@
 """Clients that change a few shared files: they replace, append, copy, compose, send parts, set properties, delete and
-restore, with and without conditions.  :mod:`dfs.simulation.history.versions` judges what they are told."""
+restore, with and without conditions. :mod:`dfs.simulation.history.versions` checks the answers.
+"""
 
 from __future__ import annotations
 
@@ -27,18 +28,18 @@ Act = Callable[[Client, Dice, str], Coroutine[Any, Any, None]]
 
 
 class Work(Protocol):
-    """What several clients do at the same moment, every ``period`` seconds, so that they race."""
+    """A kind of work that several clients do at the same moment, every ``period`` seconds, so that they race."""
 
     period: float
 
     def draw(self, dice: Dice) -> tuple[Act, str]:
-        """The next act, and the name that it is given."""
+        """Choose the next action at random, and the name that it works on."""
 
     async def read(self, files: Client, name: str) -> None:
-        """Look at the name after an act."""
+        """Read a name after an action on it."""
 
     async def finish(self, files: Client) -> None:
-        """Look at everything when all is well again, and judge."""
+        """Read everything after the faults have ended, and check the recorded history."""
 
 
 def always(state: object) -> bool:
@@ -50,7 +51,7 @@ def is_absent(state: State) -> bool:
 
 
 class Changes:
-    """A :class:`Work`.  ``violated`` is told of what must not be."""
+    """The :class:`Work` of clients that change shared files.  ``violated`` is called with each violation."""
 
     period = 1.0
 
@@ -165,7 +166,9 @@ class Changes:
             await self._change(name, f"restore {back.stamp}", restoring, is_absent, lambda _: back, FileExists)
 
     async def read_on(self, files: Client, dice: Dice, name: str) -> None:
-        """Open a file, replace or delete it, and read a range.  Only a full disk may cut its time of grace short."""
+        """Open a file, replace or delete it, and then read a range of the open file.  Only a full disk may cut its
+        grace period short.
+        """
         clock = self._faults.world.clock
         grace = self._faults.cluster.settings.keep_deleted / 2  # clocks drift
         await self.read(files, name)
@@ -188,14 +191,18 @@ class Changes:
     # ---- parts of these
 
     def _condition(self, dice: Dice, name: str) -> tuple[dict[str, Any], Condition]:
-        """Keywords of a write, and what they ask of the name."""
+        """Choose the condition of a write at random.  Returns its keyword arguments, and the same condition for the
+        model.
+        """
         if name in self._latest and dice.chance(0.5):
             file_id, seen = self._latest[name]
             return {"if_version": file_id}, seen.is_in
         return ({"replace": True}, always) if dice.chance(0.7) else ({}, is_absent)
 
     def _source(self, dice: Dice) -> tuple[Source, bytes]:
-        """A version that was read, or a range of it, with its bytes."""
+        """Choose a version that was read before, or a range of it, as the source of a change.  Returns it with its
+        bytes.
+        """
         name = dice.pick(list(self._latest))
         file_id, seen = self._latest[name]
         offset = dice.pick([0, dice.below(len(seen.content) + 1)])
@@ -211,7 +218,9 @@ class Changes:
         effect: Effect,
         of_name: type[DFSError] = DFSError,
     ) -> Any:
-        """Record it.  A refusal has no effect; one of the class ``of_name`` also says that the condition failed."""
+        """Carry out a change, and record it in the history.  A refusal has no effect; one of the class ``of_name`` also
+        says that the condition failed.
+        """
         change = self.history.begin(name, text, condition, effect)
         try:
             result = await doing

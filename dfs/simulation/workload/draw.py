@@ -1,4 +1,4 @@
-"""What a seed draws: the size of its cluster, its limits, its faults and its work.
+"""Draws the plan of a run from its seed: the size of the cluster, its limits, its faults and its work.
 
 Every run with all kinds of faults at their usual rates hides what only a part of them, or one alone, would show: a
 leader that is killed every second never compacts its log.  So each seed draws a subset (Groce et al., "Swarm Testing",
@@ -59,7 +59,9 @@ def _plan_of(seed: int) -> Plan:
 
 
 def with_coding(plan: Plan, seed: int) -> Plan:
-    """The same with chunks that are large enough to be coded, and enough servers, which often share machines."""
+    """Return the plan, changed for erasure coding: chunks that are large enough to be coded, and enough servers, which
+    often share machines.
+    """
     settings = evolve(plan.settings, chunk_size=128 << 10, chunk_servers=max(5, plan.settings.chunk_servers))
     settings = evolve(settings, disks=Dice(World(seed).random("disks")).pick([1, 2, 2, 3, 8]))
     if Dice(World(seed).random("large chunks")).chance(0.5):
@@ -69,32 +71,37 @@ def with_coding(plan: Plan, seed: int) -> Plan:
 
 
 def history_plan_of(seed: int) -> Plan:
-    """A short run in which all clients change folders that have a past."""
+    """Plan a short run in which all clients change folders that keep history."""
     return evolve(_short(_plan_of(seed)), clients=0, past_changers=2)
 
 
 def coding_plan_of(seed: int) -> Plan:
-    """A short run in which the scheme changes under one client.  In every other seed a folder has a past too."""
+    """Plan a short run in which the erasure code changes while one client works.  In every other seed a folder keeps
+    history too.
+    """
     plan = with_coding(_short(_plan_of(seed)), seed)
     return evolve(plan, clients=1, think=0.3, past_changers=seed % 2)
 
 
 def short_circuit_plan_of(seed: int) -> Plan:
-    """A short run of two clients that use shared memory and the files of chunk servers.  Every other seed codes."""
+    """Plan a short run of two clients that use shared memory and the files of chunk servers.  Every other seed uses
+    erasure coding.
+    """
     plan = evolve(_short(_plan_of(seed)), clients=2, think=0.3, past_changers=0)
     plan = with_coding(plan, seed) if seed % 2 else plan
     return evolve(plan, settings=evolve(plan.settings, short_circuit=True), any_member=0.0)
 
 
 def health_plan_of(seed: int) -> Plan:
-    """A run in which Health's claims are tried again and again.  Faults come seldom, so that Health makes claims."""
+    """Plan a run in which Health's claims are tried again and again.  Faults come seldom, so that Health makes
+    claims."""
     plan = evolve(_short(_plan_of(seed)), clients=1, think=0.6, past_changers=1, pace=(1.0, 4.0), seconds=25.0)
     plan = evolve(plan, settings=evolve(plan.settings, keep_deleted=3.0, heartbeat_interval=0.2), claims=True)
     return with_coding(plan, seed) if seed % 2 == 0 else plan
 
 
 def _short(plan: Plan) -> Plan:
-    """The plan without what costs time and is searched by the usual seeds: many members, fast timers, other work."""
+    """Return the plan without the costly parts that the usual seeds cover: many members, fast timers, other work."""
     settings = evolve(
         plan.settings,
         meta_nodes=min(3, plan.settings.meta_nodes),
@@ -114,7 +121,7 @@ FOCUS: dict[str, Callable[[int], Plan]] = {
 
 
 def draw_settings(dice: Dice) -> ClusterSettings:
-    """The cluster: usually three metadata servers, often with a log of a few entries."""
+    """Draw the settings of a cluster: usually three metadata servers, often with a log of a few entries."""
     short = dice.chance(0.5)
     return ClusterSettings(
         meta_nodes=dice.weighted([(1, 1.0), (3, 6.0), (5, 2.0)]),
@@ -135,7 +142,7 @@ def draw_settings(dice: Dice) -> ClusterSettings:
 
 
 def draw_mix(dice: Dice) -> Mix:
-    """The kinds of faults: sometimes none or one, usually half of them, each more or less often."""
+    """Draw the kinds of fault with their weights: sometimes none or one, usually half of them."""
     how = dice.weighted([("none", 0.5), ("one", 2.0), ("some", 6.0), ("all", 1.5)])
     if how == "none":
         return {}
@@ -147,7 +154,7 @@ def draw_mix(dice: Dice) -> Mix:
 
 
 def draw_acts(dice: Dice) -> dict[str, float]:
-    """What clients do, each more or less often; always some uploads and deletes."""
+    """Draw the actions of clients with their weights.  There are always some uploads and deletes."""
     acts = {act: weight * dice.pick([0.0, 0.5, 1.0, 2.0]) for act, weight in ACTS.items()}
     return acts | {act: max(acts[act], ACTS[act] / 2) for act in ("upload", "delete")}
 
@@ -168,7 +175,7 @@ SETTINGS = ClusterSettings(
 
 
 def calm_plan_of(seed: int) -> Plan:
-    """The plan of a seed for hours with few faults."""
+    """Plan a run of one to seven virtual hours with few faults."""
     dice = Dice(World(seed).random("calm plan"))
     settings = evolve(
         SETTINGS,

@@ -1,5 +1,6 @@
-"""Clients that make, fill, list, rename and remove a few shared folders, while a quota and a rule of expiry come and
-go.  :mod:`dfs.simulation.history.folders` says what they must be told."""
+"""Clients that make, fill, list, rename and remove a few shared folders, while a quota and an expiry rule come and go.
+:mod:`dfs.simulation.history.folders` models the right answers.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +30,7 @@ REGISTER = "the folders"
 
 
 class FolderChanges:
-    """A :class:`dfs.simulation.workload.changes.Work`."""
+    """The :class:`dfs.simulation.workload.changes.Work` of clients that change shared folders."""
 
     period = 0.25
 
@@ -39,7 +40,7 @@ class FolderChanges:
         self._sizes = count(1000)
 
     async def prepare(self, files: Client) -> None:
-        """Before the faults begin."""
+        """Fill the large folder that is to be renamed.  Call it before the faults begin."""
         await gather(files._context.runtime.reactor, (files.upload(b"", f"{LARGE}0/{name}") for name in LARGE_NAMES))
 
     def draw(self, dice: Dice) -> tuple[Act, str]:
@@ -73,7 +74,9 @@ class FolderChanges:
     # ---- the acts
 
     async def put(self, files: Client, dice: Dice, folder: str) -> None:
-        """The file's expiry is a change whose outcome nobody hears: it may come at any time from now on."""
+        """Upload a file.  Its expiry is recorded as a change with an unknown outcome, since it may come at any time
+        from now on.
+        """
         name = folder + dice.pick(FILES)
         size = next(self._sizes)
         self._history.begin(REGISTER, f"expire {size}", always, lambda tree: tree.expired(size))
@@ -134,8 +137,9 @@ class FolderChanges:
         await self._record(f"usage {top}", asking, lambda tree: tree.usage(top), lambda u: (u.files, u.bytes, u.quota))
 
     async def _large_folders(self, files: Client) -> list[str]:
-        """Those that hold its files: two during a rename.  One page shows all, so each must be there once.  A member
-        with a slow disk may end the page early, and then only doubled names show."""
+        """Return the folders that hold the files of the large folder: two during a rename.  One page lists all, so each
+        file must be there once.  A member with a slow disk may end the page early, and then only doubled names show.
+        """
         page = await files._context.read(ListFiles(LARGE, b"", 2 * len(LARGE_NAMES)), FilePage)
         paths = [info.name.split("/") for info in page.files]
         names = sorted(path[2] for path in paths)
@@ -144,7 +148,9 @@ class FolderChanges:
         return sorted({path[1] for path in paths})
 
     async def _expire_all(self, files: Client) -> None:
-        """The history allows expiry; this demands it, of files that no wrong clock dated into the future."""
+        """Check that old files do expire, which the history only allows.  Files that a wrong clock dated into the
+        future are exempt.
+        """
         await files.upload(b"last", f"{EXPIRING}last")
         await files.upload(b"", f"{FREE}now")
         now_ms = (await files.stat(f"{FREE}now")).created_ms

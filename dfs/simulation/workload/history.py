@@ -1,4 +1,4 @@
-"""Clients that change three folders with a past, while windows, snapshots, versioning and locks come and go.
+"""Clients that change three folders which keep history, while windows, snapshots, versioning and locks come and go.
 
 Each client notes what a moment showed.  That must be what the present showed then, and must stay the same, byte for
 byte, for as long as the moment is exact or has a snapshot.  At the end all history is dropped, and nothing may be left.
@@ -27,7 +27,7 @@ Tree = dict[str, tuple[int, int, Properties | None]]
 
 
 class HistoryChanges:
-    """A :class:`dfs.simulation.workload.changes.Work`."""
+    """The :class:`dfs.simulation.workload.changes.Work` of clients that change folders which keep history."""
 
     period = 0.25
 
@@ -39,7 +39,8 @@ class HistoryChanges:
         self._held: list[tuple[str, int]] = []  # versions under a legal hold
 
     async def prepare(self, files: Client) -> None:
-        """Before the faults begin."""
+        """Make the folders, and turn on their window, versions, locks and snapshots.  Call it before the faults
+        begin."""
         for folder in FOLDERS:
             await files.folders.make(folder)
             await files.history.configure(folder, feed=True)
@@ -124,7 +125,7 @@ class HistoryChanges:
     # ---- parts of these
 
     async def _compare(self, files: Client, moment: Moment) -> Tree:
-        """Read a moment whole, and compare it with what it showed before.  Raises HistoryGone."""
+        """Read all files of a past moment, and compare them with what it showed before.  Raises HistoryGone."""
         past = files.at(moment)
         key = (moment.folder, moment.stamp)
         tree = await _tree(past, moment.folder)
@@ -159,7 +160,7 @@ class HistoryChanges:
 
 
 def _provenance(dice: Dice) -> Provenance | None:
-    """Some versions are imported."""
+    """Return the provenance of an imported version in one of five cases, and otherwise None."""
     return Provenance(dice.pick([1000, 2000]), 500, import_id=1, is_null=dice.chance(0.3)) if dice.chance(0.2) else None
 
 

@@ -1,4 +1,4 @@
-"""What a run is made of, and what comes of it."""
+"""The plan of a simulated run, and its result."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ ACTS: dict[str, float] = {
 
 @frozen
 class Plan:
-    """What a run is made of.
+    """The parameters of a simulated run: its cluster, its clients and its faults.
 
     :ivar seconds: of the phase with faults.
     :ivar pace: seconds between two faults, at least and at most.

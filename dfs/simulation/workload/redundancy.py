@@ -1,4 +1,4 @@
-"""An operator who changes the cluster's scheme again and again while files are stored and things fail."""
+"""An operator who changes the cluster's redundancy again and again while files are stored and things fail."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ FOLDERS = ("shared/",)
 
 
 async def change_schemes(client: ClusterClient, dice: Dice, is_active: Callable[[], bool]) -> None:
-    """Until the faults end.  Many of the schemes are refused, because the cluster is too small."""
+    """Set random redundancy schemes until the faults end.  Many are refused, because the cluster is too small."""
     while is_active():
         await _set(client, dice.pick(SCHEMES), dice.pick(["", "", "", *FOLDERS]))
         await client.cluster.sleep(dice.pick([0.3, 2.0, 5.0]))
@@ -30,7 +30,7 @@ async def change_schemes(client: ClusterClient, dice: Dice, is_active: Callable[
 
 
 async def settle_scheme(client: ClusterClient) -> None:
-    """Set one that can be reached."""
+    """Set a redundancy scheme that the cluster can reach, so that its conversions end."""
     for folder in ("", *FOLDERS):
         while not await _set(client, LAST, folder):
             await client.cluster.sleep(1.0)

@@ -56,7 +56,7 @@ MIN_RECOVERY_SECONDS = 5.0
 
 
 class Workload:
-    """One run."""
+    """One simulated run: clients work under random faults, the cluster recovers, and everything is checked."""
 
     def __init__(self, world: World, plan: Plan) -> None:
         self.world = world
@@ -80,7 +80,7 @@ class Workload:
         self._acts = [(getattr(self, f"_{act}"), weight) for act, weight in plan.acts.items()]
 
     async def run(self) -> None:
-        """Carry out all three phases."""
+        """Run the clients under faults, let the cluster recover, and make the final checks."""
         cluster = self.cluster
         cluster.start()
         self.durability.watch()
@@ -104,7 +104,7 @@ class Workload:
         await self.faults.run(self.plan.seconds)
         self.faults.heal()
         self._active = False
-        heard = cluster.sleep(seconds_until_noticed(self.plan.settings))  # only then the leader knows of new room
+        heard = cluster.sleep(seconds_until_noticed(self.plan.settings))  # only then the leader knows of the space
         await gatherResults(clients, consumeErrors=True)
         await self.faults.operator.finish()
         await self.faults.node_admin.finish()
@@ -131,7 +131,7 @@ class Workload:
     # Clients.
 
     async def _live(self, client: ClusterClient) -> None:
-        """One client at work until the faults end."""
+        """Let one client do random actions until the faults end."""
         dice = Dice(self.world.random(client.host.name))
         while self._active:
             await self.cluster.sleep(dice.between(0.02, self.plan.think))
@@ -142,7 +142,7 @@ class Workload:
                 await act(client, dice)
 
     async def _change(self, client: ClusterClient, work: Work) -> None:
-        """One client that changes shared files or folders until the faults end."""
+        """Let one client change shared files or folders until the faults end."""
         dice = Dice(self.world.random(client.host.name))
         while self._active:
             await self.cluster.sleep(work.period - self.world.clock.now % work.period + dice.between(0.0, 0.005))
@@ -150,7 +150,7 @@ class Workload:
                 await self._act(client, dice, work)
 
     async def _act(self, client: ClusterClient, dice: Dice, work: Work) -> None:
-        """One change and a read; sometimes the client dies in the middle."""
+        """Make one change, and read its name afterwards.  Sometimes the client is killed in the middle."""
         act, name = work.draw(dice)
         death = self.world.clock.callLater(dice.between(0.0, 0.05), client.host.kill) if dice.chance(0.05) else None
         try:
@@ -180,7 +180,9 @@ class Workload:
         return f"{owner}/{dice.below(self.plan.names)}"
 
     def _content(self, dice: Dice) -> bytes:
-        """Random bytes, in which every fourth block is a hole; many lengths are close to the size of a chunk (S45)."""
+        """Draw the content of a file, in which about every fourth block is zeros.  Many lengths are close to the size
+        of a chunk (S45).
+        """
         if self.plan.small:
             return dice.content(dice.below(2))
         chunk = self.plan.settings.chunk_size
@@ -207,7 +209,9 @@ class Workload:
         remove_file(client.host.disk, path)
 
     def _stream(self, client: ClusterClient, dice: Dice, content: bytes) -> AsyncIterator[bytes]:
-        """A stream of unknown length, sometimes so slow that the lease of the upload must be renewed (S40)."""
+        """Wrap content as a stream of unknown length, sometimes so slow that the lease of the upload must be renewed
+        (S40).
+        """
         if dice.chance(0.8):
             return pieces_of(content, 1 + dice.below(100_000))
         rest = dice.between(0.2, 0.7) * self.plan.settings.upload_ttl
@@ -368,7 +372,7 @@ class Workload:
     async def _end(
         self, client: ClusterClient, operation: Operation, doing: Coroutine[Any, Any, Any], refusal: type[DFSError]
     ) -> None:
-        """Wait for an operation and record what its client was told."""
+        """Wait for an operation, and record its outcome in the history."""
         try:
             found = await client.run(doing)
         except refusal as error:
@@ -424,7 +428,7 @@ class Workload:
 
 
 def digest_of(content: bytes, chunk_size: int) -> bytes:
-    """See :func:`dfs.protocol.values.file_digest`."""
+    """Compute the digest that a file with this content must have; see :func:`dfs.protocol.values.file_digest`."""
     chunks = (content[start : start + chunk_size] for start in range(0, len(content), chunk_size))
     return file_digest(b"".join(hashlib.sha256(chunk).digest() for chunk in chunks))
 
@@ -432,7 +436,7 @@ def digest_of(content: bytes, chunk_size: int) -> bytes:
 async def pieces_of(
     content: bytes, length: int, rest: Callable[[], Awaitable[None]] | None = None
 ) -> AsyncIterator[bytes]:
-    """Content as a stream, with a pause after each piece."""
+    """Yield content in pieces of ``length`` bytes, and wait for ``rest`` after each."""
     for start in range(0, len(content), length):
         yield content[start : start + length]
         if rest is not None:
@@ -464,7 +468,7 @@ def run_seed(seed: int) -> Result:
 
 
 def _hashed(content: bytes) -> bytes:
-    """The content as a gateway passes it on once it has compared a signature."""
+    """Attach the content's SHA-256 to it, as a gateway does once it has verified a signature."""
     early = EarlySha256()
     early.update(content)
     return with_hash(content, early.known_hash())

@@ -43,7 +43,7 @@ Entry = tuple[float, int, "Owner", Callable[..., Any] | None, Any]
 
 
 class Owner(Protocol):
-    """Who a call belongs to: a host, whose clock may run fast or slow, or the world."""
+    """The owner of scheduled calls: a host, whose clock may run fast or slow, or the world."""
 
     running: bool
     rate: float
@@ -98,7 +98,7 @@ class ScheduledCall:
         return self.state == "pending"
 
     def make(self) -> None:
-        """Called by the clock when it is due."""
+        """Call the scheduled function.  The clock does this when it is due."""
         self.state = "called"
         function = self.function
         assert function is not None
@@ -116,7 +116,8 @@ class ScheduledCall:
 
 @implementer(IReactorTime)
 class SimulatedClock:
-    """The world's time.  ``now`` is seconds since the world began.
+    """The virtual clock of the world, with all calls that are scheduled on it.  ``now`` is seconds since the world
+    began.
 
     :ivar events: how many calls have run.
     """
@@ -144,7 +145,7 @@ class SimulatedClock:
     def schedule(
         self, owner: Owner, delay: float, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> ScheduledCall:
-        """Have ``owner``'s call made after ``delay`` seconds of the world, at least 0."""
+        """Schedule a call of ``owner`` after ``delay`` seconds of the world's time, which must be at least 0."""
         self._sequence = sequence = self._sequence + 1
         time = self.now + delay
         call = ScheduledCall(self, owner, time, function, args, kwargs, sequence)
@@ -155,7 +156,7 @@ class SimulatedClock:
         return call
 
     def post(self, owner: Owner, delay: float, function: Callable[..., Any], *args: Any) -> None:
-        """As ``schedule``, for what nobody cancels or moves."""
+        """Schedule a call that cannot be cancelled or moved, which is cheaper than ``schedule``."""
         self._sequence = sequence = self._sequence + 1
         if delay > 0:
             heappush(self._heap, (self.now + delay, sequence, owner, function, args))
@@ -163,7 +164,7 @@ class SimulatedClock:
             self._put((self.now, sequence, owner, function, args), delay)
 
     def post_at(self, time: float, function: Callable[..., Any], *args: Any) -> None:
-        """Have the world's call made at exactly ``time`` (a delay would be rounded), not before now."""
+        """Schedule a call of the world at exactly ``time``, or now if that is past.  A delay would be rounded."""
         self._sequence = sequence = self._sequence + 1
         heappush(self._heap, (max(time, self.now), sequence, self, function, args))
 
@@ -176,7 +177,7 @@ class SimulatedClock:
             raise ValueError(f"a delay of {delay} s is in the past")
 
     def pending(self, owner: Owner | None = None) -> list[ScheduledCall]:
-        """Calls that are to come and can be cancelled, in order; of one owner or of all."""
+        """Return the scheduled calls that can be cancelled, in order: those of one owner, or all."""
         return [
             entry[4]
             for entry in sorted([*self._heap, *self._at_once], key=_place)
@@ -184,7 +185,7 @@ class SimulatedClock:
         ]
 
     def hold(self, owner: Owner, end: float) -> None:
-        """Have no call of an owner's made before ``end``; those that were due keep their order."""
+        """Postpone all of an owner's calls that are due before ``end`` to that time.  They keep their order."""
         mine = sorted((entry for entry in [*self._heap, *self._at_once] if entry[2] is owner), key=_place)
         early = [entry for entry in mine if entry[0] < end and _lives(entry)]
         posted = {entry[1] for entry in early if entry[3] is not None}
@@ -196,7 +197,7 @@ class SimulatedClock:
                 self.post(owner, end - self.now, function, *what)
 
     def forget(self, call: ScheduledCall) -> None:
-        """For ScheduledCall: its entry is stale."""
+        """Mark the heap entry of a cancelled or moved call as stale.  Only ScheduledCall and the clock use this."""
         call.sequence = 0
         self._stale += 1
         if self._stale > FEW and self._stale * 2 > len(self._heap):
@@ -204,7 +205,9 @@ class SimulatedClock:
             self._stale = 0
 
     def _keep(self, wanted: Callable[[Entry], bool]) -> None:
-        """Rebuild heap and queue, which stay the same objects, for a loop may be at them."""
+        """Drop the entries that are not ``wanted``.  The heap and the queue are changed in place, since a running loop
+        may hold them.
+        """
         self._heap[:] = [entry for entry in self._heap if wanted(entry)]
         heapify(self._heap)
         at_once = [entry for entry in self._at_once if wanted(entry)]
@@ -212,7 +215,7 @@ class SimulatedClock:
         self._at_once.extend(at_once)
 
     def move(self, call: ScheduledCall, time: float) -> None:
-        """For ScheduledCall: it is to run at another time, not before now."""
+        """Move a scheduled call to another time, or to now if that is past."""
         self.forget(call)
         call.time = max(time, self.now)
         call.sequence = self._sequence = self._sequence + 1
@@ -229,13 +232,15 @@ class SimulatedClock:
         self.run_until(self.now + seconds)
 
     def run_until(self, time: float) -> None:
-        """Run all calls due at or before ``time``, also those made meanwhile; then it is ``time``."""
+        """Run all calls that are due by ``time``, also those scheduled meanwhile, and then set the clock to it."""
         self.run_until_true(_never, time)
         if time > self.now:
             self.now = time
 
     def run_until_true(self, condition: Callable[[], Any], limit: float) -> bool:
-        """Run calls due at or before ``limit`` until a condition, asked before each, is true; whether it became so."""
+        """Run the calls that are due by ``limit`` until a condition holds, which is tested before each.  Returns
+        whether it does.
+        """
         heap = self._heap
         at_once = self._at_once
         while not condition():
@@ -274,5 +279,5 @@ def _place(entry: Entry) -> tuple[float, int]:
 
 
 def _lives(entry: Entry) -> bool:
-    """Whether it is to run."""
+    """Whether a heap entry is still to run: its call was neither cancelled nor moved."""
     return entry[2].running and (entry[3] is not None or entry[4].sequence == entry[1])

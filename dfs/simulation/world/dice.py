@@ -1,4 +1,5 @@
-"""Choices from a seed that are the same on every machine: made of ``random()`` and ``getrandbits()`` only."""
+"""Seeded random choices that are the same on every machine, because they use only ``random()`` and
+``getrandbits()``."""
 
 from __future__ import annotations
 
@@ -10,7 +11,7 @@ T = TypeVar("T")
 
 
 class Dice:
-    """Random choices for one purpose.
+    """A seeded source of random choices for one purpose.
 
     :param random: seeded for it.
     """
@@ -19,23 +20,23 @@ class Dice:
         self._random = random
 
     def chance(self, share: float) -> bool:
-        """True in ``share`` of all cases."""
+        """Return True with the probability ``share``."""
         return self._random.random() < share
 
     def between(self, low: float, high: float) -> float:
-        """Evenly from low to high."""
+        """Return a random number between ``low`` and ``high``, evenly distributed."""
         return low + (high - low) * self._random.random()
 
     def below(self, count: int) -> int:
-        """A whole number from 0 to ``count - 1``."""
+        """Return a random integer from 0 to ``count - 1``."""
         return min(count - 1, int(self._random.random() * count))
 
     def pick(self, choices: Sequence[T]) -> T:
-        """One of them."""
+        """Return one of the choices at random."""
         return choices[self.below(len(choices))]
 
     def weighted(self, choices: Sequence[tuple[T, float]]) -> T:
-        """One of them, each as often as its weight says."""
+        """Return one of the choices at random, with a probability in proportion to its weight."""
         left = self._random.random() * sum(weight for _, weight in choices)
         for choice, weight in choices:
             left -= weight
@@ -44,7 +45,7 @@ class Dice:
         return choices[-1][0]
 
     def shuffled(self, things: Iterable[T]) -> list[T]:
-        """All of them, in any order."""
+        """Return the things as a list in a random order."""
         left = list(things)
         order = []
         while left:
@@ -52,5 +53,5 @@ class Dice:
         return order
 
     def content(self, length: int) -> bytes:
-        """So many random bytes."""
+        """Return ``length`` random bytes."""
         return self._random.getrandbits(8 * length).to_bytes(length, "big") if length else b""

@@ -1,4 +1,4 @@
-"""A disk that forgets what was not synced, fails when told to, and takes virtual time.
+"""A simulated disk that forgets what was not synced, fails on demand, and takes virtual time.
 
 It provides :class:`dfs.disk.interfaces.IDisk` and runs the servers' code unmodified.
 
@@ -34,7 +34,7 @@ from dfs.simulation.world.inode import SECTOR, Inode
 
 @frozen
 class Costs:
-    """Seconds that operations take; ``bandwidth`` in bytes/s."""
+    """The virtual seconds that disk operations take.  ``bandwidth`` is in bytes/s."""
 
     operation: float = 0.00002
     sync: float = 0.0004
@@ -43,8 +43,9 @@ class Costs:
 
 @define(eq=False)
 class Fault:
-    """An operation that fails.  ``operation`` is a method's name, ``prefix`` begins the paths, ``count`` bounds it,
-    ``area`` are the bytes that must be touched, from and up to."""
+    """An injected failure of a disk operation.  ``operation`` is a method's name, ``prefix`` the start of the paths,
+    and ``count`` how often it fails.  ``area`` is the range of bytes that the operation must touch.
+    """
 
     operation: str
     prefix: str
@@ -59,7 +60,7 @@ CHANGES = frozenset(("pwrite", "allocate", "truncate", "punch_hole", "make_folde
 
 
 class SimulatedCrash(BaseException):
-    """The machine loses power here.  Not an Exception, so that no error handling outlives it."""
+    """Raised where the machine loses power.  It is not an Exception, so that no error handler catches it."""
 
 
 @implementer(IDiskLock)
@@ -80,7 +81,7 @@ _PAGES = PageWriter(min_direct_bytes=PAGE)  # simulated chunks are short
 
 @implementer(IDiskFile)
 class SimulatedFile:
-    """An open file.  After a crash of the disk it is useless: every call crashes again."""
+    """An open file on a simulated disk.  After a crash of the disk, every call raises SimulatedCrash again."""
 
     def __init__(self, disk: SimulatedDisk, path: str, inode: Inode, writable: bool) -> None:
         self.path = path
@@ -204,7 +205,7 @@ class Volume:
 
 @implementer(IDisk)
 class SimulatedDisk:
-    """One machine's disk; it outlives its processes.
+    """The simulated disk of one machine.  It outlives the machine's processes.
 
     :param capacity: bytes that fit on it.
     :param now: wall time for ``modified``.
@@ -265,7 +266,7 @@ class SimulatedDisk:
         self.end_process()
 
     def end_process(self) -> None:
-        """The process has ended: its locks are released, nothing is lost, a planned crash is cancelled."""
+        """Note that the process has ended: release its locks and cancel a planned crash.  No data is lost."""
         self.locks.clear()
         self._crash_at = None
         self._crashed = False
@@ -308,11 +309,12 @@ class SimulatedDisk:
         self.is_shut_down = True
 
     def unmount(self, folder: str) -> None:
-        """No path into the folder is found any more; "" mounts it again.  Files that are open go on working."""
+        """Unmount a folder, so that no path into it is found; "" mounts it again.  Files that are open go on
+        working."""
         self._unmounted = folder
 
     def freeze(self) -> None:
-        """Let no call on a thread of this machine begin."""
+        """Make the disk hang: no call on a thread of this machine begins until it thaws."""
         self.held = self.held or []
 
     def thaw(self) -> None:
@@ -322,7 +324,9 @@ class SimulatedDisk:
             resume()
 
     def bad_sector(self, path: str, offset: int) -> None:
-        """The sector at this offset cannot be read.  It stays with the file: a new one of that name has others."""
+        """Make the sector at this offset of a file unreadable.  It stays with the file: a new file of that name has
+        other sectors.
+        """
         inode = self._find(path)
         assert isinstance(inode, Inode), path
         self.bad_sectors.setdefault(inode, set()).add(offset - offset % SECTOR)
@@ -341,7 +345,7 @@ class SimulatedDisk:
             inode.overwrite(offset, bytes([inode.content[offset] ^ mask]))
 
     def take_cost(self) -> float:
-        """Seconds that the operations since the last call took."""
+        """Return the virtual seconds that the operations since the last call took, and reset that sum."""
         cost = self._cost
         self._cost = 0.0
         return cost * self.slowness
@@ -369,7 +373,7 @@ class SimulatedDisk:
         self.volume.disks.append(self)
 
     def fill(self, free: int) -> None:
-        """Another program stores, or removes, as much as leaves so many bytes free."""
+        """Let another program store or remove data, so that ``free`` bytes are left."""
         self.volume.foreign = max(0, self.volume.foreign + self.capacity - self.used - free)
 
     # What its files ask.
@@ -415,13 +419,13 @@ class SimulatedDisk:
             raise NotFound(path, "No such file or directory", errno.ENOENT)
 
     def fit(self, inode: Inode, length: int) -> int:
-        """How long a file may get, at most ``length``."""
+        """Return how long a file can get with the free space, at most ``length``."""
         grow = length - inode.extent
         free = self.free if grow > 0 else 0
         return length if grow <= free or not inode.linked else inode.extent + free
 
     def changed(self, inode: Inode, charge_before: int) -> None:
-        """A file's bytes changed."""
+        """Update the used space, the time of change and the set of unsynced files after a file's bytes have changed."""
         if inode.linked:
             self._used += inode.charge - charge_before
         inode.modified = self._now()
@@ -429,7 +433,7 @@ class SimulatedDisk:
             self._dirty[inode] = None
 
     def synced(self, inode: Inode) -> None:
-        """A file was synced."""
+        """Take a file out of the set of unsynced files after a sync, unless a crash could still undo a change of it."""
         if not inode.dirty:
             self._dirty.pop(inode, None)
 
@@ -496,7 +500,7 @@ class SimulatedDisk:
             self._unlinked(replaced)
 
     def restore(self, path: str, modified_ns: int, mode: int) -> None:
-        """Times and permissions matter to nobody here."""
+        """Do nothing, since the simulator does not restore a file's time and permissions."""
 
     def unlink(self, path: str) -> None:
         self._begin_at("unlink", path)
@@ -536,7 +540,7 @@ class SimulatedDisk:
         return Space(self.capacity, self.free)
 
     def write_in_place(self, path: str) -> None:
-        """It always does."""
+        """Do nothing, since a simulated disk always writes in place."""
 
     def boot_id(self) -> str:
         return str(self.boot)

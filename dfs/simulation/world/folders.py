@@ -36,7 +36,9 @@ class Folder:
 
 @define(eq=False)
 class NameChange:
-    """The new content of some (folder, name) pairs; None removes the name."""
+    """A change of folder entries that is not synced yet: the new content of some (folder, name) pairs.  None removes
+    the name.
+    """
 
     changes: list[tuple[Folder, str, Inode | Folder | None]]
 
@@ -45,18 +47,18 @@ class NameChange:
 
 
 class Tree:
-    """The root and its unsynced changes.  Paths are absolute."""
+    """The folders of a simulated disk, with their unsynced changes.  Paths are absolute."""
 
     def __init__(self) -> None:
         self.root = Folder()
         self._pending: list[NameChange] = []
 
     def find(self, path: str) -> Inode | Folder | None:
-        """What is at a path; None if nothing is."""
+        """Return the file or folder at a path, or None."""
         return self._walk(split(path))
 
     def find_durable(self, path: str) -> Inode | Folder | None:
-        """What would surely be at a path after a crash."""
+        """Return the file or folder that would surely be at a path after a crash, or None."""
         return self._walk(split(path), durable=True)
 
     def _walk(self, names: tuple[str, ...], durable: bool = False) -> Inode | Folder | None:
@@ -93,7 +95,7 @@ class Tree:
         self._change([(folder, name, None)])
 
     def rename(self, source: str, target: str) -> Inode | Folder | None:
-        """Returns what was replaced."""
+        """Rename a file or folder.  Returns what it has replaced, or None."""
         moved = self.find(source)
         if moved is None:
             raise NotFound(source, "no such file or folder", errno.ENOENT)
@@ -114,7 +116,7 @@ class Tree:
         self._pending.append(NameChange(changes))
 
     def sync(self, folder: Folder) -> None:
-        """Commit what touches the folder, and what that builds on."""
+        """Make the pending changes of this folder durable, with the earlier changes that they build on."""
         keys: set[tuple[int, str]] = set()
         chosen: list[NameChange] = []
         rest: list[NameChange] = []
@@ -129,13 +131,17 @@ class Tree:
         self._pending = rest[::-1]
 
     def lose(self, folder: Folder) -> None:
-        """A sync failed: what was pending there is seen until the crash, and no later sync makes it durable (S31)."""
+        """Model a failed sync of a folder: its pending changes are visible until the crash, but no later sync makes
+        them durable (S31).
+        """
         self._pending = [
             change for change in self._pending if all(touched is not folder for touched, _, _ in change.changes)
         ]
 
     def crash(self, random: random.Random) -> None:
-        """Keep what was synced and any subset of the rest; open handles lose their names with it."""
+        """Model a power cut: keep the synced changes of names, and a random subset of the others.  Open handles lose
+        their names with it.
+        """
         pending = self._pending
         self._pending = []
         for change in pending:
@@ -170,7 +176,7 @@ def _set(changes: list[tuple[Folder, str, Inode | Folder | None]], durable: bool
 
 @lru_cache(maxsize=4096)
 def split(path: str) -> tuple[str, ...]:
-    """The names of an absolute path; the same few are asked for all the time."""
+    """Split an absolute path into its names.  The result is cached, since the same few paths come all the time."""
     if not path.startswith("/"):
         raise ValueError(f"{path!r} is not absolute")
     return tuple(name for name in posixpath.normpath(path).split("/") if name)

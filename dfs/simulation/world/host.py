@@ -37,17 +37,19 @@ LAST_LINES = 1000
 
 
 class TimedOut(AssertionError):
-    """What a run waited for did not happen in its virtual time."""
+    """A simulated run has waited for something longer than its timeout, in virtual seconds."""
 
 
 def seeded(seed: int, purpose: str) -> Random:
-    """A generator for one purpose; the same on every machine as long as only random() and getrandbits() are used."""
+    """Return a random generator for one seed and purpose.  It is the same on every machine as long as only random() and
+    getrandbits() are used.
+    """
     digest = hashlib.sha256(f"{seed}:{purpose}".encode()).digest()
     return Random(int.from_bytes(digest, "big"))
 
 
 class SimulatedHost:
-    """One machine.
+    """One simulated machine, with its own reactor, disk and clocks.  It runs one process.
 
     :ivar runtime: what its program lives on; a new one after each start.
     :ivar clock_rate: seconds of its monotonic clock in a second of the world; counts from the next start.
@@ -146,7 +148,7 @@ class SimulatedHost:
 
 
 class World:
-    """Everything that one seed decides.
+    """A simulated world: the clock, network and hosts of one run, and its trace.  One seed decides all of it.
 
     :ivar hosts: by name, in the order of their making.
     :param write_trace: called with pieces of the trace as text, in order; the last comes with :attr:`digest`.
@@ -167,7 +169,7 @@ class World:
         return seeded(self.seed, f"world:{purpose}")
 
     def host(self, name: str) -> SimulatedHost:
-        """A new host, up, at the next address from 10.0.0.1 on."""
+        """Add a running host, with the next address from 10.0.0.1 on."""
         if name in self.hosts:
             raise ValueError(f"there is a host {name} already")
         number = len(self.hosts) + 1
@@ -177,7 +179,7 @@ class World:
     # Faults, by host names.
 
     def partition(self, one: str, other: str, both: bool = True) -> None:
-        """Hold what goes from one host to the other, and with ``both`` also what comes back."""
+        """Hold the packets from one host to the other, and with ``both`` also those that come back."""
         self.network.partition(self.hosts[one].ip, self.hosts[other].ip, both)
 
     def isolate(self, name: str) -> None:
@@ -203,7 +205,8 @@ class World:
             self._flush()
 
     def _flush(self) -> None:
-        """Hash and write the lines that gathered: one by one they would cost as much as the network."""
+        """Hash and write the buffered lines of the trace.  Doing that line by line would cost as much as the
+        network."""
         if self._lines:
             text = "\n".join(self._lines) + "\n"
             self._hash.update(text.encode())

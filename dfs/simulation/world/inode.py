@@ -37,7 +37,7 @@ class Change:
 
 
 class Inode:
-    """One file, whatever names lead to it.
+    """The content of one simulated file with its unsynced changes, whatever names lead to it.
 
     :ivar number: counts files up in the order of their making.
     :ivar linked: some name leads to it.
@@ -60,21 +60,23 @@ class Inode:
 
     @property
     def extent(self) -> int:
-        """The length up to which it can be written without taking more of the disk, but for its holes."""
+        """The length up to which the file can be written without taking more space, except in its holes."""
         return max(len(self.content), self.reserved)
 
     @property
     def charge(self) -> int:
-        """Bytes that it takes of the disk."""
+        """The bytes of disk space that the file takes."""
         return self.extent - BLOCK * len(self._holes)
 
     @property
     def dirty(self) -> bool:
-        """Some change may be undone by a crash."""
+        """Whether a crash may still undo a change of this file."""
         return bool(self._changes)
 
     def sum(self, length: int, hash_of: Callable[[memoryview], bytes]) -> bytes:
-        """A hash of the first bytes, for those who look again and again: worked out once until they change."""
+        """Return a hash of the file's first ``length`` bytes.  It is cached until they change, since the checks ask
+        again and again.
+        """
         found = self._sums.get((length, hash_of))
         if found is None:
             found = self._sums[length, hash_of] = hash_of(memoryview(self.content)[:length])
@@ -86,11 +88,11 @@ class Inode:
         self.content[offset : offset + len(content)] = content
 
     def hide(self, offset: int, mask: int) -> None:
-        """Change a byte on the disk itself, while the system's memory still returns the old one."""
+        """Damage a byte on the disk itself, while the page cache still returns the old one."""
         self._hidden[offset] = mask
 
     def forget(self, start: int, end: int) -> None:
-        """From now on, reads of this range return what is on the disk itself."""
+        """Drop a range from the page cache, so that reads return what is on the disk itself."""
         for offset in [offset for offset in self._hidden if start <= offset < end]:
             self.overwrite(offset, bytes([self.content[offset] ^ self._hidden.pop(offset)]))
 
@@ -117,7 +119,7 @@ class Inode:
         self._holes = {hole for hole in self._holes if hole + BLOCK <= length}
 
     def sync(self) -> None:
-        """All changes but the lost ones are durable."""
+        """Make all changes durable, except those that a failed sync has lost."""
         self._synced_reserved = self.reserved
         if any(change.fate == "lost" for change in self._changes):
             for change in self._changes:
@@ -127,13 +129,13 @@ class Inode:
             self._changes.clear()
 
     def lose(self) -> None:
-        """A sync failed: what was pending will never be durable."""
+        """Model a failed sync: the pending changes will never be durable."""
         for change in self._changes:
             if change.fate == "pending":
                 change.fate = "lost"
 
     def durable(self) -> bytearray:
-        """The bytes that a power cut now would leave at least.  Not to be changed."""
+        """Return the content that is sure to survive a power cut now.  The caller must not change it."""
         if not self._changes:
             return self.content
         content = bytearray(self.content)
@@ -144,7 +146,7 @@ class Inode:
         return content
 
     def crash(self, random: random.Random) -> None:
-        """Keep what was synced and, of the rest, whatever the random draws."""
+        """Model a power cut: keep what was synced, and a random part of the other changes."""
         self._sums.clear()
         changes = self._changes
         self._changes = []
@@ -188,7 +190,9 @@ def _apply(content: bytearray, change: Change) -> None:
 
 
 def _apply_some(content: bytearray, change: Change, random: random.Random) -> None:
-    """Nothing, all, or some sectors of a change; the length may grow though the bytes did not come."""
+    """Apply a random part of an unsynced change: nothing, all, or some sectors (a torn write).  The length may grow
+    though the bytes did not come.
+    """
     draw = random.random()
     if draw < 0.3:
         return

@@ -42,11 +42,11 @@ class ForeignFile:
             raise DiskError(self.path, "the disk has lost power", errno.EIO) from None
 
     def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing, since the file is open only during a read."""
 
 
 class ForeignDisk:
-    """As much of another host's disk as a reader needs."""
+    """Read access to another host's disk, with as much of IDisk as a reader needs."""
 
     def __init__(self, machine: SimulatedMachine, host: SimulatedHost) -> None:
         self._machine = machine
@@ -60,7 +60,8 @@ class ForeignDisk:
 
 @implementer(IMachine)
 class SimulatedMachine:
-    """Its hosts still fail one by one, and their links can be cut.
+    """Several hosts that count as the processes of one machine: they share memory and read each other's files.  They
+    still fail one by one, and their links can be cut.
 
     :ivar chunk_servers: for the runtimes of the servers, which are then in one process.
     :ivar memories: those that are shared now, by address.

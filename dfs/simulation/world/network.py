@@ -38,18 +38,18 @@ CUT = 0.125
 
 
 class Listener(Protocol):
-    """What takes connections on a port."""
+    """The interface of whatever accepts connections on a simulated port."""
 
     def accept(self, remote: Endpoint) -> SimulatedSocket | None:
-        """A new socket for the connection, not yet established; None refuses."""
+        """Return a new socket for an incoming connection, not yet established; or None to refuse it."""
 
     def accepted(self, end: SimulatedSocket) -> None:
-        """The connection stands: build its protocol."""
+        """Build the protocol of a connection that is now established."""
 
 
 @define(eq=False)
 class Packet:
-    """What is on its way: ``kind`` is syn, accepted, refused, bytes, fin, reset or credit."""
+    """A simulated packet on its way.  ``kind`` is syn, accepted, refused, bytes, fin, reset or credit."""
 
     source: SimulatedSocket
     target: SimulatedSocket | None
@@ -59,7 +59,7 @@ class Packet:
 
 @define(eq=False)
 class Link:
-    """One direction between two hosts.
+    """The simulated link from one host to another, in one direction.
 
     :ivar latency: seconds at least; each packet takes up to ``jitter`` seconds more.
     :ivar bandwidth: bytes/s; 0 is without limit.
@@ -80,7 +80,7 @@ class Link:
 
 
 class SimulatedNetwork:
-    """All hosts by IP, and the links between them.
+    """The simulated network: all hosts by IP, and the links between them.
 
     :ivar window: bytes that a connection takes in each direction before the peer has read them.
     :ivar latency, jitter: of links not yet used.
@@ -117,14 +117,14 @@ class SimulatedNetwork:
     # Hosts and ports.
 
     def power_on(self, ip: str) -> None:
-        """The machine is up: packets held for it arrive, and those of old connections are answered by resets."""
+        """Bring a host up: the packets held for it arrive, and those of old connections are answered by resets."""
         self._powered.add(ip)
         for source, target in self._links:
             if target == ip:
                 self._drain_later(source, target)
 
     def power_off(self, ip: str) -> None:
-        """The machine loses power: its peers notice when they send, or by their keep-alive."""
+        """Cut a host's power.  Its peers notice that only when they send, or by their keep-alive."""
         self._powered.discard(ip)
         self._trace(f"{self.clock.now:.9f} off {ip}")
         for end in self._of(ip):
@@ -136,14 +136,16 @@ class SimulatedNetwork:
         self._probe_later([end for end in self._sockets if end.remote[0] == ip])
 
     def kill(self, ip: str) -> None:
-        """The process is killed, and its kernel goes on: connections are closed, new ones refused."""
+        """Model the death of a host's process while its kernel goes on: connections are closed, and new ones are
+        refused.
+        """
         self._trace(f"{self.clock.now:.9f} kill {ip}")
         for end in self._of(ip):
             end.close()
         self._drop_listeners(ip)
 
     def listen(self, address: Endpoint, listener: Listener) -> None:
-        """Raises OSError EADDRINUSE."""
+        """Register a listener at an address.  Raises OSError with EADDRINUSE if that has one."""
         if address in self._listeners:
             raise OSError(errno.EADDRINUSE, "Address already in use")
         self._listeners[address] = listener
@@ -161,11 +163,11 @@ class SimulatedNetwork:
         return port
 
     def open(self, end: SimulatedSocket) -> None:
-        """For sockets: it exists."""
+        """Register a new socket.  Only sockets call this."""
         self._sockets[end] = None
 
     def forget(self, end: SimulatedSocket) -> None:
-        """For sockets: it neither sends nor expects anything more."""
+        """Unregister a socket that neither sends nor expects anything more.  Only sockets call this."""
         self._sockets.pop(end, None)
 
     def _of(self, ip: str) -> list[SimulatedSocket]:
@@ -209,7 +211,7 @@ class SimulatedNetwork:
         self._probe_later([end for end in self._sockets if {end.local[0], end.remote[0]} == pair])
 
     def limit_packets(self, one: str, other: str, mtu: int) -> None:
-        """Lose larger packets between two IPs without a word, until :meth:`heal`."""
+        """Silently drop the packets above ``mtu`` between two IPs, until :meth:`heal`."""
         self._trace(f"{self.clock.now:.9f} mtu {one} {other} {mtu}")
         self.link(one, other).mtu = self.link(other, one).mtu = mtu
 
@@ -234,7 +236,7 @@ class SimulatedNetwork:
             self.clock.callLater(self.keep_alive, self._probe, end)
 
     def _probe(self, end: SimulatedSocket) -> None:
-        """Keep-alive: after a fault, an idle end finds out whether its peer is still there."""
+        """Model a keep-alive probe: fail an idle socket if its peer is unreachable or closed."""
         if end.state != "connected" or not end.keep_alive or end.peer is None:
             return
         here = end.local[0]
@@ -247,7 +249,7 @@ class SimulatedNetwork:
     # Packets.
 
     def send_bytes(self, source: SimulatedSocket, content: bytes) -> None:
-        """For sockets: bytes, now and then in two packets."""
+        """Send a socket's bytes to its peer, now and then split into several packets."""
         while len(content) > DRIP and self.link(source.local[0], source.remote[0]).bandwidth:
             self.send(source, source.remote[0], "bytes", content[:DRIP])
             content = content[DRIP:]
@@ -258,7 +260,7 @@ class SimulatedNetwork:
         self.send(source, source.remote[0], "bytes", content)
 
     def send(self, source: SimulatedSocket, target_ip: str, kind: str, content: bytes = b"") -> None:
-        """For sockets: put a packet on the link."""
+        """Put a socket's packet on the link, and schedule its arrival."""
         link = self._links.get((source.local[0], target_ip)) or self.link(source.local[0], target_ip)
         start = self.clock.now
         if link.bandwidth:
@@ -323,7 +325,7 @@ class SimulatedNetwork:
             self._arrive(link, target, packet.source, packet.target, packet.kind, packet.content)
 
     def _take(self, source: SimulatedSocket, target: SimulatedSocket | None, kind: str, content: bytes) -> None:
-        """A packet reaches its host."""
+        """Handle a packet that has reached its host."""
         self._trace(f"{self.clock.now:.9f} {kind} {source.label} {len(content)}")
         if kind == "bytes" and target is not None and target.state == "connected":
             source.delivered(len(content))
@@ -365,6 +367,6 @@ class SimulatedNetwork:
         listener.accepted(end)
 
     def send_reset(self, gone: SimulatedSocket, source: SimulatedSocket) -> None:
-        """The kernel of ``gone``, which is closed, answers a packet of ``source``."""
+        """Answer a packet of ``source`` with a reset, as the kernel does for the closed socket ``gone``."""
         gone.peer = source
         self.send(gone, source.local[0], "reset")

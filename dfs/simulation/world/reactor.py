@@ -57,7 +57,7 @@ class SimulatedClient(Client):
 
 
 class SimulatedConnector(Connector):
-    """Twisted's connector, making the above."""
+    """Twisted's TCP connector, changed to make a SimulatedClient."""
 
     def _makeTransport(self) -> SimulatedClient:
         return SimulatedClient(self.host, self.port, None, self, self.reactor)
@@ -157,13 +157,14 @@ class SimulatedReactor:
     # A process that is stopped for a while.
 
     def hold(self, seconds: float) -> None:
-        """SIGSTOP now and SIGCONT ``seconds`` of the world later: nothing of it runs meanwhile, its clock goes on, its
-        kernel takes connections and bytes."""
+        """Pause the process for ``seconds`` of the world's time, as SIGSTOP and SIGCONT do.  Its clock goes on
+        meanwhile, and its kernel takes connections and bytes.
+        """
         self.held_until = end = self._clock.now + seconds
         self._clock.hold(self, end)
 
     def when_let_go(self, function: Callable[..., Any], *arguments: Any) -> None:
-        """Call now, or when the process goes on."""
+        """Call a function now or, if the process is paused, when it resumes."""
         left = self.held_until - self._clock.now
         if left > 0:
             self._clock.post(self, left, function, *arguments)
@@ -179,7 +180,7 @@ class SimulatedReactor:
         return self._clock.schedule(self, delay / self.rate + LATE if delay else 0.0, callable, args, kwargs)
 
     def post(self, delay: float, function: Callable[..., Any], *args: Any) -> None:
-        """``callLater`` of what nobody cancels."""
+        """Schedule a call as ``callLater`` does, but without a way to cancel it."""
         self._clock.post(self, delay / self.rate, function, *args)
 
     def getDelayedCalls(self) -> list[ScheduledCall]:
@@ -214,7 +215,7 @@ class SimulatedReactor:
                     _log.failure("a trigger of {event} failed", event=eventType)
 
     def stop(self) -> None:
-        """The program ends itself: its shutdown triggers run, then the process is gone."""
+        """Stop the reactor: its shutdown triggers run, and then the process is gone."""
         self.callFromThread(self._stopped)
 
     def _stopped(self) -> None:
@@ -256,7 +257,7 @@ class SimulatedReactor:
         self._writers.pop(writer, None)
 
     def poke(self, end: SimulatedSocket) -> None:
-        """A socket may have become ready: if anybody waits for it, give it a turn."""
+        """Schedule a turn for a socket if it has become readable or writable, and its transport waits for that."""
         if end.turn_scheduled:
             return
         selectable = end.selectable
@@ -265,7 +266,9 @@ class SimulatedReactor:
             self._clock.post(self, max(0.0, self.held_until - self._clock.now), self._turn, end)
 
     def arrived(self, end: SimulatedSocket) -> None:
-        """Bytes came: whoever waits for them reads them in this very event, unless the socket is to get its turn."""
+        """Let the transport read bytes that have just arrived, within this same event, unless the socket already has a
+        turn scheduled.
+        """
         if not end.turn_scheduled and self.running and end.selectable in self._readers:
             if self.held_until <= self._clock.now:
                 self._do(end.selectable, True)
@@ -282,7 +285,9 @@ class SimulatedReactor:
         self.poke(end)
 
     def _do(self, selectable: Any, read: bool) -> None:
-        """As a real reactor does: an exception or a returned one ends the connection."""
+        """Call a transport's doRead or doWrite.  As in a real reactor, an exception that is raised or returned ends the
+        connection.
+        """
         try:
             why = selectable.doRead() if read else selectable.doWrite()
         except Exception as error:  # noqa: BLE001 - a protocol's error ends its connection, not the reactor

@@ -1,4 +1,4 @@
-"""A simulated TCP socket: what the kernel would be for Twisted's own transports.
+"""A simulated TCP socket, which takes the kernel's place under Twisted's own transports.
 
 Twisted's ``tcp.Client`` and ``tcp.Server`` run unmodified over it, so producers,
 pausing, flushing at ``loseConnection`` and half-closing behave exactly as in
@@ -32,14 +32,14 @@ Endpoint = tuple[str, int]
 
 
 def os_error(number: int) -> OSError:
-    """The exception that the socket module would raise."""
+    """Return the OSError that the socket module would raise for this errno."""
     return OSError(number, os.strerror(number))
 
 
 class SimulatedSocket:
-    """One end of a connection.
+    """One end of a simulated TCP connection.
 
-    :ivar selectable: the transport that is to be told of readiness.
+    :ivar selectable: the transport that is notified of readiness.
     :ivar state: ``new``, ``connecting``, ``connected``, ``closed``.
     :ivar label: both endpoints, for the trace.
     :ivar last_arrival: when the last packet sent arrives: later ones arrive no earlier.
@@ -96,7 +96,9 @@ class SimulatedSocket:
         return self._options.get((level, option), 0)
 
     def _tcp_info(self) -> TcpInfo:
-        """Acknowledgements are no packets here: bytes count when they arrive, if the way back is open."""
+        """Return the connection's TCP_INFO. Acknowledgements are not simulated as packets: bytes count as acknowledged
+        when they arrive, if the way back is open.
+        """
         here = self.local[0]
         there = self.remote[0]
         out = self.network.link(here, there)
@@ -162,7 +164,7 @@ class SimulatedSocket:
         return self.send(pieces[0] if len(pieces) == 1 else b"".join(pieces))
 
     def recvmsg_into(self, buffers: list[memoryview]) -> tuple[int, list[Any], int, None]:
-        """As of the socket module: the bytes fill one buffer after the other."""
+        """Receive bytes into one buffer after the other, as socket.recvmsg_into does."""
         content = memoryview(self.recv(sum(map(len, buffers))))
         at = 0
         for buffer in buffers:
@@ -200,7 +202,7 @@ class SimulatedSocket:
         return content
 
     def _took(self, length: int) -> None:
-        """The transport has read so many bytes."""
+        """Account for bytes that the transport has read, and give a blocked peer credit for them."""
         self.received_size -= length
         self._credit += length
         if self.peer is not None and self.peer.blocked:
@@ -241,32 +243,32 @@ class SimulatedSocket:
         return self.state == "connected" and (self.unread < self.network.window or self._fin_sent)
 
     def establish(self, peer: SimulatedSocket) -> None:
-        """The connection stands."""
+        """Mark the socket as connected to this peer."""
         self.peer = peer
         self._name_remote(peer.local)
         self.state = "connected"
         self.reactor.poke(self)
 
     def deliver(self, content: bytes) -> None:
-        """Bytes arrive."""
+        """Queue bytes that have arrived, and wake the reader."""
         self._received.append(content)
         self.received_size += len(content)
         self.reactor.arrived(self)
 
     def delivered(self, length: int) -> None:
-        """So many of the bytes that it sent have arrived."""
+        """Record that ``length`` of the bytes which this socket sent have arrived at the peer."""
         now = self.network.clock.now
         self._arrived += length
         self._busy = self._busy + now - self._busy_since
         self._busy_since = now
 
     def deliver_end(self) -> None:
-        """The peer sends no more."""
+        """Record that the peer sends no more (a FIN), and wake the reader."""
         self._end_of_file = True
         self.reactor.poke(self)
 
     def fail(self, number: int) -> None:
-        """The connection is broken; bytes not yet read are gone, as in the kernel."""
+        """Break the connection with this errno.  Bytes that were not read yet are lost, as in the kernel."""
         if self.state in ("connecting", "connected") and not self._error:
             self._error = number
             self._received.clear()
@@ -275,27 +277,29 @@ class SimulatedSocket:
             self.reactor.poke(self)
 
     def vanish(self) -> None:
-        """The machine lost power: nothing is sent, nothing is told."""
+        """Close the socket as a power cut does: nothing is sent, and its transport is not notified."""
         self.state = "closed"
         self._received.clear()
         self.received_size = 0
         self.network.forget(self)
 
     def give_credit(self) -> None:
-        """Tell the peer, which waits for it, how much was read."""
+        """Send a window update to the waiting peer, for the bytes that were read."""
         if self._credit and not self._credit_underway and self.state == "connected":
             self._credit_underway = True
             self.network.send(self, self.remote[0], "credit")
 
     def take_credit(self) -> int:
-        """The credit packet arrives at the peer: how many bytes it may send more."""
+        """Return how many more bytes the peer may send, and reset that credit.  It is called when the window update
+        arrives.
+        """
         credit = self._credit
         self._credit = 0
         self._credit_underway = False
         return credit
 
     def credited(self, length: int) -> None:
-        """The peer read so many bytes."""
+        """Open the send window by the ``length`` bytes that the peer has read."""
         self.unread -= length
         if self.unread < self.network.window:
             self.blocked = False

@@ -56,7 +56,7 @@ class SimulatedWorkers:
 
     @property
     def ended(self) -> bool:
-        """Stopped, with nothing queued or running."""
+        """Whether the workers were stopped, and have no call queued or running."""
         return self._stopping and not self.depth
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
@@ -121,7 +121,7 @@ class SimulatedWorkers:
 
 @implementer(IThreads)
 class SimulatedThreads:
-    """The threads of one process.
+    """The simulated threads of one process.
 
     :param crashed: called with a SimulatedCrash that a call raised; takes the host down.
     """
@@ -145,14 +145,17 @@ class SimulatedThreads:
         self._stopped = False
 
     def wait(self) -> float:
-        """Seconds until a thread gets its turn, and then until the disk gets to what it asks, up to a sync's time: a
-        crash may come before it."""
+        """Draw the seconds before a call on a thread begins: a thread switch, and up to a sync's time in the disk's
+        queue.  A crash may come meanwhile.
+        """
         disk = self.disk
         draw = self._draw
         return draw() * SWITCH + draw() * disk.costs.sync * disk.slowness
 
     def rest(self) -> float:
-        """Seconds that the disk takes for what was just done, and then until the reactor gets its turn."""
+        """Draw the seconds from the end of a call to its result: the disk's time for what it did, and a switch to the
+        reactor.
+        """
         return self._cost() + self._draw() * SWITCH
 
     def run(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
