@@ -1,4 +1,4 @@
-"""What a large cluster costs over the years, counted without storing its bytes or waiting for its days.
+"""Benchmarks of a large cluster over the years, which neither store its bytes nor wait for its days.
 
 calendar   a calendar that skips, for `dfs serve`
 churn      years of uploads and deletes, and what each leaves behind

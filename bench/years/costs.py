@@ -1,4 +1,4 @@
-"""What each job and command of `dfs serve` costs beside so many phantom objects.
+"""Measures each job and command of `dfs serve` in a cluster with many phantom objects, which have records but no bytes.
 
 Prints one table for each size; doc/internals/scale.md has them.  The counts are those of all processes while the job
 runs, so they include what the leader does in the background meanwhile.  The tables take about 1 KB an object for each

@@ -1,4 +1,4 @@
-"""What the leader's routine jobs read of the tables, counted with phantom objects at two sizes.  Prints a table.
+"""Counts the rows that the leader's routine jobs read, with phantom objects at two sizes.  Prints a table.
 
 The questions of each job run on the tables of a stopped member.  The bytes that they read are then scaled to the 300
 million records of doc/limits.md, and turned into the time of a spinning disk in the worst case: nothing is cached, and

@@ -1,4 +1,4 @@
-"""What very many segments cost a process: its memory, and the longest turn of its reactor.
+"""Measures the memory and the longest reactor turn of a process whose chunk stores have very many segments.
 
 `python -m bench.years.segments` prints the figures of doc/limits.md, for twelve disks of 12 TB.
 

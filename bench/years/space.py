@@ -1,4 +1,4 @@
-"""What replacing small objects costs a disk that is 85 % full: the space that it holds, and the bytes that it writes.
+"""Measures the space and write amplification of replacing small objects on a disk that is 85 % full.
 
 `python -m bench.years.space --kind xfs --piece 65536` prints a row of the table in doc/limits.md.  It needs root, for a
 loop device.

@@ -99,7 +99,7 @@ def refuse(context: FaultContext) -> None:
 
 
 def lost_answers(context: FaultContext) -> None:
-    """For a while, a client's connections to metadata servers break before most answers arrive (S26)."""
+    """Break a client's connections to the metadata servers for a while, before most answers arrive (S26)."""
     clients = [client.host for client in context.cluster.clients]
     if not clients:
         return

@@ -114,8 +114,9 @@ async def with_little_room(env: Environment) -> None:
 
 
 async def written_wrongly(env: Environment) -> None:
-    """Each shard in turn reaches its disk with a flipped bit, while the system's cache has the right bytes.  The proof
-    notices, so all shards are sound when the copies go."""
+    """Each shard in turn reaches its disk with a flipped bit, while the page cache has the right bytes.  The
+    conversion's verification notices, so all shards are intact when the copies are deleted.
+    """
     stores = {name: server.store for name, server in env.cluster.chunk_servers() if server.store}
     for index in Scheme(2, 2).indexes(0):
         await converted(env, "3")

@@ -179,8 +179,9 @@ async def kept_by_rules(env: Environment) -> None:
 
 
 async def wrong_clock(env: Environment) -> None:
-    """What is stored while all clocks are wrong, or just before, neither expires early nor is dropped as old.  Health
-    reports the clock while it is wrong."""
+    """Files that are stored while all clocks are wrong, or just before, neither expire early nor are dropped as old.
+    Health reports the clock while it is wrong.
+    """
     files = await _fill(env)
     await files.versions.enable("photos")
     await files.history.configure("photos", keep=DAY)
@@ -229,7 +230,9 @@ async def coded_past(env: Environment) -> None:
 
 
 async def checked_past(env: Environment) -> None:
-    """Whatever keeps a deleted file, fsck and whatif see it, a rotten replica is replaced, and its loss is counted."""
+    """fsck and whatif cover deleted files that any kind of history keeps.  A rotten replica of such a file is replaced,
+    and its loss is counted.
+    """
     files = await env.client.enter()
     await env.sleep(2.0)
     await files.history.configure("window", keep=DAY)

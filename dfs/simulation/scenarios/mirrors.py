@@ -1,4 +1,4 @@
-"""What the source cluster does for a mirror: its snapshots, its user, its lag and its alarms (S56)."""
+"""Scenarios of a mirror's source cluster: the mirror's snapshots, its user, its lag and its alarms (S56)."""
 
 from __future__ import annotations
 
