@@ -12,7 +12,7 @@ The packages, from the lowest layer up.  Each imports only lower ones::
     dfs.kv
     dfs.disk | dfs.runtime | dfs.codec
 
-doc/internals/architecture.md follows one chunk through all of them.
+doc/internals/architecture.md says how they work together.
 """
 
 __version__ = "0.5.0"
