@@ -189,7 +189,7 @@ class Cluster:
         self.reached: dict[str, dict[str, str]] = {}
         self.joined: dict[str, str] = {}
         self.sent: list[tuple[str, str, bytes]] = []
-        self.neighbours: LocalServers = {}
+        self.local_members: LocalServers = {}
         self.drop_share = 0.0
         self.latency = 0.0005
         self._chance = self.world.random("wire")
@@ -229,7 +229,7 @@ class Cluster:
         member.fatal, member.leads = [], []
         member.node = node = RaftNode(
             self.config(name, **changes),
-            evolve(member.host.runtime, local_members=self.neighbours if name in self.together else {}),
+            evolve(member.host.runtime, local_members=self.local_members if name in self.together else {}),
             member.host.disk,
             "/raft",
             ListMachine(member.store),
