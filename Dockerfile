@@ -3,7 +3,8 @@ ARG BASE=python:3.11-slim-bookworm
 
 FROM $BASE AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev libdb5.3-dev
-COPY pyproject.toml README.md LICENSE /src/
+COPY pyproject.toml README.md CHANGELOG.md LICENSE /src/
+COPY doc /src/doc
 COPY twisted /src/twisted
 COPY dfs /src/dfs
 # Twisted writes its list of plugins at its first run, which a read-only root would not allow.

@@ -25,7 +25,7 @@ help:
 	@echo '                      groups: lint documents units simulated functional browser lab mount planted counts seeds'
 	@echo 'make setup-system     install the Debian packages without which some tests are skipped (root or sudo)'
 	@echo 'make lint             ruff, mypy and the layers of imports'
-	@echo 'make docs             print what the code declares (messages, settings, ...), check the documents'
+	@echo 'make docs             write the references and the man page, build the site in .build/site, check the documents'
 	@echo 'make functional N=10  all tests of dfs/test/functional, N times, up to the first failure'
 	@echo 'make front-ends       the console in Chromium, all S3 clients; with S3_TESTS=FOLDER, a clone of ceph/s3-tests, that suite too'
 	@echo '                      real programs on a mount; with FSX=PATH and PJDFSTEST=PATH those two programs too'
@@ -64,8 +64,11 @@ docs: setup
 	@$(RUN) tools/failures.py
 	@$(RUN) tools/python_reference.py
 	@$(RUN) tools/command_reference.py
+	@$(RUN) tools/man_page.py
 	@mkdir -p .build && $(RUN) tools/reference.py > .build/reference.txt
 	@echo 'messages, errors, limits, settings, records, commands: .build/reference.txt'
+	@$(RUN) -m mkdocs build --strict
+	@echo 'the manual as a site: .build/site; `.venv/bin/mkdocs serve` shows it with its search'
 	@$(RUN) tools/check.py documents
 
 functional: setup-extras

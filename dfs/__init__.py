@@ -10,7 +10,7 @@ The packages, from the lowest layer up.  Each imports only lower ones::
     dfs.erasing                                 the one gate for deleting bytes, members' folders and keys
     dfs.raft | dfs.protocol
     dfs.kv
-    dfs.disk | dfs.runtime | dfs.codec
+    dfs.disk | dfs.runtime | dfs.codec | dfs.manual
 
 doc/internals/architecture.md says how they work together.
 """

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import argparse
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from dfs.cli.command import Action, Command
 from dfs.cli.flags import common, parser_of
@@ -16,7 +17,7 @@ PAGE = Path(__file__).parents[1] / "doc" / "reference" / "commands.md"
 HEAD = """# Commands
 
 Every command of `dfs`. `dfs --help` lists the everyday ones, `dfs --help all` all of them, and `dfs COMMAND --help`
-prints what this page says of one. `make docs` generates the page from the code.
+prints what this page says of one. `man dfs` has the same text. `make docs` generates both from the code.
 """
 
 
@@ -44,25 +45,47 @@ def table(arguments: Iterable[argparse.Action]) -> Iterator[str]:
         yield "\n".join(["| argument | meaning |", "|---|---|", *rows])
 
 
-def section(above: str, entry: Row | Action) -> Iterator[str]:
-    """Yield the paragraphs that describe a command and its subcommands."""
+class Described(NamedTuple):
+    """What the reference and the man page say of one command.
+
+    :ivar usage: the usage line and the examples, or "" if the command has neither arguments nor examples.
+    :ivar arguments: without the flags that every command has.
+    """
+
+    prog: str
+    summary: str
+    usage: str = ""
+    arguments: Sequence[argparse.Action] = ()
+
+
+def described(above: str, entry: Row | Action) -> Iterator[Described]:
+    """Yield the description of a command, and then those of its subcommands."""
     prog = f"{above} {entry.short or entry.name}"
-    yield f"{'#' * (len(prog.split()) + 1)} {prog}"
-    yield entry.text + (f" It is also called `{above} {entry.name}`." if entry.short else "")
+    summary = entry.text + (f" It is also called `{above} {entry.name}`." if entry.short else "")
     command = load(entry)
     if not isinstance(command, Command):
+        yield Described(prog, summary)
         for action in command:
-            yield from section(prog, action)
+            yield from described(prog, action)
         return
+
     parser = parser_of(prog, "", command)
     shared = {"help", *(each.dest for each in common()._actions)}
     own = [each for each in parser._actions if each.dest not in shared and each.help != argparse.SUPPRESS]
     needed = [spelling(each) for each in own if each.required or not each.option_strings]
     usage = parser.usage or " ".join([prog, *["[flags]"] * (len(needed) < len(own)), *needed])
     notes = [text.strip("\n") for text in (parser.description, parser.epilog) if text]
-    if own or notes:
-        yield "```\n" + "\n\n".join([usage, *notes]) + "\n```"
-    yield from table(own)
+    yield Described(prog, summary, "\n\n".join([usage, *notes]) if own or notes else "", own)
+
+
+def section(row: Row) -> Iterator[str]:
+    """Yield the paragraphs that describe a command and its subcommands."""
+    for command in described("dfs", row):
+        yield f"{'#' * (len(command.prog.split()) + 1)} {command.prog}"
+        yield command.summary
+        if command.usage:
+            yield f"```\n{command.usage}\n```"
+        yield from table(command.arguments)
 
 
 def page() -> str:
@@ -74,7 +97,7 @@ def page() -> str:
     paragraphs += ["## Flags of every command", "They may stand before or after the name of the command."]
     paragraphs += [*table(common()._actions), " ".join(EPILOGUE.split()).capitalize() + "."]
     for title, rows in GROUPS.items():
-        paragraphs += [f"## {title.capitalize()}", *(text for row in rows for text in section("dfs", row))]
+        paragraphs += [f"## {title.capitalize()}", *(text for row in rows for text in section(row))]
     return "\n\n".join(paragraphs) + "\n"
 
 

@@ -1,7 +1,7 @@
 #!/bin/sh
 # `mc` in the container image. MinIO's compose files have `mc ready local` as their health check.
 if [ "$*" != "ready local" ]; then
-    echo "this image answers only \`mc ready local\`; doc/containers.md shows how to make buckets and users without mc" >&2
+    echo "this image answers only \`mc ready local\`; \`dfs manual containers\` shows how to make buckets and users without mc" >&2
     exit 2
 fi
 door=${DFS_GATEWAY:-9000}

@@ -29,7 +29,7 @@ MINIO_CERTIFICATES = os.path.expanduser("~root/.minio/certs/public.crt"), "/cert
 MOVE = """\
 {first} holds MinIO's data, which dfs cannot read. Nothing was changed. To move the files:
   1. Give this service the image that it had. If that can no longer be pulled, `docker image ls` may still list it;
-     otherwise see "If MinIO's image is gone" in doc/containers.md.
+     otherwise see `docker run --rm THIS-IMAGE dfs manual containers if-minios-image-is-gone`.
   2. Add a service `dfs` with this image, the same root user and password, other ports, and a new volume at /data.
   3. docker compose exec -e AWS_ACCESS_KEY_ID=ROOT-USER -e AWS_SECRET_ACCESS_KEY=ROOT-PASSWORD dfs \\
          dfs import http://MINIO-SERVICE:9000
@@ -37,7 +37,8 @@ Without room for a second copy, give `dfs` the volumes of MinIO and the command 
 and add --move to the import."""
 EARLIER_CLUSTER = """\
 {disk} holds a cluster, and this command would start a new, empty one. Leave the command out, or move the
-files as doc/containers.md shows. If they are not needed, remove the container and that volume."""
+files as `docker run --rm THIS-IMAGE dfs manual containers` shows.
+If they are not needed, remove the container and that volume."""
 Owner = tuple[int, int]
 
 

@@ -16,7 +16,7 @@ EPILOGUE = """`dfs COMMAND --help` lists the flags of a command. --off removes a
 
 exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 already exists, 5 cluster unavailable or disks full,
 6 corrupt, 7 permission denied, 130 interrupted"""
-MORE = "`dfs --help all` lists all commands, `dfs COMMAND --help` the flags of one."
+MORE = "More: `dfs --help all`, `dfs COMMAND --help`, and `dfs manual`."
 
 
 def overview(commands: Iterable[Row | Action]) -> str:

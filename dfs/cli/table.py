@@ -90,6 +90,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("metrics", "commands.metrics:METRICS", "Print or serve the metrics of all servers for Prometheus."),
     ),
     "tools": (
+        Row("manual", "commands.manual:MANUAL", "Read the manual. This needs no cluster and no network."),
         Row("bench", "bench.command:BENCH", "Measure the cluster, and compare it with this machine's disk and CPU."),
         Row("completion", "commands.completion:COMPLETION", "Print a script for Tab completion in bash, zsh or fish."),
     ),
@@ -121,6 +122,8 @@ OTHER_COMMANDS = {
     "umount": "`fusermount3 -u FOLDER`",
     "unmount": "`fusermount3 -u FOLDER`",
     "rsync": "`dfs sync FOLDER dfs:FOLDER`",
+    "man": "`dfs manual`",
+    "docs": "`dfs manual`",
     "whoami": "`dfs login --show`",
     "df": "`dfs status`",
     "find": "`dfs ls --recursive FOLDER/`, or a quoted pattern: `dfs ls 'FOLDER/*.csv'`",

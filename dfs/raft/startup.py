@@ -80,7 +80,7 @@ async def open_member(
     if applied.index and not await log_executor.run(disk.exists, f"{folder}/{IDENTITY_NAME}"):
         raise StorageCorrupt(
             f"{folder} holds no log, but the tables beside it end at entry {applied.index}: the log and its votes were "
-            "lost. This member must not vote again under its name; see doc/by-hand.md to replace it."
+            "lost. This member must not vote again under its name; see `dfs manual by-hand` to replace it."
         )
     cluster = config.cluster_id or config.founding().cluster
     founder = Identity(config.node, cluster, runtime.entropy(16), config.founding_payload())

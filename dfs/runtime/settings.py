@@ -183,7 +183,7 @@ def parse_file(table: Iterable[Setting[Any]], text: str, name: str) -> dict[str,
     for key, value in document.items():
         if key not in keys:
             near = difflib.get_close_matches(key, keys, 1)
-            hint = f"did you mean {near[0]}?" if near else "see doc/configuration.md for the list"
+            hint = f"did you mean {near[0]}?" if near else "see `dfs manual configuration` for the list"
             raise SettingError(f"{name}: there is no setting {key!r}; {hint}")
         found[key] = _as_text(key, value, name)
     return found

@@ -40,7 +40,7 @@ STORED_AS = {"config": "notes"}
 
 KEEP = (
     "if `dfs status` says that no file is lost without this disk, erase it and it is filled again; "
-    "otherwise keep it as it is, and see doc/something-is-wrong.md"
+    "otherwise keep it as it is, and see `dfs manual something-is-wrong`"
 )
 """What to do with a disk that has files and no usable record. It may hold their only copies."""
 

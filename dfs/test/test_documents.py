@@ -7,6 +7,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.manual import pages
 from dfs.runtime import options
 from dfs.runtime.settings import Setting
 from dfs.test.pieces import ROOT
@@ -17,8 +18,7 @@ FENCED = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 
 def anchors(text: str) -> set[str]:
     """The anchors of a document's headings, as the common renderers make them."""
-    titles = re.findall(r"^#+ (.+)$", FENCED.sub("", text), re.MULTILINE)
-    return {re.sub(r"[^\w\- ]", "", title.lower()).strip().replace(" ", "-") for title in titles}
+    return {pages.anchor(each.title) for each in pages.headings(text)}
 
 
 def broken_links(path: Path) -> list[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import runpy
+import sys
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -27,6 +28,13 @@ class ReferenceTests(SynchronousTestCase):
         lines = tool["page"]().splitlines()
         self.assertEqual(tool["PAGE"].read_text(encoding="utf-8").splitlines(), lines)
         self.assertEqual([line for line in lines if line.endswith("|  |")], [])
+
+    def test_man_page(self) -> None:
+        """The man page is what the commands declare (`make docs` writes it), and roff takes no text for a request."""
+        self.patch(sys, "path", [str(ROOT / "tools"), *sys.path])
+        tool = runpy.run_path(str(ROOT / "tools" / "man_page.py"))
+        self.assertEqual(tool["PAGE"].read_text(encoding="utf-8").splitlines(), tool["page"]().splitlines())
+        self.assertEqual(tool["roff"](".a `--b` 'c' \\"), r"\&.a \fB\-\-b\fR \(aqc\(aq \e")
 
     def test_python_reference(self) -> None:
         """doc/reference/python.md is what the code declares; `make docs` writes it anew."""

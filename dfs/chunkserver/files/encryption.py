@@ -48,7 +48,7 @@ def folder_key(root: str, identity: FolderIdentity, keys: DiskKeys | None) -> by
     if not identity.sealed_key:
         raise RefusedStart(
             f"{root} is not encrypted, and only an empty folder can be: start without --disk-key-file, or see "
-            "doc/security.md for how to convert a disk"
+            "`dfs manual security convert-a-running-cluster`"
         )
     try:
         return keys.unseal(_purpose(identity), identity.sealed_key, root)

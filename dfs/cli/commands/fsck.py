@@ -28,7 +28,8 @@ PARALLEL = 4
 
 SHARED = (
     "next: shared bytes belong to copies of that file, or to its past under another name; a present file of its name "
-    "may be sound\n      They count until the copies are deleted and the past has ended; see doc/something-is-wrong.md"
+    "may be sound\n      They count until the copies are deleted and the past has ended; see "
+    "`dfs manual something-is-wrong files-cannot-be-read`"
 )
 
 

@@ -130,7 +130,7 @@ def closing(report: Report, dry_run: bool) -> str:
         names = ", ".join(report.adopted)
         text.append(f"next: restart these chunk servers, which now belong to the new cluster: {names}")
     elif report.servers:
-        text.append("restart the chunk servers one at a time when convenient; see doc/by-hand.md")
+        text.append("restart the chunk servers one at a time when convenient; see `dfs manual by-hand`")
     if report.absent or verdicts[Verdict.INCOMPLETE]:
         text.append("when more chunk servers are back, run this again with all of them; recovered files stay")
     return "\n".join(text)

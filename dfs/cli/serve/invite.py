@@ -29,7 +29,7 @@ from dfs.runtime.local_cluster import disk_of
 async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
     members = (await client.membership.members()).members
     if not any(disk_of(member.name) for member in members):
-        hint = "doc/by-hand.md shows how to add servers to it"
+        hint = "`dfs manual by-hand` shows how to add servers to it"
         raise CommandFailed("this cluster was not made by `dfs serve`, so it takes no invitations", hint, 2)
     login = await make_invitation(client.users, runtime)
     line = invitation_line(login)

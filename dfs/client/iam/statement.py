@@ -24,7 +24,7 @@ _KEYS = {"Sid", "Effect", "Principal", "Action", "NotAction", "Resource", "NotRe
 _CONDITION_KEYS = {key.lower(): key for key in KEYS}
 _VARIABLE = re.compile(r"(\$\{[^}]*\}?)")
 _KNOWN_VARIABLES = (OWN_NAME, "${*}", "${?}", "${$}")
-_MANUAL = "doc/security.md lists what a policy can say"
+_MANUAL = "`dfs manual security policies-and-groups` lists what a policy can say"
 
 
 @frozen

@@ -9,6 +9,7 @@ past       moments, what differs from now, restoring
 trash      what was deleted, as files and folders
 settings   the settings of a bucket
 access     users, keys, quotas
+manual     the manual as web pages, without a login
 metrics    counts the gateway's requests and reports them to the leader
 call       one request of a user, as a handler sees it
 sign_on    single sign-on, and temporary keys

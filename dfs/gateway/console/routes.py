@@ -1,6 +1,7 @@
 """Routes each address of the console to its handler.
 
 ``/_console/`` has the pages and ``/_console/api/`` their calls, ``/_share/`` the links, ``/metrics`` the figures.
+The manual is at ``/_console/manual/``.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from dfs.client.health import Health, ProblemKind
 from dfs.gateway.console import access, archive, details, files, past, settings, sign_on, trash
 from dfs.gateway.console.call import Call, Document, argument, endpoint, message_of, read_json, within
 from dfs.gateway.console.cluster import growth, health, notifications
+from dfs.gateway.console.manual import Manual
 from dfs.gateway.console.sessions import Sessions, Signer, header_token
 from dfs.gateway.console.tokens import Token
 from dfs.gateway.facts import facts_of
@@ -35,6 +37,7 @@ from dfs.runtime.settings import pasted
 
 PAGES = "/_console/"
 API = "/_console/api/"
+MANUAL = "/_console/manual/"
 SHARE = "/_share/"
 CALLBACK = "/_console/sso/"  # and the provider's name, so that no provider can answer for another
 READ_TIMEOUT = 10.0
@@ -166,6 +169,7 @@ class Console:
         self._sign_on = sign_on.SignOn(services, directory)
         self._sessions = Sessions(services)
         self._health = health.SafetyPage(services)
+        self._manual = Manual(services.runtime.threads)
         folder = package_files("dfs.gateway.console") / "static"
         self._static = {each.name: each.read_bytes() for each in folder.iterdir()}
 
@@ -194,6 +198,10 @@ class Console:
             return await files.shared(request, fs, link.subject)
         if not path.startswith(PAGES):
             return Response(302, {"Location": f".{PAGES}"})
+        if f"{path}/" == MANUAL:
+            return Response(302, {"Location": "manual/"})
+        if path.startswith(MANUAL):
+            return await self._manual.respond(path.removeprefix(MANUAL))
         if is_provider_name(provider := path.removeprefix(CALLBACK)):
             return Response(302, {"Location": f"../#sso={provider}&{urlencode(request.query)}"})
         name = path.removeprefix(PAGES) or "index.html"

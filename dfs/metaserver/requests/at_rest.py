@@ -55,7 +55,7 @@ class AtRestRequests:
         if plain := [name for name, disk in disks if disk is not None and not disk.encrypted]:
             raise BadRequest(
                 f"these chunk servers have disks that are not encrypted: {', '.join(plain[:MAX_NAMED])}",
-                hint="convert them as doc/security.md says; on dm-crypt, start them with --disk-is-encrypted yes",
+                hint="convert them as `dfs manual security` says; on dm-crypt, start them with --disk-is-encrypted yes",
             )
         if unknown := [name for name, disk in disks if disk is None]:
             names = ", ".join(unknown[:MAX_NAMED])

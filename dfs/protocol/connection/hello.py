@@ -397,7 +397,7 @@ class Handshake:
             oldest = RELEASE_OF_LEVEL[OLDEST_LEVEL]
             raise VersionMismatch(
                 f"{theirs.name} runs dfs {release} and needs an upgrade to {oldest} or later",
-                hint="upgrade the servers before clients and gateways; see doc/upgrades.md",
+                hint="upgrade the servers before clients and gateways; see `dfs manual upgrades`",
             )
 
     def _check_purpose(self) -> None:

@@ -122,7 +122,7 @@ class MirroredRecord:
             file.close()
             raise StorageCorrupt(
                 f"{path}: both copies fail their checks. This member must not vote again with this folder. Keep it for "
-                "inspection, and see doc/by-hand.md to replace the member."
+                "inspection, and see `dfs manual by-hand` to replace the member."
             )
         newest = max(valid, key=lambda copy: copy.sequence)
         record = cls(file, kind, newest.sequence, newest.payload)

@@ -276,12 +276,12 @@ def _open(disk: IDisk, folder: str, lock: IDiskLock, segment_length: int, spare_
     except NotFound as error:
         raise StorageCorrupt(
             f"{error.path} is missing, and this member may have voted, so it must not vote with this folder. Keep it "
-            "for inspection, and see doc/by-hand.md to replace the member."
+            "for inspection, and see `dfs manual by-hand` to replace the member."
         ) from error
     if hard.commit > log.last_index:
         raise StorageCorrupt(
             f"{folder}: entries up to {hard.commit} were durable and committed, but the log ends at {log.last_index}. "
-            "Keep the folder for inspection, and see doc/by-hand.md to replace the member."
+            "Keep the folder for inspection, and see `dfs manual by-hand` to replace the member."
         )
     return LogStorage(disk, folder, lock, identity, hard, log, spare_length)
 

@@ -110,7 +110,7 @@ class ResolveTests(SynchronousTestCase):
         error = self.assertRaises(SettingError, parse_file, SHARED, "chunksize = 1", "dfs.toml")
         self.assertEqual(str(error), "dfs.toml: there is no setting 'chunksize'; did you mean chunk_size?")
         error = self.assertRaises(SettingError, parse_file, SHARED, "xyzzy = 1", "dfs.toml")
-        self.assertIn("doc/configuration.md", str(error))
+        self.assertIn("`dfs manual configuration`", str(error))
 
     def test_any_editor(self) -> None:
         """A file reads the same with a byte-order mark, in UTF-16, and with the line ends of Windows."""

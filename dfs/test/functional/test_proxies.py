@@ -88,6 +88,8 @@ class ProxyTests(ServeCase):
             self.assertEqual(answer.status, 403, self.site.folder)
 
     def check_console(self):
+        self.assertIn(b">Behind a proxy</h1>", self.ask("GET", "/_console/manual/doc/proxy.md").content)
+
         given = {"key": self.keys[0], "secret": self.keys[1]}
         login = self.ask("POST", "/_console/api/login", given, {"X-Dfs-Token": "none"})
         session = json.loads(login.content)

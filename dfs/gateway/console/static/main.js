@@ -54,18 +54,23 @@ async function route() {
   }
 }
 
+function manualLink() {
+  return h("a", { href: "manual/" }, "Manual");
+}
+
 function enter(answer) {
   Object.assign(session, answer);
   session.endpoint ||= location.origin; // behind a proxy the gateway may not know it
   fill($("user"), session.name, " · ", button("Keys", () => location.assign("#/keys"), "bare"), " · ",
     button("Sign out", () => post("logout").then(() => location.reload()), "bare"));
-  fill($("footer"), `dfs ${session.version} · `, h("a", { href: "#/help" }, "Help"));
+  fill($("footer"), `dfs ${session.version} · `, h("a", { href: "#/help" }, "Help"), " · ", manualLink());
   watchHealth();
   route();
 }
 
 function signInPage(problem) {
   fill($("mark"), logo(), "dfs");
+  fill($("footer"), manualLink());
   fill($("main"), h("div.stack.narrow", {},
     h("h1", {}, "Sign in"),
     h("p.error", {}, problem && prose(problem)),

@@ -52,6 +52,10 @@ class AccessTests(BrowserCase):
         self.press("Help", "link")
         self.sees("h1", f"dfs {__version__}")
         self.look("help")
+        self.press("A disk has failed, or status shows a problem", "link")
+        self.sees("h1", "Something is wrong")
+        self.look("manual")
+        self.press("Console", "link")
 
         self.press("Sign out")
         self.answer("Secret key", login, "Sign in")

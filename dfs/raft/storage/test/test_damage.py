@@ -66,7 +66,7 @@ class DamageTests(SynchronousTestCase):
         content = disk.content(f"{FOLDER}/log-0000000000000001")
         content[content.index(b"payload 5")] ^= 1
         error = self.assertRaises(StorageCorrupt, open_on, disk)
-        self.assertIn("doc/by-hand.md", str(error))
+        self.assertIn("`dfs manual by-hand`", str(error))
 
     def test_corruption_changes_nothing(self) -> None:
         """S30: a corrupt record in the middle is refused without a byte changed on disk."""
