@@ -101,7 +101,7 @@ class MoveCase(ServeCase):
             print(f"photos by a move {moved[1]}; vault, with a sixth of the objects, {moved[0]}")
 
     def guide(self) -> list[list[str]]:
-        text = GUIDE.read_text("utf-8").partition("## Without room")[2].replace("http://localhost:9000", self.url)
+        text = GUIDE.read_text("utf-8").partition("## Without free space")[2].replace("http://localhost:9000", self.url)
         return [shlex.split(line, comments=True) for line in re.findall(r"^dfs .*", text, re.MULTILINE)][:4]
 
     def plug(self, name: str, count: int, size: int) -> list[str]:
