@@ -281,8 +281,8 @@ class Transaction:
     def folder(self, name: str) -> FolderRecord:
         """The record of the top folder that a name lies in."""
         if name != self._folder_of:  # one change of a name asks about six times
-            self._folder_of = name
             self._folder = self.get(schema.FOLDERS, top_folder(name)) or _NO_SETTINGS
+            self._folder_of = name
         return self._folder
 
     def default_policy(self) -> Policy | None:
