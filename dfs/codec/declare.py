@@ -50,9 +50,13 @@ def declared(cls: type[Any], forms: Forms | None = None) -> Construct:
     return _Whole(layout_of(cls, forms))
 
 
-class _Whole(Construct):  # type: ignore[misc]  # construct has no types
-    """A construct for a whole encoding: the value, the fields that later levels added to it, and the end of the
-    data."""
+def declared_first(cls: type[Any]) -> Construct:
+    """A construct for a value that other bytes may follow.  The class must have no fields that later levels added."""
+    return _First(layout_of(cls))
+
+
+class _First(Construct):  # type: ignore[misc]  # construct has no types
+    """A construct for the fields that a class has had from the start.  It leaves the rest of the data unread."""
 
     def __init__(self, layout: Layout) -> None:
         super().__init__()
@@ -61,7 +65,20 @@ class _Whole(Construct):  # type: ignore[misc]  # construct has no types
     def _parse(self, stream: BytesIO, context: Any, path: str) -> Any:
         context.level = 0
         context.late = []
-        value = _Field(self._layout)._parse(stream, context, path)
+        return _Field(self._layout)._parse(stream, context, path)
+
+    def _build(self, value: Any, stream: BytesIO, context: Any, path: str) -> Any:
+        context.level = 0
+        context.late = []
+        return _Field(self._layout)._build(value, stream, context, path)
+
+
+class _Whole(_First):
+    """A construct for a whole encoding: the value, the fields that later levels added to it, and the end of the
+    data."""
+
+    def _parse(self, stream: BytesIO, context: Any, path: str) -> Any:
+        value = super()._parse(stream, context, path)
         at = stream.tell()
         end = at + len(stream.read())
         stream.seek(at)
@@ -75,9 +92,7 @@ class _Whole(Construct):  # type: ignore[misc]  # construct has no types
         return value
 
     def _build(self, value: Any, stream: BytesIO, context: Any, path: str) -> Any:
-        context.level = 0
-        context.late = []
-        _Field(self._layout)._build(value, stream, context, path)
+        super()._build(value, stream, context, path)
         end = stream.tell()
         while context.late:
             now = _next_level(context)

@@ -34,8 +34,9 @@ from construct import (
 )
 from crc32c import crc32c
 
-from dfs.codec.declare import declared
+from dfs.codec.declare import declared, declared_first
 from dfs.protocol.connection.frames import BLOCK_HEAD_LENGTH, COVERED_FROM, HEADER_LENGTH, VERSION, FrameType
+from dfs.protocol.connection.hello import FOUNDING_LENGTH, Hello, Terms
 from dfs.protocol.messages.failures import Failure
 from dfs.protocol.messages.table import TABLE
 
@@ -59,6 +60,9 @@ CONTENTS: dict[str, Construct] = {
     "END": Struct("length" / Int64ub, "sha256" / GreedyBytes),
 }
 """The body by type of frame.  The bodies of the other types are left as bytes."""
+
+HELLO = Struct("hello" / declared_first(Hello), "founding" / Bytes(FOUNDING_LENGTH), "terms" / declared_first(Terms))
+"""The body of a HELLO or WELCOME frame.  A login adds a Noise message, which this leaves unread."""
 
 HEADER = Struct(
     "length" / Int32ub,

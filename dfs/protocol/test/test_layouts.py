@@ -6,9 +6,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.connection.frames import FrameType, encode_block, encode_end, encode_frame
 from dfs.protocol.connection.requests import encode_failure, encode_request
+from dfs.protocol.connection.test.test_sealing import LOGIN, login
 from dfs.protocol.errors import FileNotFound
 from dfs.protocol.interfaces import Block
-from dfs.protocol.layouts import FRAME, MESSAGES
+from dfs.protocol.layouts import FRAME, HELLO, MESSAGES
 from dfs.protocol.messages import table
 from dfs.protocol.test.samples import samples
 
@@ -35,6 +36,14 @@ class LayoutTests(SynchronousTestCase):
         self.assertEqual((first.content.data, tuple(first.content.crcs)), (data, block.crcs))
         self.assertEqual((end.type, end.content.length), ("END", len(data)))
         self.assertEqual((failure.code, failure.content.message), (FileNotFound.code, "no file"))
+
+    def test_hello(self):
+        """The Hello of a login is read, and is built to the bytes that stand before its Noise message."""
+        dialer, _ = login()
+        body = FRAME.parse(dialer.start()).content
+        parsed = HELLO.parse(body)
+        self.assertEqual((parsed.hello.name, parsed.terms.claim), ("client-1", LOGIN.claim))
+        self.assertEqual(HELLO.build(parsed), body[:-48])
 
     def test_checksum(self):
         """A frame with a changed byte is refused."""
