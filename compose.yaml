@@ -1,6 +1,9 @@
-# docker compose up -d
-# docker compose exec dfs dfs login --s3    prints the endpoint and the keys for S3 clients
-# docker compose exec dfs dfs console       prints a link that opens the web console
+# Runs `dfs serve` in a container. No image is published, so this builds one from the checkout. See doc/start.md.
+#
+# docker compose up -d --wait
+# alias dfs='docker compose exec -T dfs dfs'
+# dfs login --s3    prints the endpoint and the keys for S3 clients
+# dfs console       prints a link that opens the web console
 services:
   dfs:
     build: .
