@@ -14,6 +14,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from textwrap import dedent, indent
 
+from twisted.python.reflect import namedAny
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.test.functional.served import is_running
@@ -293,6 +294,17 @@ class CoverageTests(SynchronousTestCase):
         self.assertEqual(wanted - {found for name in quick + rest for found in (name, name.rsplit(".", 2)[0])}, set())
         for story in ("test_readme", "test_short_story"):
             self.assertTrue(any(name.endswith(story) for name in quick), story)
+
+    def test_planted_bugs_name_tests(self) -> None:
+        """The test that a planted bug must turn red exists.  Else only the slow `make planted` notices a rename."""
+        missing = []
+        for patch in ROOT.glob("planted/**/*.patch"):
+            (red,) = re.findall(r"^# red: (\S+)", patch.read_text(), re.MULTILINE)
+            try:
+                namedAny(red)
+            except AttributeError:
+                missing.append(red)
+        self.assertEqual(missing, [])
 
     def test_skips_are_listed(self) -> None:
         """Each reason that a module of tests spells out is allowed for it, also if this machine never gives it."""
