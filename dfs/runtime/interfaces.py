@@ -75,7 +75,7 @@ class Runtime:
     :ivar seals_loopback: whether connections within this machine are encrypted too.
     :ivar cores: processors of the machine.
     :ivar budget: the memory for coding jobs.  All servers of a process have the same one.
-    :ivar local_members: the Raft members that run in this process, by cluster id and name, each as a
+    :ivar neighbours: the local Raft members, which run in this process, by cluster id and name, each as a
         :class:`dfs.raft.quiescence.LocalMember`.
     :ivar chunk_servers: those that run in this process, by cluster id and name, each as a
         :class:`dfs.protocol.interfaces.IShortCircuit`.
@@ -91,5 +91,5 @@ class Runtime:
     seals_loopback: bool = False
     cores: int = 2
     budget: Budget = Factory(lambda: Budget(CODING_MEMORY))
-    local_members: LocalServers = Factory(dict)
+    neighbours: LocalServers = Factory(dict)
     chunk_servers: dict[tuple[bytes, str], Any] = Factory(dict)

@@ -49,7 +49,7 @@ def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
         seals_loopback=encrypt == "always",
         cores=os.cpu_count() or 1,
         budget=_BUDGET,
-        local_members=_LOCAL_SERVERS,
+        neighbours=_LOCAL_SERVERS,
         chunk_servers=_CHUNK_SERVERS,
     )
 

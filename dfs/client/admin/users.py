@@ -147,17 +147,17 @@ class Users:
         """
         return Users(self._context, name)
 
-    async def whose(self, name: str) -> tuple[str, int | None]:
+    async def whose(self, word: str) -> tuple[str, int | None]:
         """Resolve a user name or an access key to the user and the key number that :meth:`why` takes."""
         own = (await self.whoami()).user
-        if not own.admin or name == m.GUEST.name:
-            return "" if name == own.name else name, None
+        if not own.admin or word == m.GUEST.name:
+            return "" if word == own.name else word, None
         accounts = await self.list()
-        for account in [each for each in accounts if each.user.name == name] or accounts:
+        for account in [each for each in accounts if each.user.name == word] or accounts:
             for key in account.keys:
-                if name in (key.access_key, id_of(key.number)):
+                if word in (key.access_key, id_of(key.number)):
                     return account.user.name, key.number
-        return name, None
+        return word, None
 
     def audit(
         self,

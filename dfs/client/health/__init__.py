@@ -18,10 +18,7 @@ All of it is pure.  dfs.client.admin.monitor asks the cluster for the facts.
     words       numbers and lists in sentences
 """
 
-from dfs.client.health.answer import Advice, Capacity, Health, Losses, Problem, Survival, Tone, Verdict
+from dfs.client.health.answer import Advice, Capacity, Health, Losses, Problem, Room, Survival, Tone, Verdict
 from dfs.protocol.messages import ProblemKind
 
-Room = Capacity
-"""The name of the class up to version 0.5.0."""
-
-__all__ = ["Room", "Advice", "Health", "Losses", "Problem", "ProblemKind", "Capacity", "Survival", "Tone", "Verdict"]
+__all__ = ["Advice", "Capacity", "Health", "Losses", "Problem", "ProblemKind", "Room", "Survival", "Tone", "Verdict"]

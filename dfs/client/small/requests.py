@@ -310,7 +310,7 @@ class SharedRequests:
         request = ReserveUploads(*_shape(parts[0]), tuple([part.upload for part in parts]), parts[0].scheme)
         answer = await self.context.ask(request, UploadsGranted)
         if self.context.shared_memory is not None and answer.targets:
-            self.context.shared_memory.is_offered = answer.may_short_circuit
+            self.context.shared_memory.is_offered = answer.is_beside
         return _granted(answer, parts)
 
     async def _send_stores(self, parts: Sequence[SharedFile]) -> Sequence[tuple[int, FilesStored]]:

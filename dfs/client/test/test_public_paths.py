@@ -7,6 +7,9 @@ from typing import get_type_hints
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import Client
+from dfs.protocol.messages import UploadGranted, UploadsGranted
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.names import Names
 
 PATHS = {
     "dfs.client": "Client ClientOptions connect",
@@ -16,6 +19,8 @@ PATHS = {
     "dfs.client.concurrency": "ByteSemaphore",
     "dfs.client.download": "DownloadResult",
     "dfs.client.fsck": "Report",
+    "dfs.client.health": "Room",
+    "dfs.client.health.answer": "Room",
     "dfs.client.many": "Ended Pair",
     "dfs.client.membership": "Membership",
     "dfs.client.mirrors": "MirrorStatus Mirrors",
@@ -27,6 +32,7 @@ PATHS = {
     "dfs.client.trees": "Trees",
     "dfs.client.upload": "UploadResult",
     "dfs.disk.interfaces": "IDisk",
+    "dfs.disk.marks": "Fullness",
     "dfs.protocol.errors": "DFSError",
     "dfs.protocol.messages": "ChunkInfo Explanation FileInfo MemberInfo Members NodeInfo Rebalanced Replica Status",
     "dfs.protocol.messages_explaining": "Explanation Healing Verdict",
@@ -101,3 +107,12 @@ class PublicPathTests(SynchronousTestCase):
     def test_plumbing_keeps_its_signatures(self):
         """The calls that have left the reference keep their names, parameters and defaults."""
         self.assertEqual({path: parameters_of(path) for path in PLUMBING}, PLUMBING)
+
+    def test_members_keep_their_names(self):
+        """A keyword, fields and a method of version 0.5.0 have the names that they had then, however they are worded
+        elsewhere.  The fields of messages are public through dfs.protocol.layouts.
+        """
+        self.assertEqual(parameters_of("users.whose"), "(word)")
+        members = [(UploadGranted, "is_beside"), (UploadsGranted, "is_beside")]
+        members += [(Runtime, "neighbours"), (Names, "is_looking")]
+        self.assertEqual([(cls, name) for cls, name in members if not hasattr(cls, name)], [])

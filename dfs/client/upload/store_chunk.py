@@ -118,7 +118,7 @@ class ChunkUploader:
         self._servers = KnownServers(context)
         self._trying: dict[int, RetryBudget] = {}  # by chunk, for those that are on their way
         if context.shared_memory is not None and granted.placements:
-            context.shared_memory.is_offered = granted.may_short_circuit
+            context.shared_memory.is_offered = granted.is_beside
 
     def memory_for(self, body: ChunkBody) -> int:
         """The bytes of memory that a chunk needs while it is stored.  A coded chunk is held whole, with its parity."""

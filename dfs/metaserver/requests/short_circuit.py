@@ -61,11 +61,9 @@ class ShortCircuitRequests:
         if self._servers and isinstance(answer, m.FilesOpened):
             return m.FilesOpened(tuple(map(self._located, answer.files)))
         if isinstance(request, m.ReserveUploads) and isinstance(answer, m.UploadsGranted):
-            return evolve(answer, may_short_circuit=answer.scheme == request.scheme and self._are_here(answer.targets))
+            return evolve(answer, is_beside=answer.scheme == request.scheme and self._are_here(answer.targets))
         if isinstance(answer, m.UploadGranted):
-            return evolve(
-                answer, may_short_circuit=self._are_here([to for each in answer.placements for to in each.targets])
-            )
+            return evolve(answer, is_beside=self._are_here([to for each in answer.placements for to in each.targets]))
         return answer
 
     def _are_here(self, targets: Sequence[Target]) -> bool:

@@ -124,8 +124,8 @@ class UploadOutcome:
 class UploadsGranted:
     """
     The outcome for each upload of a batch, in order.  ``targets``, ``quorum`` and ``scheme`` as in a Placement; the
-    grants to put expire at ``expires_ms``.  ``may_short_circuit``: see UploadGranted.  ``takes_shared`` is never set;
-    0.4.0 offered another request by it.
+    grants to put expire at ``expires_ms``.  ``is_beside``: see UploadGranted.  ``takes_shared`` is never set; 0.4.0
+    offered another request by it.
     """
 
     lease_ms: U32
@@ -135,7 +135,7 @@ class UploadsGranted:
     outcomes: Annotated[tuple[UploadOutcome, ...], AtMost(MAX_TOGETHER)]
     scheme: Annotated[Scheme | None, Since(SHARD_BATCH_LEVEL)] = None
     takes_shared: Annotated[bool, Since(SHORT_CIRCUIT_LEVEL)] = False
-    may_short_circuit: Annotated[bool, Since(SHARED_LEVEL)] = False
+    is_beside: Annotated[bool, Since(SHARED_LEVEL)] = False
 
 
 @record

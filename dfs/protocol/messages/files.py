@@ -128,7 +128,7 @@ class Placement:
 @record
 class UploadGranted:
     """The answer that begins or resumes an upload, which is the caller's while it renews the lease in time.
-    ``may_short_circuit``: the writer is on the leader's machine, and the targets are in the leader's process.  So it
+    ``is_beside``: the writer is on the leader's machine, and the targets are in the leader's process.  So it
     may try dfs.protocol.messages.shared.
     """
 
@@ -140,7 +140,7 @@ class UploadGranted:
     size: U64 | None
     degraded: bool
     placements: Annotated[tuple[Placement, ...], AtMost(MAX_PLACEMENTS)]
-    may_short_circuit: Annotated[bool, Since(SHARED_LEVEL)] = False
+    is_beside: Annotated[bool, Since(SHARED_LEVEL)] = False
 
 
 @record

@@ -229,7 +229,7 @@ class Cluster:
         member.fatal, member.leads = [], []
         member.node = node = RaftNode(
             self.config(name, **changes),
-            evolve(member.host.runtime, local_members=self.local_members if name in self.together else {}),
+            evolve(member.host.runtime, neighbours=self.local_members if name in self.together else {}),
             member.host.disk,
             "/raft",
             ListMachine(member.store),

@@ -163,7 +163,7 @@ def _member(
         is_backed_up=True,
         upload_ttl=lifetimes.upload,
     )
-    server = MetaServer(config, evolve(runtime, local_members=local_servers), disk, end)
+    server = MetaServer(config, evolve(runtime, neighbours=local_servers), disk, end)
     server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`
     return server
 
