@@ -148,6 +148,17 @@ class TableTests(MirrorCase):
         self.do(self.fs.history.undo("a/", "5s"))
         self.assertEqual(self.present("a/"), {row.title for row in STORED if row.undo is Fate.CARRIED})
 
+    def test_old_name_with_versions(self):
+        """A bucket that is made again under a former name has only the settings that govern the old versions."""
+        self.do(self.fs.mirrors.remove("m"))
+        self.do(self.fs.folders.make("a"))
+        self.set_all()
+        self.do(self.fs.folders.rename("a", "moved"))  # the versions stay behind
+        self.do(self.fs.folders.make("a"))
+        of_history = (table.WINDOW, table.SCHEDULES, table.FEED)
+        of_versions = (table.VERSIONING, table.LOCKING, table.QUOTA, table.REDUNDANCY)
+        self.assertEqual(self.present("a/"), {row.title for row in (*of_history, *of_versions)})
+
     def test_restore(self):
         """Each setting is given back with its value, or is named."""
         self.set_all()

@@ -40,7 +40,6 @@ from dfs.protocol.messages.folders import (
     Versioning,
     top_folder,
 )
-from dfs.protocol.messages.public import Public
 from dfs.protocol.messages.users import MAX_USERS
 from dfs.protocol.patterns import Pattern
 from dfs.protocol.values import MAX_NAME, check_name, check_properties
@@ -210,7 +209,8 @@ def _end_beside_versions(state: Transaction, folder: str) -> bool:
     """
     record = state.folder(folder)
     before = _settings_of(state, folder)
-    left = evolve(record.settings, properties=None, public=Public())
+    old = record.settings
+    left = FolderSettings(history=old.history, versioning=old.versioning, locking=old.locking, policy=old.policy)
     state.put_folder(folder, evolve(record, settings=left, is_closing=False, is_removed=True))
     if before.expiry is not None:
         rules = _for_versions(before.expiry.expiry)
