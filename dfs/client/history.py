@@ -382,8 +382,8 @@ class History:
         return Emptied(files, size, forbidden)
 
     async def _for_each(self, items: AsyncIterator[Answer], do: Callable[[Answer], Coroutine[Any, Any, None]]) -> None:
-        """Call ``do`` for each item, PARALLEL_REQUESTS at a time.  An item waits until the next was read, since that
-        read may name it.
+        """Call ``do`` for each item, PARALLEL_REQUESTS at a time.  It reads one item ahead, because the request for
+        the next page of a listing may refer to an item that ``do`` deletes.
         """
         batch: list[Answer] = []
         async for item in items:

@@ -18,7 +18,8 @@ from dfs.protocol.levels import FAST_HASH_LEVEL, LEVEL_3, LEVEL_4, LEVEL_5, LEVE
 
 FileId = NewType("FileId", U64)  # from a replicated counter, never reused
 NodeNumber = NewType("NodeNumber", U32)  # given at first registration of an incarnation; 0 is none
-Generation = NewType("Generation", U64)  # from the same counter discipline; 0 is none
+Generation = NewType("Generation", U64)
+"""Names one attempt to write a chunk, like the chunk version of GFS or the generation stamp of HDFS.  0 is none."""
 ChunkId = NewType("ChunkId", Bytes32)
 
 CHUNK_SIZE = 4 << 20

@@ -56,7 +56,7 @@ class ILauncher(Protocol):
         """End the server at once, and those that share its process."""
 
     def poll(self) -> None:
-        """Bring every :class:`Start` up to date."""
+        """Find out which servers are stopping or have exited, and record that in their :class:`Start`."""
 
 
 class IKeyFile(Protocol):

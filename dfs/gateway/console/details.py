@@ -90,7 +90,9 @@ async def details(call: Call) -> Document:
 
 
 def _version_document(version: KeptVersion) -> Document:
-    """The JSON of one version of a file.  A former file is read at the last moment at which it had the name."""
+    """The JSON of one version of a file.  If it was replaced, ``moment`` is the token with which the console can read
+    it.
+    """
     info = version.info
     return {
         "at": version.since_ms,

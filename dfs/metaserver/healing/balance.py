@@ -1,4 +1,4 @@
-"""Rebalancing: which nodes are too full, and which of their replicas are to move.  Pure.
+"""The balancer: which nodes are too full, and which of their replicas are to move for rebalancing.  Pure.
 
 A node is *overfull* where it is filled by more than the threshold above the mean of all, *underfull* where below the
 mean.  Chunks of overfull nodes get a copy on an underfull one; then the surplus replica is removed from the fullest

@@ -75,10 +75,9 @@ def may_go(stale: Stale, copies: ChunkCopies | None, views: Mapping[int, NodeVie
 
 
 class StaleReplicas:
-    """
-    Plans the removal of stale replicas during one leadership.
+    """Plans, during one leadership, the deletion of replicas that have an outdated generation of their chunk.
 
-    :param first_job: above every job number of former leaderships, and apart from all others.
+    :param first_job: the start of a range of job numbers that no other planner and no former leader uses.
     """
 
     def __init__(self, first_job: int) -> None:

@@ -244,10 +244,11 @@ class Conversions:
         self._reviewed = now
 
     def waiting_bytes(self, marked_bytes: int) -> tuple[int, int]:
-        """
-        The bytes of all chunks known to wait for conversion, and of the exposed ones among them.
+        """Return the bytes that wait for conversion, and the part of them that survives fewer lost disks until it is
+        converted.
 
-        :param marked_bytes: of all marked files.  It stands for those that do not fit into the queue.
+        :param marked_bytes: the size of all files that are marked for conversion.  It is used if the queue has
+            overflowed.
         """
         last = self.last_review
         review = self.review or self.last_review

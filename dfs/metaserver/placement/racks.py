@@ -1,4 +1,4 @@
-"""Failure domains: the rack and machine of a node, and how close it is to other nodes at each level.  Pure.
+"""Rack awareness: the failure domains of a node, and how close it is to other nodes at each level.  Pure.
 
 Racks are paths, ``dc1/r7``.  The last level is the machine: where several nodes share one (a chunk server for each
 disk, say), its failure takes all of them, so it counts as a place of its own (:func:`place_of`).

@@ -83,8 +83,8 @@ def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
 
 
 def spare_in_trash(state: Transaction, file_id: int) -> None:
-    """Keep a file in the trash until a person purges it.  A stand-in is left alone: the file that it stands in for has
-    the same bytes, and is kept for longer.
+    """Keep a file in the trash until a person purges it.  This skips a stand-in, the record that a rename leaves in the
+    history: the renamed file has the same bytes, and is kept for longer.
     """
     file = state.file(file_id)
     if file is not None and not file.past.is_stand_in:
