@@ -47,22 +47,23 @@ NO_COPY = (
     "no other member has the tables, and nothing was deleted. `dfs serve` makes them anew from their backup, or asks "
     "for `dfs serve --recover` if that may lose changes; without `dfs serve`, see `dfs manual by-hand messages`"
 )
+REPLACING = "`dfs manual by-hand remove-or-replace-a-metadata-server`"
 REBOOT = "check the disk; unless you replace that, reboot the machine before this server can start again"
 
 #: First match wins: the class, and what to do about it.
 ADVICE: tuple[tuple[type[BaseException], str], ...] = (
     (Removed, "its folder cannot be used again; to rejoin, give it a new name and an empty folder"),
-    (OtherFolder, "mount its disk and start it again; if the folder is lost, see `dfs manual by-hand`"),
+    (OtherFolder, f"mount its disk and start it again; if the folder is lost, see {REPLACING}"),
     (OtherHistory, "the other members were put back to an older state; keep its folder, and see `dfs status`"),
-    (FolderGone, "mount its disk and start the server again; if the folder is lost, see `dfs manual by-hand`"),
+    (FolderGone, f"mount its disk and start the server again; if the folder is lost, see {REPLACING}"),
     (CannotListenError, "stop the program that uses the port, or choose another --listen"),
     (Locked, "stop it, or choose another --data"),
     (ReadOnly, "make the folder writable for this user, or choose another --data"),
     (WrongCluster, "check --key-file, --node-id, --peers and --data"),
     (NoSpace, "free some room on its disk"),
-    (StorageCorrupt, "the other members go on without it; to replace it, see `dfs manual by-hand`"),
+    (StorageCorrupt, f"the other members go on without it; see {REPLACING}"),
     (StorageFailed, "check the disk, then start the server again; a majority has what it acknowledged"),
-    (MarkerLost, "the other members go on without it; to replace it, see `dfs manual by-hand`"),
+    (MarkerLost, f"the other members go on without it; see {REPLACING}"),
     (TablesLost, NO_COPY),
     (StoreCorrupt, "check the disk; its next start replaces the tables, or says what to do"),
     (StoreFailed, "check the disk, then start the server again; a majority has what it acknowledged"),

@@ -163,7 +163,7 @@ def _passed_over(machine: Machine) -> Iterator[tuple[str, str]]:
         for volume in machine.volumes:
             if not any(is_within(disk.path, volume) for disk in machine.disks):
                 why = f"the volume {volume} is not served, and the files in {path} will be deleted with the container"
-                yield volume, f"{why}: move them as `dfs manual containers` shows"
+                yield volume, f"{why}: move them as `dfs manual containers files-that-go-with-the-container` shows"
 
 
 def _exposed(path: str, drive: str) -> str:

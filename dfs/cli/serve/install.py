@@ -132,7 +132,10 @@ async def install(
     is_running = bool(former) and await runtime.threads.run(_invocation)
     check_ports(_ports_of(former) if is_running else ())  # the service's own ports are free after its restart
     if machine.left_out() and len(machine.config.members) <= 2:
-        hint = "give it with --metadata; to do without it, see `dfs manual serve`. Nothing was changed"
+        hint = (
+            "give it with --metadata; to do without it, see `dfs manual serve put-the-metadata-on-an-ssd`. "
+            "Nothing was changed"
+        )
         raise CommandFailed(f"the service would not start without the metadata on {machine.left_out()[0]}", hint, 2)
     absent = [at.path for name, at in machine.absent().items() if not (at.is_replaced or is_metadata_disk(name))]
     for note in await runtime.threads.run(_left_out, machine.options.folders, absent, former):

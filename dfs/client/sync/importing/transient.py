@@ -34,4 +34,6 @@ async def check_lasting(client: BaseClient, layout: Layout) -> None:
     in_use = {disk.name for disk in layout.disks} | {member.disk for member in layout.members}
     if transient := in_use & noted.keys():
         message = f"dfs must not get the only copy, because {noted[min(transient)]} is deleted with its container"
-        raise UsageError(message, "start dfs with a volume, as `dfs manual containers` shows")
+        raise UsageError(
+            message, "start dfs with a volume; see `dfs manual containers files-that-go-with-the-container`"
+        )
