@@ -1,4 +1,4 @@
-"""`dfs serve --install` under a real systemd.
+"""The units of `dfs serve --install` and of `dfs init` under a real systemd.
 
 systemd-nspawn boots the system that `make setup-system` has made, with a network of its own. What it writes goes to
 memory. The disks are mount units that take their time, as drives do that spin up.
@@ -52,6 +52,16 @@ endpoint_url = http://127.0.0.1:8000
 region = us-east-1
 aws_access_key_id = {access_key_id}
 aws_secret_access_key = {secret_access_key}
+"""
+INIT_UNITS = ["dfs-meta", "dfs-chunk", "dfs-s3"]
+OPERATOR = ["env", "HOME=/srv", "DFS_META=127.0.0.1:7001", "DFS_REPLICATION=1", "/opt/my dfs/bin/python", *DFS[1:]]
+"""The command of somebody who follows what `dfs init` prints, with logins of their own."""
+READ_BY_HTTPS = """import boto3, sys
+s3 = boto3.client(
+    "s3", "us-east-1", endpoint_url="https://127.0.0.1:9443", verify="/var/lib/dfs/s3/certificate.pem",
+    aws_access_key_id="{access_key_id}", aws_secret_access_key="{secret_access_key}",
+)
+sys.stdout.buffer.write(s3.get_object(Bucket="notes", Key="b")["Body"].read())
 """
 ONESHOT_UNIT = "[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart={}\n"
 
@@ -140,8 +150,8 @@ class InstallTests(RealClusterCase):
     def install(self, *argv: str, code: int = 0) -> subprocess.CompletedProcess[str]:
         return self.root_runs("serve", "--install", *argv, code=code)
 
-    def unit(self, name: str) -> str:
-        return self.inside("systemctl", "show", "--value", f"--property={name}", "dfs").stdout.strip()
+    def unit(self, name: str, unit: str = "dfs") -> str:
+        return self.inside("systemctl", "show", "--value", f"--property={name}", unit).stdout.strip()
 
     def journal(self) -> str:
         return self.inside("journalctl", "--output=cat", f"_SYSTEMD_INVOCATION_ID={self.unit('InvocationID')}").stdout
@@ -217,14 +227,37 @@ class InstallTests(RealClusterCase):
         unit.write_text(unit.read_text().replace(f"seq {CLOCK_TIMEOUT}", "seq 2"))
 
     def install_by_init(self) -> None:
-        """The units of `dfs init` serve, also from a path with a blank."""
+        """The units of `dfs init` serve the command and S3, also from a path with a blank.  They stop cleanly, start at
+        boot, and return after a kill."""
         (self.root / "opt/my dfs").symlink_to(sys.prefix)
-        program = ["/opt/my dfs/bin/python", *DFS[1:]]
-        self.inside("env", "HOME=/srv", *program, "init", "--hosts", "127.0.0.1", "--out", "/srv/setup")
+        self.inside(*OPERATOR, "init", "--hosts", "127.0.0.1", "--out", "/srv/setup")
         self.inside("sh", "/srv/setup/127.0.0.1/install.sh")
-        settings = ["HOME=/srv", "DFS_META=127.0.0.1:7001", "DFS_REPLICATION=1"]
-        self.inside("env", *settings, *program, "put", "/etc/fstab", "notes/b")
-        self.assertEqual(self.inside("systemctl", "is-active", "dfs-s3").stdout, "active\n")
+        self.inside(*OPERATOR, "put", "/etc/fstab", "notes/b")
+        keys = json.loads(self.inside(*OPERATOR, "login", "--s3", "--json").stdout)
+        self.assertEqual(self.read_by_https(keys), FSTAB)
+        self.assertEqual(self.of_init_units("NRestarts"), ["0"] * 3)
+
+        self.inside("systemctl", "stop", *INIT_UNITS)
+        self.assertEqual(self.of_init_units("Result"), ["success"] * 3)
+        self.shut_down()
+        self.steps(cable="true", spin_up="true")
+        self.boot(is_first=False)
+        self.assertEqual(self.read_by_https(keys), FSTAB)
+        self.assertEqual(self.of_init_units("NRestarts"), ["0"] * 3)
+
+        self.inside("systemctl", "kill", "--signal=KILL", *INIT_UNITS)
+        self.until(lambda: self.of_init_units("NRestarts") == ["1"] * 3, "the restart of the units")
+        self.assertEqual(self.read_by_https(keys), FSTAB)
+        self.assertNotIn("Traceback", self.inside("journalctl", *(f"--unit={name}" for name in INIT_UNITS)).stdout)
+
+    def of_init_units(self, name: str) -> list[str]:
+        """Return a property of each unit of `dfs init`."""
+        return [self.unit(name, each) for each in INIT_UNITS]
+
+    def read_by_https(self, keys: dict[str, str]) -> str:
+        """Wait until the gateway of `dfs init` listens, and return the file notes/b."""
+        self.until(lambda: not self.inside("bash", "-c", ": </dev/tcp/127.0.0.1/9443", code=None).returncode, "S3")
+        return self.inside(sys.executable, "-c", READ_BY_HTTPS.format(**keys)).stdout
 
     def reinstall(self) -> None:
         """On a new system the disks have an unknown owner, and the advice for that leads to a service."""
