@@ -14,8 +14,11 @@ JOBS ?= $(shell nproc)
 MINUTES ?= 10
 # Groups, or parts of the names of tests.
 ONLY =
+# Of `make release`.
+TAG =
+IMAGE =
 
-.PHONY: help setup setup-extras setup-system demo test test-rest lint docs functional front-ends doors test-long chaos kubernetes lab soak planted bench-check clean
+.PHONY: help setup setup-extras setup-system demo test test-rest lint docs functional front-ends doors test-long chaos kubernetes lab soak planted bench-check release clean
 
 help:
 	@echo 'make demo             dfs serve stores files, is killed, loses a disk, heals and undoes'
@@ -36,6 +39,8 @@ help:
 	@echo 'make kubernetes       the chart on a real kubelet, with a rolling update; needs root'
 	@echo 'make lab              a real cluster on bad links and failing disks (root, cc, iproute2; else skipped)'
 	@echo 'make bench-check      count what an operation costs: calls, sends, syncs; none may grow'
+	@echo 'make release          build the sdist, the wheel, the chart and the images into dist/; needs helm and Docker'
+	@echo '                      ONLY=PARTS of: python chart amd64 arm64; IMAGE=REPOSITORY names the images; TAG=vVERSION checks'
 	@echo 'make clean            remove what was made, but not .venv'
 
 setup:
@@ -102,6 +107,9 @@ soak: setup
 
 bench-check: setup
 	@$(RUN) -m bench.counts --check
+
+release: setup
+	@$(RUN) tools/release.py $(if $(TAG),--tag $(TAG)) $(if $(IMAGE),--image $(IMAGE)) $(ONLY)
 
 clean:
 	rm -rf .build build dist _trial_temp* .mypy_cache .ruff_cache .import_linter_cache .hypothesis
