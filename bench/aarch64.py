@@ -18,7 +18,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from dfs.test.harness import ServeCluster, require
+from dfs.test.harness import Process, ServeCluster, require
 from dfs.test.pieces import ROOT
 
 DOWNLOADS = ROOT / ".build" / "aarch64"
@@ -93,6 +93,10 @@ def install(wheel: str, venv: str) -> None:
     require(found == "aarch64 ISA-L", f"the processor and the erasure code are: {found}")
 
 
+def stop(served: Process) -> None:
+    require(served.stop() == 0 and "Traceback" not in served.errors, f"dfs serve failed: {served.errors}")
+
+
 def start(cluster: ServeCluster) -> None:
     """Serve, store and read, and read again after a restart without two disks."""
     files = {f"large/{number}": Random(number).randbytes(5 << 20) for number in range(2)}
@@ -111,12 +115,11 @@ def start(cluster: ServeCluster) -> None:
         cluster.dfs("put", "-", name, data=content)
     compare()
     print(cluster.dfs("stat", "large/0"), cluster.dfs("status"), sep="\n", flush=True)
-    require(served.stop() == 0, f"dfs serve failed: {served.errors}")
+    stop(served)
 
     served = cluster.serve(1, cluster.disks("disk1", "disk2"))
     compare()
-    require(served.stop() == 0, f"dfs serve failed: {served.errors}")
-    require("Traceback" not in cluster.situation(), cluster.situation())
+    stop(served)
 
 
 def main() -> None:

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import argparse
 import hashlib
-import os
 import re
 import shlex
 import shutil
@@ -82,7 +81,7 @@ def tool_problems(parts: list[str]) -> list[str]:
 
 def run(*command: str | Path) -> None:
     """Print a command and run it.  If it fails, the program ends."""
-    line = shlex.join(map(os.fspath, command))
+    line = shlex.join(map(str, command))
     print(f"release: {line}", flush=True)
     if subprocess.run(command, cwd=ROOT, stdin=subprocess.DEVNULL, check=False).returncode:
         raise SystemExit(f"release: this command failed: {line}")
