@@ -187,26 +187,46 @@ def _is_chosen_over(one: Branch, other: Branch) -> bool:
         return other.epoch in one.overruled
 
     against_other = _forks_against(one, other)
-    if not _forks_against(other, one):
+    if not _forks_against(other, one) and not _has_given_up_source(other, one):
         return bool(against_other)
     # The owner has kept each of them.  A choice is a change, so only the later one knows all of the other branch.
     return any(all(contains(fork.lineage, own.committed) for own in other.lineages) for fork in against_other)
 
 
+def _has_given_up_source(one: Branch, other: Branch) -> bool:
+    """Whether the owner has kept ``one`` over a state from which ``other`` was recovered later.  ``other`` has
+    inherited the choices of that state, and they may have been overruled.
+    """
+    missing = other.changes_missing_in(one)
+    choices = (fork for fork in one.given_up if fork.has_member and not fork.is_left_by_recovery)
+    return any(_is_in_line(fork, missing) for fork in choices)
+
+
+def _is_in_line(fork: Fork, lineages: Iterable[Lineage]) -> bool:
+    """Whether one of these lineages is an earlier or a later state of the fork's history."""
+    return any(compare(fork.lineage, each) is not Order.FORKED for each in lineages)
+
+
 def _forks_against(one: Branch, other: Branch) -> list[Fork]:
-    """Return the forks recorded in ``one`` by which the owner has given up the changes of ``other``."""
+    """Return the forks recorded in ``one`` by which the owner has given up the changes of ``other``.
+
+    ``one`` shows no fork for changes that were given up.  So a branch with no others has to follow it, unless it is
+    a later recovery that shows the fork itself.
+    """
     missing = other.changes_missing_in(one)
 
     def is_of_other(fork: Fork) -> bool:
+        is_all_given_up = bool(missing) and all(contains(fork.lineage, each) for each in missing)
+        if fork.is_left_by_recovery:
+            return is_all_given_up
+
         # A position names no epoch, and any recovery gives up those that it finds.  Within one epoch, none has run.
         epoch = epoch_of(fork.lineage.term) if fork.has_member else one.epoch
         if epoch == other.epoch:
-            return any(compare(fork.lineage, each) is not Order.FORKED for each in missing)
+            return _is_in_line(fork, missing)
 
-        # The owner may have given up a recovery that was made from the other branch.  ``one`` then shows no fork for
-        # that branch either, so it must follow.  A later recovery that can serve shows the fork itself.
+        # The owner may have given up a recovery that was made from the other branch.
         is_recovered_since = other.epoch > epoch and other.can_serve
-        is_all_given_up = bool(missing) and all(contains(fork.lineage, each) for each in missing)
         return fork.has_member and is_all_given_up and not is_recovered_since
 
     return [fork for fork in one.given_up if is_of_other(fork)]

@@ -155,17 +155,27 @@ async def _make_member(
             raise _knows_more(view)
 
     # The command gives up what the present members have beyond the base, but it does not choose a branch of a fork.
+    # Nor does it choose against a majority that may return with the same changes: a fork then opens for them.
     forked = _forked(whole)
-    given_up = (each for each in current if each.name not in forked)
+    given_up = [] if _is_majority_away(current) else [each for each in current if each.name not in forked]
     evidence = (fork_evidence.of_folder(machine, each.disk, METADATA, None) for each in given_up)
     bases = Bases(
         current=[_base_of(each, served, each.name in forked) for each in whole],
         others=sorted([*of_other_branches, *set_aside], key=_last_change, reverse=True),
         served=served,
-        ending=EndForks(tuple(filter(None, evidence))),
+        ending=EndForks(tuple(evolve(each, where="") for each in evidence if each)),  # see Fork.is_left_by_recovery
     )
     with_log = None if whole else _with_log(machine, current, others)
     return await new_member.make(machine, runtime, log, bases, with_log)
+
+
+def _is_majority_away(current: list[Survivor]) -> bool:
+    """Whether the voters that are not among these members could elect a leader by themselves."""
+    if not current:
+        return False
+    configuration = current[0].end.configuration
+    away = set(configuration.voters) - {each.name for each in current}
+    return len(away) >= configuration.quorum
 
 
 def _forked(members: list[Survivor]) -> set[str]:

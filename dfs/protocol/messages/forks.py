@@ -25,7 +25,8 @@ class Fork:
     """Evidence of a state of the metadata with changes that the cluster lacks.  While one is open, the cluster erases
     nothing.
 
-    :ivar where: the place of the evidence: HOST:PATH, or the name of a server; "" for the memory of a machine.
+    :ivar where: the place of the evidence: HOST:PATH, or the name of a server; "" for the memory of a machine, and
+        for a fork that :attr:`is_left_by_recovery`.
     :ivar has_member: the evidence is of a branch with members, from which the cluster could go on.  Other evidence
         has only a position.
     :ivar is_given_up: the owner has chosen against it, so it is not open.
@@ -41,6 +42,13 @@ class Fork:
         """The host of the folder in which the evidence was found, or "" if it was not found in a folder."""
         host, is_folder, _ = self.where.partition(":/")
         return host.strip("[]") if is_folder else ""
+
+    @property
+    def is_left_by_recovery(self) -> bool:
+        """Whether a plain `--recover` has given up these changes, because it could not use the members that had them.
+        That is no choice against later changes of their branch, which may still run elsewhere.
+        """
+        return self.is_given_up and self.has_member and not self.where
 
     @property
     def weight(self) -> tuple[bool, int, bool]:

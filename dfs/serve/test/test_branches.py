@@ -54,6 +54,20 @@ def has_our_members(ours, theirs):
     return is_elected and ours.epoch == theirs.epoch and ours.members == theirs.members
 
 
+def after(found, story):
+    """The states and their forks, by epoch, after these steps.  A step on a branch that is not there is skipped."""
+    found = list(found)
+    for run_id, (step, at, other) in enumerate(story, 100):
+        if max(at, other) < len(found):
+            state, forks = found[at]
+            if step == "recover":
+                found.append((state.run(run_id), forks))
+            else:
+                chosen = (given_up(found[other][0], other),) if step == "keep" else ()
+                found[at] = state.run(run_id).change(run_id), (*forks, *chosen)
+    return found
+
+
 class SearchTests(SynchronousTestCase):
     def test_no_change_is_left_behind(self):
         """A machine leaves what it has served only for a branch that contains it, or that its own members elected."""
@@ -103,6 +117,19 @@ class SearchTests(SynchronousTestCase):
         for first, seconds in enumerate(follows):
             self.assertFalse(any(first in follows[third] for second in seconds for third in follows[second]))
 
+    def test_no_circle_of_choices(self):
+        """Nor do they after any few recoveries and choices of the owner, each of which is a change."""
+        steps = [("recover", at, at) for at in range(2)] + [("keep", *pair) for pair in permutations(range(3), 2)]
+        steps += [("change", at, at) for at in range(3)]
+        first = [(LEFT, ()), (RIGHT, ())]
+        for story in product(steps, repeat=3):
+            found = after(first, story)
+            led = [branch(state, epoch, (str(epoch),), given_up=forks) for epoch, (state, forks) in enumerate(found)]
+            for size in 2, 3:
+                for ring in permutations(led, size):
+                    moves = zip(ring, (*ring[1:], ring[0]), strict=True)
+                    self.assertFalse(all(choose(ours, theirs, None).follows for ours, theirs in moves), story)
+
     def test_one_machine_comes_to_rest(self):
         """Of two branches on its disks, it settles on the same one whichever it finds first."""
         local = [case.branch for case in cases() if not case.branch.has_leader and case.branch.members.keys() == {"a"}]
@@ -126,6 +153,7 @@ class RuleTests(SynchronousTestCase):
     def test_every_choice(self):
         """Each rule has a case, and so has each way in which it just fails to apply."""
         position = Fork(LEFT.lineage.position(), "a-1", is_given_up=True)
+        unchosen = evolve(given_up(LEFT, 0), where="")
         kept_left, kept_right = LEFT.change("kept"), RIGHT.change("kept too")
         table = [
             # The owner.
@@ -137,6 +165,9 @@ class RuleTests(SynchronousTestCase):
             # The owner has given up a recovery of our branch.
             (branch(LEFT), branch(RIGHT, 2, given_up=(given_up(LEFT, 1),)), Choice.CHOSEN_BY_OWNER),
             (branch(FURTHER_LEFT), branch(RIGHT, 2, given_up=(given_up(LEFT, 1),)), Choice.LACKS_OUR_CHANGES),
+            # A plain recovery has given up what a log had.  Only those follow who have no more.
+            (branch(LEFT), branch(RIGHT, 1, given_up=(unchosen,)), Choice.CHOSEN_BY_OWNER),
+            (branch(FURTHER_LEFT), branch(RIGHT, 1, given_up=(unchosen,)), Choice.LACKS_OUR_CHANGES),
             # Any recovery gives up the positions that it finds, so only a choice within an epoch counts.
             (branch(LEFT), branch(RIGHT, 1, given_up=(position,)), Choice.LACKS_OUR_CHANGES),
             (branch(LEFT), branch(RIGHT, 0, ONE, given_up=(position,)), Choice.CHOSEN_BY_OWNER),

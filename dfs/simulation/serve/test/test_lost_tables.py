@@ -8,16 +8,18 @@ from dfs.metaserver.damaged_tables import ASIDE, DAMAGED, MAX_REPLAYS, WEEK, not
 from dfs.protocol.messages import ProblemKind
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve import lost_tables, restore
+from dfs.serve.branch_search import SEARCH_INTERVAL
 from dfs.simulation.cluster.disk_view import peek
 from dfs.simulation.faults.tables import fail_a_check
 from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.test.test_branches import BranchCase
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
 FOLDER, SEGMENT = f"{ROOT}/{METADATA}", 4096
 FILES = {"files/renamed": b"content"}
 
 
-class LostTablesTests(ServeCase):
+class LostTablesCase(ServeCase):
     def backed_up(self, disks, *others):
         """The logs lack their first entries, and only the backup keeps the last segments.  A file was renamed since."""
         raft, short = MetaConfig.raft, {"trailing_length": 0, "segment_length": SEGMENT, "sync_interval": 1.0}
@@ -40,6 +42,8 @@ class LostTablesTests(ServeCase):
         self.ask(rename)
         self.wait(3.0)
 
+
+class LostTablesTests(LostTablesCase):
     def damage(self, reason="a page fails its check"):
         """All members find it at once, while they run."""
         for machine in self.owner.machines:
@@ -186,6 +190,10 @@ class LostTablesTests(ServeCase):
         self.assertEqual(self.count_messages("restored from its backup"), 1)
         self.assertTrue(self.is_serving())
 
+        # The disk may be a clone, so what its log had is given up without a choice against the original.
+        forks = self.ask(lambda client: client.monitor.lineage()).forks
+        self.assertEqual([fork.is_left_by_recovery for fork in forks if fork.has_member], [True])
+
     def test_again_and_again(self):
         """It stops after three times, also over a restart, and keeps the first tables.  A week later it goes on."""
         nas = self.backed_up(1)
@@ -255,3 +263,26 @@ class LostTablesTests(ServeCase):
         files.fill(files.capacity // 10)
         self.wait(3.0)
         self.assertEqual(self.segments(), 1)
+
+
+class RestoredElsewhereTests(LostTablesCase, BranchCase):
+    """A plain --recover has to restore the backup, and so leaves out renames that only a log has."""
+
+    def test_majority_returns(self):
+        """It keeps the renames.  Both branches show the fork, and the owner can still keep the recovery (S86)."""
+        self.backed_up(1, 1, 1)
+        *old, third = self.owner.machines
+        for each in self.owner.machines:
+            each.cut_power()
+        third.drives[ONE].files.remove_tree(f"{FOLDER}/tables/tables-000001")
+        self.recover(third)
+        for each in old:
+            each.start()
+        self.wait()
+        self.assertEqual([self.names_at(each) for each in (self.nas, third)], [["files/renamed"], ["files/00"]])
+        self.assertEqual([len(self.forks_at(each)) for each in (self.nas, third)], [1, 1])
+
+        self.type_advice(self.nas, 1, on=third)
+        self.wait(SEARCH_INTERVAL)
+        self.assert_one_branch([*old, third])
+        self.assertEqual(self.names_at(self.nas), ["files/00"])
