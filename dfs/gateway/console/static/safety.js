@@ -47,7 +47,7 @@ function page({ verdict, picture, mirrors, no_backup, events = [], stale }, what
 }
 
 /** A headline without its numbers, so that a screen reader does not speak each second while one counts down. */
-const withoutFigures = (headline) => headline.replace(/\d[\d,.]* /g, "");
+const withoutFigures = (headline) => headline.replace(/(^| )\d[\d,.]*(?= )/g, "");
 
 const section = (title, items, content) => h("section", { hidden: !items.length }, h("h2", {}, title), content);
 
