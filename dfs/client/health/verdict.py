@@ -13,6 +13,7 @@ from dfs.client.health.survival import awaited, further, limits
 from dfs.client.health.words import count, joined, repair_need, rounded
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import ProblemKind as Kind
+from dfs.protocol.messages import RepairObstacle
 from dfs.protocol.values import NodeState
 from dfs.runtime.units import format_size
 
@@ -152,6 +153,9 @@ def _unreadable_for_now(facts: Facts) -> str:
 def _countdown(facts: Facts) -> str:
     if awaited(facts):  # what cannot be read does not heal
         return ""
+    left = [disk for disk in facts.layout.in_state(NodeState.ALIVE) if disk.condition is not DiskState.FAILED]
+    if len(left) < facts.scheme.pieces:
+        return f"If that lasts, healing needs {repair_need(RepairObstacle.TOO_FEW_DISKS, facts.layout.noun)}."
     when = "If that lasts," if facts.dead_in_ms is None else f"In about {rounded(facts.dead_in_ms / 1000)}"
     return f"{when} the cluster starts to heal."
 

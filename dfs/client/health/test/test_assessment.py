@@ -147,6 +147,7 @@ class VerdictTests(SynchronousTestCase):
             (served("dead", chunks=2, single=2, files=[SHARDS]), "Some files would not survive another loss."),
             (served("dead"), "Its data is on the other disks now."),
             (served("failed", dead_in_ms=19_000), "In about 20 s the cluster starts to heal."),
+            (served("failed", hosts="aaa", dead_in_ms=19_000), "If that lasts, healing needs another disk."),
             (facts(hosts="aaaa", drives="1111", files=[COPIES]), "The 4 chunk servers share it."),
         ):
             self.assertIn(words, assess(given).verdict.detail)
