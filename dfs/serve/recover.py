@@ -155,9 +155,10 @@ async def _make_member(
             raise _knows_more(view)
 
     # The command gives up what the present members have beyond the base, but it does not choose a branch of a fork.
-    # Nor does it choose against a majority that may return with the same changes: a fork then opens for them.
+    # Nor does it choose against members that may return with the same changes: a fork then opens for them.
     forked = _forked(whole)
-    given_up = [] if _is_majority_away(current) else [each for each in current if each.name not in forked]
+    may_go_on = _may_go_on_elsewhere(machine, current, others)
+    given_up = [] if may_go_on else [each for each in current if each.name not in forked]
     evidence = (fork_evidence.of_folder(machine, each.disk, METADATA, None) for each in given_up)
     bases = Bases(
         current=[_base_of(each, served, each.name in forked) for each in whole],
@@ -169,13 +170,17 @@ async def _make_member(
     return await new_member.make(machine, runtime, log, bases, with_log)
 
 
-def _is_majority_away(current: list[Survivor]) -> bool:
-    """Whether the voters that are not among these members could elect a leader by themselves."""
+def _may_go_on_elsewhere(machine: Machine, current: list[Survivor], others: list[Status]) -> bool:
+    """Whether the branch of these members may still be served, by voters that are away and may have sound tables.
+
+    A majority of them needs no help.  One on another machine is enough too, because these disks may be clones.
+    """
     if not current:
         return False
     configuration = current[0].end.configuration
-    away = set(configuration.voters) - {each.name for each in current}
-    return len(away) >= configuration.quorum
+    without_tables = {view.node for view in others if not view.applied}
+    away = set(configuration.voters) - {each.name for each in current} - without_tables
+    return len(away) >= configuration.quorum or not all(map(machine.is_local, away))
 
 
 def _forked(members: list[Survivor]) -> set[str]:

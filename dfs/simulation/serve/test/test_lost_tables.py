@@ -9,9 +9,10 @@ from dfs.protocol.messages import ProblemKind
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve import lost_tables, restore
 from dfs.serve.branch_search import SEARCH_INTERVAL
-from dfs.simulation.cluster.disk_view import peek
+from dfs.simulation.cluster.disk_view import clone, peek
 from dfs.simulation.faults.tables import fail_a_check
 from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.test.test_branches import BranchCase
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
@@ -42,8 +43,6 @@ class LostTablesCase(ServeCase):
         self.ask(rename)
         self.wait(3.0)
 
-
-class LostTablesTests(LostTablesCase):
     def damage(self, reason="a page fails its check"):
         """All members find it at once, while they run."""
         for machine in self.owner.machines:
@@ -54,6 +53,8 @@ class LostTablesTests(LostTablesCase):
                 if start.name in machine.state.config.members and node.up:
                     fail_a_check(node)
 
+
+class LostTablesTests(LostTablesCase):
     def count_messages(self, words):
         return sum(words in message for message in self.nas.messages)
 
@@ -286,3 +287,39 @@ class RestoredElsewhereTests(LostTablesCase, BranchCase):
         self.wait(SEARCH_INTERVAL)
         self.assert_one_branch([*old, third])
         self.assertEqual(self.names_at(self.nas), ["files/00"])
+
+    def keep_no_log_for_backups(self):
+        self.patch(disk_space, "MAX_BACKLOG", SEGMENT)
+        self.patch(backup_log, "REPLICATED_LENGTH", SEGMENT)
+        self.patch(backup_log.BackupLog, "due_length", lambda _: 1 << 30)
+
+    def test_original_of_a_damaged_clone(self):
+        """Two machines return with just the changes that the clone's log had.  They keep them (S86)."""
+        self.keep_no_log_for_backups()
+        self.backed_up(1, 1)
+        for each in self.owner.machines:
+            each.cut_power()
+
+        spare = ServedMachine(self.world, "spare")
+        self.addCleanup(spare.cut_power)
+        spare.plug(ONE)
+        clone(self.nas.drives[ONE].files, spare.drives[ONE].files, ROOT)
+        note_damage(spare.drives[ONE].files, FOLDER, "a page fails its check")
+        spare.start(recover=True)
+        self.wait()
+
+        for each in self.owner.machines:
+            each.start()
+        self.wait(SEARCH_INTERVAL)
+        self.assertEqual([self.names_at(each) for each in (self.nas, spare)], [["files/renamed"], ["files/00"]])
+        self.assertEqual(len(self.forks_at(spare)), 1)
+
+    def test_nobody_has_tables(self):
+        """The other machines answer, and cannot go on either.  They follow without a fork (S82)."""
+        self.keep_no_log_for_backups()
+        self.backed_up(1, 1, 1)
+        self.damage()
+        self.wait()
+        self.recover(self.nas)
+        self.assertEqual(self.names_at(self.nas), ["files/00"])
+        self.assert_one_branch(self.owner.machines)
