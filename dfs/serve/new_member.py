@@ -51,7 +51,8 @@ def base_at(disk: Disk, name: str = METADATA) -> restore.Base:
 
 def cluster_of(machine: Machine) -> restore.Cluster:
     addresses = tuple(str(Address(machine.host, record.port)) for _, record in _sound_disks(machine) if record.port)
-    return restore.Cluster(machine.key, addresses, not all(map(machine.is_local, machine.config.members)))
+    has_other_machines = not all(map(machine.is_local, machine.config.members))
+    return restore.Cluster(machine.key, addresses, has_other_machines, machine.path_of)
 
 
 def _unfitness(disk: Disk, record: DiskRecord) -> tuple[bool, ...]:
@@ -115,7 +116,7 @@ async def make(
     if done is None:
         return _replayed(disk)
 
-    away = sorted({*machine.config.disks} - {record.name for _, record in disks})
+    away = sorted(map(machine.path_of, {*machine.config.disks} - {record.name for _, record in disks}))
     if away:
         log(f"this goes on without {', '.join(away)}; if one returns with later changes, `dfs status` tells of them")
     if disk.record is None or machine.config.epoch != former:

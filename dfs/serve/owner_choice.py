@@ -152,7 +152,7 @@ async def _keep_served(machine: Machine, runtime: Runtime, log: Callable[[str], 
     except DFSError as error:
         hint = "run this again; if a disk is away, first mount it, or serve without --recover until it counts as dead"
         raise CommandFailed(f"the fork is still open: {error.message}", hint) from error
-    return _outcome(report, nodes)
+    return _outcome(machine, report, nodes)
 
 
 async def _chunk_servers_to_ask(machine: Machine, runtime: Runtime, nodes: Sequence[NodeInfo]) -> tuple[str, ...]:
@@ -171,8 +171,9 @@ async def _chunk_servers_to_ask(machine: Machine, runtime: Runtime, nodes: Seque
     return tuple(dict.fromkeys((*new_member.cluster_of(machine).chunk_servers, *living, *answering)))
 
 
-def _outcome(report: Report, nodes: Sequence[NodeInfo]) -> str:
-    not_asked = [*report.absent, *sorted({node.name for node in nodes} - {*report.servers})]
+def _outcome(machine: Machine, report: Report, nodes: Sequence[NodeInfo]) -> str:
+    silent = {node.name for node in nodes} - {*report.servers}
+    not_asked = [*report.absent, *sorted(map(machine.path_of, silent))]
     added = report.verdicts[Verdict.RECOVERED]
     apart = report.verdicts[Verdict.LOST_AND_FOUND]
     return (

@@ -15,7 +15,7 @@ Raft then replays the log, so the history stays the same and no further step is 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from datetime import UTC, datetime
 from posixpath import dirname
@@ -78,11 +78,17 @@ class Cluster:
     """The cluster's key and the chunk servers that a restore reads from.
 
     :ivar chunk_servers: the addresses of those that must answer.  Those that only the backup knows may be away.
+    :ivar path_of: turns the name of a disk into what the owner calls it.
     """
 
     key: bytes
     chunk_servers: tuple[str, ...]
     has_other_machines: bool = False
+    path_of: Callable[[str], str] = str
+
+    def shown(self, disks: Iterable[str]) -> list[str]:
+        """Return these disks as a message names them."""
+        return [self.path_of(name) for name in disks]
 
 
 @frozen
@@ -472,7 +478,8 @@ async def finish(
         raise CommandFailed(f"the recovery failed: {error.message}", AGAIN) from error
     except (DiskError, ValueError) as error:
         raise CommandFailed(f"the recovery failed: {error}", f"check the disk; {AGAIN}") from error
-    return _outcome(progress, [*progress.absent, *report.absent], gone, has_apart)
+    absent = cluster.shown([*progress.absent, *report.absent])
+    return _outcome(evolve(progress, lost=cluster.shown(progress.lost)), absent, gone, has_apart)
 
 
 def _when(wall_ms: int) -> str:

@@ -132,7 +132,7 @@ class PutBackTests(ForkCase):
         nas.pull(THREE)
         self.wait()
         self.do(self.owner.choose(other_branch=False))
-        self.assertRegex("".join(nas.messages), "the fork has ended.* These disks were not asked: nasa-3")
+        self.assertRegex("".join(nas.messages), "the fork has ended.* These disks were not asked: /mnt/3")
 
     def test_choice_asks_a_full_disk(self):
         """The file that only this disk has comes back (S85)."""

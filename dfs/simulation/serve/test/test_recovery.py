@@ -356,6 +356,10 @@ class RecoveryTests(ServeCase):
         said = datetime.fromisoformat(re.search(r"last wrote there at ([-\d]+ [:\d]+)", "".join(nas.messages))[1])
         self.assertApproximates(said.timestamp(), pulled, 2.0)
 
+        # The lost disks are named as the owner knows them.
+        for words in ("goes on without", "without that on", "were not asked:"):
+            self.assertIn(f"{words} {ONE}, {TWO}", "".join(nas.messages))
+
     def test_two_recoveries(self):
         """Each disk goes on without the other.  They share no id, and the one that serves goes on serving (S70)."""
         nas, ids = self.machine(2), set()
