@@ -29,7 +29,7 @@ programs() {  # unpacked, not installed, so that no service of the machine appea
     rm -rf "$CACHE/unpack"
     # Newer versions of these two refuse the engine of Debian 12.
     quietly micromamba create -y -r "$CACHE/mamba" -p "$CACHE/conda" --override-channels -c conda-forge 'docker-compose=2' 'docker-buildx<0.30'
-    for each in docker-compose docker-buildx; do ln -sf "$(find "$CACHE/conda" -name $each -type f | head -1)" "$CACHE/plugins/$each"; done
+    for each in docker-compose docker-buildx; do ln -sf "$(find "$CACHE/conda" -name $each -type f -executable | head -1)" "$CACHE/plugins/$each"; done
     touch "$CACHE/programs.done"
 }
 
