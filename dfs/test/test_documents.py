@@ -53,6 +53,17 @@ class LinkTests(SynchronousTestCase):
         self.assertEqual(broken_links(page), ["no.md", "#no"])
 
 
+class FailureTests(SynchronousTestCase):
+    """doc/internals/failures.md."""
+
+    def test_named_tests_exist(self) -> None:
+        """Each module of tests that it names is there."""
+        text = (ROOT / "doc" / "internals" / "failures.md").read_text(encoding="utf-8")
+        names = re.findall(r"`(dfs[.\w]*?\.test_\w+)", text)
+        self.assertTrue(names)
+        self.assertEqual([name for name in names if not (ROOT / f"{name.replace('.', '/')}.py").exists()], [])
+
+
 class SizeTests(SynchronousTestCase):
     """The pages for users, doc/*.md."""
 
