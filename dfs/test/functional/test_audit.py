@@ -90,7 +90,11 @@ class AuditTests(ServeCase):
         self.until(witness.put, "an upload after the second start")
         self.until(lambda: leader not in [member["name"] for member in self.status()["meta"]], "a new member")
 
+        # A refusal lies on its member's disk.  So it is read before a full disk may move that member.
         self.assertFalse(witness.put("tight"))
+        refusals = [line for line in self.lines_of(self.dfs("audit", "--json")) if line["outcome"] != "ok"]
+        self.assertEqual(list(map(deed_of, refusals)), witness.refused)
+
         fillers = [self.fill(disk) for disk in disks]
         self.assertEqual([witness.delete() for _ in range(8)], [True] * 8)
         for filler in fillers:
@@ -100,14 +104,18 @@ class AuditTests(ServeCase):
         self.assertEqual(done.returncode, 0, done.stderr)
         self.assertIn(f"the logins and refusals that {leader} answered are missing", done.stderr.decode())
         self.assertNotIn("changes", done.stderr.decode())
-        lines = [line for line in map(json.loads, done.stdout.splitlines()) if "/object-" in deed_of(line)[1]]
+        lines = self.lines_of(done.stdout)
         happened = witness.happened()
         self.assertEqual(compare_audit(lines, happened, happened), [])
         self.assertEqual({line["user"] for line in lines}, {"admin"})
-        self.assertEqual([deed_of(line) for line in lines if line["outcome"] != "ok"], witness.refused)
+        self.assertIn([line for line in lines if line["outcome"] != "ok"], (refusals, []))
 
-        forged = [*lines[1:], lines[-1], *(line | {"outcome": "ok"} for line in lines if line["outcome"] != "ok")]
+        forged = [*lines[1:], lines[-1], *(line | {"outcome": "ok"} for line in refusals)]
         self.assertEqual(len(compare_audit(forged, happened, happened)), 3)
+
+    def lines_of(self, output: str | bytes) -> list[Any]:
+        """The lines about the witness's objects."""
+        return [line for line in map(json.loads, output.splitlines()) if "/object-" in deed_of(line)[1]]
 
     def kill_under_load(self, served: Any, witness: Witness) -> None:
         enough = len(witness.acknowledged) + 30
