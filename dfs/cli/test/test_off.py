@@ -11,7 +11,7 @@ from dfs.cli.test.test_history import HistoryCase
 
 WITHOUT_SETTINGS = """serve console status import invite retire upload download list cat copy rename delete sync mount
 append head tail stat compose watch undo diff versions mkdir rmdir tree du disk-key logout top fsck explain events
-whatif audit metrics bench completion cluster init meta key store rebuild sim"""
+whatif audit metrics bench completion manual cluster init meta key store rebuild sim"""
 
 SAME = {
     "quota set p --json 1GiB": "quota set p 1GiB --json",
