@@ -26,6 +26,10 @@ from dfs.simulation.world.inode import Inode
 Piece = tuple[int, int]
 """A file's id, and the index of a chunk or of a shard."""
 
+RECOVERY_DRAFT = f"{METADATA}.restoring"
+"""No member's folder, but a scratch copy of a recovery's base.  The next attempt removes it, so it keeps no entry
+safe."""
+
 
 @define
 class Holdings:
@@ -99,7 +103,7 @@ class DriveReader:
         for name, place in root.entries.items():
             if name == CHUNKS and isinstance(place, Folder):
                 self._read_chunk_folder(place, found)
-            elif name.startswith(METADATA) and isinstance(place, Folder):
+            elif name.startswith(METADATA) and name != RECOVERY_DRAFT and isinstance(place, Folder):
                 _read_member(place, changes, found)
         return found
 

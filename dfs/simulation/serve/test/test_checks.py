@@ -10,6 +10,7 @@ from dfs.serve.record import KEY_FILES
 from dfs.simulation.serve import decisions
 from dfs.simulation.serve.changes import ServedState
 from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.holdings import RECOVERY_DRAFT
 from dfs.simulation.serve.mix import SHORT_LIFETIMES
 from dfs.simulation.serve.rest import Rest
 from dfs.simulation.serve.test.test_recovery import ONE, TWO, ServeCase
@@ -52,6 +53,17 @@ class LedgerTests(CheckCase):
         self.do(self.owner.revoke(nas, "user0"))
         kinds = [each.split()[-3] for each in self.erase(nas, ONE, METADATA)]
         self.assertEqual(kinds, ["upload", "rename", "delete", "key", "revocation"])
+
+    def test_draft_of_a_recovery(self):
+        """It is only a scratch copy of a base, so it keeps no entry safe."""
+        nas = self.machine(1)
+        nas.kill()
+        self.owner.ledger.audit()
+        nas.drives[ONE].files.rename(f"{ROOT}/{METADATA}", f"{ROOT}/{RECOVERY_DRAFT}")
+        self.owner.ledger.audit()
+        self.assertEqual(
+            self.hunt.violations, ["dfs erased, on nasa drive 1, the last entry of the upload of files/00"]
+        )
 
     def test_discard(self):
         """It may take the entry of a change that is served or was given up, and of no other."""
