@@ -140,6 +140,13 @@ class BranchTracker:
         self.search.add_addresses(decision.to_ask)
         if decision.is_new and not self._knows_own_state():
             return False
+
+        # A search waits for silent addresses.  Our leader may have acknowledged a change meanwhile.
+        if decision.is_new and claimed is not None and decision.branch.epoch != epoch:
+            latest = await client.monitor.lineage()
+            has_switched = (changes, epoch) != (machine.branch_changes, machine.config.epoch)
+            if has_switched or not self._is_still_left(latest, reports, is_overdue):
+                return False
         self._act(decision)
         if is_search:
             await self._face_foreign_branches(decision, reports)
@@ -149,6 +156,15 @@ class BranchTracker:
         if claimed is None:
             return True
         return self.served is not None and status.leader == claimed.node == self.served.node
+
+    def _is_still_left(self, latest: LineageReport, reports: Mapping[str, LineageReport], is_overdue: bool) -> bool:
+        """Whether the machine would leave its branch also by this newer report of its leader."""
+        newer = {
+            address: latest if (report.node, report.term) == (latest.node, latest.term) else report
+            for address, report in reports.items()
+        }
+        decision = leaders.decide(local_branches.observe(self._machine, newer, is_overdue))
+        return decision.branch.epoch != self._machine.config.epoch
 
     def _is_as_known(self, leader: LineageReport, status: ClusterStatus) -> bool:
         """Whether the leader has the members and the changes that this machine expects.  If not, it may be a member

@@ -6,7 +6,7 @@ from twisted.internet.defer import CancelledError, Deferred
 
 from dfs.client.errors import DFSError
 from dfs.protocol.messages import ProblemKind
-from dfs.serve.branch_search import SEARCH_INTERVAL
+from dfs.serve.branch_search import SEARCH_INTERVAL, BranchSearch
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.members import VOTERS
 from dfs.simulation.cluster.disk_view import clone
@@ -137,6 +137,34 @@ class RecoveredElsewhereTests(BranchCase):
             each.start()
         self.wait(6 * DEAD_AFTER)
         self.assertEqual([len(self.forks_at(each)) for each in machines], [1, 1])
+
+
+class EqualBranchesTests(BranchCase):
+    def test_upload_during_the_search(self):
+        """Two recoveries without changes meet.  The one that would give way has just stored a file, and keeps it."""
+        machines = [self.machine(1), self.machine(1)]
+        for each in machines:
+            each.cut_power()
+        for each in machines:
+            self.recover(each)
+            each.cut_power()
+        younger = max(machines, key=lambda each: record_of(each.drives[ONE]).member_epoch)
+        ask, stored = BranchSearch.ask, []
+
+        async def ask_and_store(search, *arguments):
+            reports = await ask(search, *arguments)
+            if search._machine is younger.state and sum(each.is_leader for each in reports.values()) == 2:
+                if not stored:
+                    stored.append(await self.owner.store(younger, b"just in time"))
+            return reports
+
+        self.patch(BranchSearch, "ask", ask_and_store)
+        for each in machines:
+            each.start()
+        self.wait(6 * DEAD_AFTER)
+        self.assertEqual(stored, [True])
+        self.assertEqual([message for message in younger.messages if "follows it" in message], [])
+        self.assertEqual(self.at(younger, lambda client: client.read("files/02")), b"just in time")
 
 
 class StandInTests(BranchCase):
