@@ -82,9 +82,10 @@ def kept_folders(machine: Machine, served: LineageReport) -> list[KeptFolder]:
 
     for disk in machine.unused_clones():
         member = disk.lineages.get(METADATA)
-        # Without a member nothing tells which branch it has served, and no recovery has added its files.
-        is_doubtful = bool(served.forks) if member is None else standing_of(member, served) is Standing.DOUBTFUL
-        if is_doubtful and disk.contents is not None:
+        has_doubtful_member = member is not None and standing_of(member, served) is Standing.DOUBTFUL
+
+        # After a fork it may hold files that no recovery has added.  Its member does not tell: it may be a newer one.
+        if (served.forks or has_doubtful_member) and disk.contents is not None:
             found.append(KeptFolder(disk.contents.path, Standing.DOUBTFUL_CLONE))
     return found
 

@@ -7,6 +7,7 @@ import json
 import os
 import shutil
 import sys
+from itertools import product
 from pathlib import Path
 from subprocess import run
 
@@ -26,6 +27,7 @@ from dfs.cli.serve.retire import meant
 from dfs.disk.file_systems import risk_of
 from dfs.disk.keys import DiskKeys
 from dfs.erasing.rule import Verdict
+from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import Fork, LineageReport
 from dfs.runtime.local_cluster import KEY_FILE, METADATA
@@ -385,14 +387,16 @@ class MachineTests(MachineCase):
         self.assertEqual([archive for archive in archives if not archive.exists()], [])
         self.assertEqual(set_aside.kept_folders(machine, SERVED), [])
 
-    def test_clone_without_a_member(self):
-        """Nothing tells which branch it has served.  So after a fork the owner is told not to erase it."""
+    def test_clone_after_a_fork(self):
+        """Not even its member tells which branches it has served.  So the owner is told not to erase it."""
         self.start(self.a, self.b)
         self.stop()
         shutil.copytree(self.b, self.c)
         machine = self.start(self.a, self.b, self.c)
         ended = Fork(Lineage((Run(7, 2, 3),), 5, 4), "", has_member=True, is_given_up=True)
-        for forks in (), (ended,):
+        (clone,) = machine.unused_clones()
+        for forks, has_member in product(((), (ended,)), (False, True)):
+            clone.lineages = {METADATA: MemberLineage(SERVED.lineage, SERVED.lineage)} if has_member else {}
             kept = set_aside.kept_folders(machine, evolve(SERVED, forks=forks))
             (unused,) = labels.report(machine, kept=kept).unused
             self.assertEqual(unused.sentence.endswith("it may hold the only copy of some files"), bool(forks))
