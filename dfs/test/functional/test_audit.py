@@ -108,7 +108,9 @@ class AuditTests(ServeCase):
         happened = witness.happened()
         self.assertEqual(compare_audit(lines, happened, happened), [])
         self.assertEqual({line["user"] for line in lines}, {"admin"})
-        self.assertIn([line for line in lines if line["outcome"] != "ok"], (refusals, []))
+        if [line for line in lines if line["outcome"] != "ok"] != refusals:  # only if their member has gone
+            self.assertEqual([line for line in lines if line["outcome"] != "ok"], [])
+            self.assertIn(refusals[0]["member"], done.stderr.decode())
 
         forged = [*lines[1:], lines[-1], *(line | {"outcome": "ok"} for line in refusals)]
         self.assertEqual(len(compare_audit(forged, happened, happened)), 3)
