@@ -17,7 +17,7 @@ from dfs.metaserver.startup import check_folder
 from dfs.protocol.connecting.floor import check_upgrade
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security.keys import read_key_file
-from dfs.runtime.address import parse_address
+from dfs.runtime.address import NO_PORT, parse_address
 from dfs.runtime.daemon import DaemonOptions, check_node_name, setting_flags
 from dfs.runtime.errors import SettingError
 from dfs.runtime.listening import check_port_free, everywhere
@@ -158,7 +158,8 @@ def parse_peers(text: str, founding: bool = True) -> dict[str, str]:
         raise SettingError("--peers names no server")
     if founding and len(peers) not in MEMBERS:
         raise SettingError(f"--peers: a cluster is founded with 1, 3 or 5 metadata servers, not {len(peers)}")
-    if len(set(peers.values())) < len(peers):
+    reachable = [address for address in peers.values() if parse_address(address).port != NO_PORT]
+    if len(set(reachable)) < len(reachable):
         raise SettingError("--peers: two members have the same address")
     return peers
 

@@ -22,6 +22,9 @@ HOST = r"[\w-]{1,63}(\.[\w-]{1,63})*"  # a host name, or an IPv4 address
 CONNECT_TIMEOUT = 5.0
 """Seconds until an attempt to connect is given up."""
 
+NO_PORT = 1
+"""Stands in the address of a metadata member that must not be reached, because it is of another branch."""
+
 
 @frozen(order=True)
 class Address:

@@ -28,7 +28,7 @@ from dfs.protocol.security import sealing
 from dfs.protocol.security.keys import key_file_text, new_cluster_key
 from dfs.protocol.security.logins import Login, admin_login
 from dfs.protocol.security.ring import Ring
-from dfs.runtime.address import Address, parse_address
+from dfs.runtime.address import NO_PORT, Address, parse_address
 from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
@@ -195,7 +195,7 @@ class Machine:
         """Return the address unchanged, unless a foreign member answers there.  Then return one on the same host at
         which nobody answers.
         """
-        return str(Address(parse_address(address).host, network.NO_PORT)) if address in self.avoided else address
+        return str(Address(parse_address(address).host, NO_PORT)) if address in self.avoided else address
 
     @property
     def shown_host(self) -> str:

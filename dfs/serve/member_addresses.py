@@ -13,10 +13,9 @@ from collections.abc import Mapping
 from attrs import frozen
 
 from dfs.protocol.values import NodeState
-from dfs.runtime.address import Address, parse_address
+from dfs.runtime.address import NO_PORT, Address, parse_address
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of
 from dfs.serve.cluster_status import ClusterStatus
-from dfs.serve.network import NO_PORT
 from dfs.serve.plan import host_of
 
 

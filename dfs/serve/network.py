@@ -14,9 +14,6 @@ MEMBER_PORTS = range(7001, 7100)
 LIKELY_MEMBER_PORTS = MEMBER_PORTS[:4]
 """A member takes the lowest port that no other one has, and there are at most four at a time."""
 
-NO_PORT = 1
-"""Stands in the address of a member that this machine's servers must not reach."""
-
 CHUNK_PORTS = range(7101, 7400)
 S3_PORT = 9000
 HTTPS_PORT = 9443

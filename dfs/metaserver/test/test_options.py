@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.disk.real import RealDisk
 from dfs.metaserver.options import Options, Times, parse_peers
 from dfs.protocol.security.keys import write_key_file
+from dfs.runtime.address import NO_PORT
 from dfs.runtime.errors import SettingError
 
 
@@ -134,9 +135,10 @@ class OptionsTests(SynchronousTestCase):
         self.assertIn("holds no cluster key", self.refusal())
 
     def test_peers(self) -> None:
-        """Members are named once and at different addresses."""
+        """Members are named once and at different addresses, but for those that `dfs serve` hides from this one."""
         self.assertEqual(list(parse_peers("a=h:1,b=h:2,c=h:3")), ["a", "b", "c"])
-        for text in ("a=h:1,a=h:2,b=h:3", "a=h:1,b=h:1,c=h:3", "a", ""):
+        self.assertEqual(list(parse_peers(f"a=h:{NO_PORT},b=h:{NO_PORT},c=i:3")), ["a", "b", "c"])
+        for text in ("a=h:1,a=h:2,b=h:3", "a=h:2,b=h:2,c=h:3", "a", ""):
             self.assertRaises(SettingError, parse_peers, text)
 
     def test_plugin(self) -> None:
