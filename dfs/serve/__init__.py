@@ -46,6 +46,7 @@ frozen values; the other modules observe those values, and act on the result.
     member_starts     lets those start
     fork_evidence     reports to leaders the changes that they lack
     set_aside         what becomes of the folder of a former member
+    namesakes         renames one of two disks that two branches have given one name
     split_brain       finds a machine that serves by itself
 
     Recovery

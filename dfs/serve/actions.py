@@ -12,6 +12,7 @@ from dfs.client.api import Client
 from dfs.client.errors import BadRequest, Unavailable
 from dfs.protocol.messages import LineageReport, NodeChange, NodeInfo, RebalanceAction
 from dfs.protocol.redundancy import Scheme
+from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk
 from dfs.serve import plan, set_aside
@@ -84,6 +85,8 @@ class Actor:
             case plan.AdoptFolder() if disk in machine.new_disks():
                 machine.adopt(disk, seen.nodes)
                 self.has_grown |= disk.path != machine.options.metadata
+            case plan.RenameDisk() if disk in machine.namesakes():
+                machine.rename(disk, [node.name for node in seen.listed if node.state is not NodeState.DEAD])
             case plan.RetireDisk() if disk.record is not None:
                 self._retire(disk, served)
             case plan.ConfirmMember() if disk.record is not None:

@@ -14,7 +14,8 @@ from typing import TypeVar
 from attrs import evolve, field, frozen
 
 from dfs.chunkserver.errors import RefusedStart
-from dfs.chunkserver.files.encryption import is_encrypted
+from dfs.chunkserver.files import identity as identities
+from dfs.chunkserver.files.identity import FolderIdentity
 from dfs.client.logins import ADMIN_FILE
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import Space
@@ -59,7 +60,7 @@ class FolderContents:
     :ivar set_aside: the names of folders with metadata that the cluster went on without.
     :ivar requests: the names of the files that commands have left; see :mod:`dfs.serve.requests`.
     :ivar is_sealed: its cluster key is sealed with a disk key. Without a ``key`` that is not the one that was given.
-    :ivar is_plain: its chunk server's folder was formatted without encryption.
+    :ivar identity: of its chunk server's folder; None if that is not formatted, or cannot be read.
     :ivar is_unwritable: it has nothing in it, and this user may not write it.
     :ivar space: of a disk's file system.
     """
@@ -75,7 +76,7 @@ class FolderContents:
     set_aside: tuple[str, ...] = ()
     requests: tuple[str, ...] = ()
     is_sealed: bool = False
-    is_plain: bool = False
+    identity: FolderIdentity | None = None
     is_unwritable: bool = False
     space: Space | None = None
     hardware: Hardware = Hardware()
@@ -84,6 +85,11 @@ class FolderContents:
     def is_full(self) -> bool:
         """Whether the disk has too little free space for a metadata member to start."""
         return self.space is not None and self.space.writable < LOG_WATERMARK
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether its chunk server's folder was formatted without encryption."""
+        return self.identity is not None and not self.identity.sealed_key
 
     @property
     def file_system(self) -> FileSystem:
@@ -156,7 +162,7 @@ def _read_disk(
         has_damaged_tables=METADATA in names and _has_damaged_tables(folder),
         set_aside=tuple(sorted(name for name in names if _is_set_aside(folder, name))),
         is_sealed=any(sealing.sealed_content(f"{root}/{name}", files) for name in sound),
-        is_plain=_is_plain(folder),
+        identity=_read_identity(folder),
         space=files.space(root),
         hardware=system.hardware(folder.file_system.device),
     )
@@ -228,11 +234,12 @@ def _has_damaged_tables(folder: Folder) -> bool:
         return False
 
 
-def _is_plain(folder: Folder) -> bool:
+def _read_identity(folder: Folder) -> FolderIdentity | None:
+    root = f"{folder.root}/{CHUNKS}"
     try:
-        return is_encrypted(folder.files, f"{folder.root}/{CHUNKS}") is False
+        return identities.read(folder.files, root) if identities.exists(folder.files, root) else None
     except (RefusedStart, DiskError):  # its chunk server will say what is wrong
-        return False
+        return None
 
 
 def _chown(*words: str, path: str) -> str:

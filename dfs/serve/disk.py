@@ -25,7 +25,8 @@ from dfs.metaserver import lineage_file
 from dfs.metaserver.cluster import ballast
 from dfs.metaserver.lineage_file import NOTHING, MemberLineage
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.local_cluster import CHUNKS, METADATA
+from dfs.serve import namesakes
 from dfs.serve import record as records
 from dfs.serve.contents import SET_ASIDE, WATCHED_ENTRIES, FolderContents, read_folder
 from dfs.serve.record import RECORD_FILES, DiskRecord
@@ -341,6 +342,8 @@ class Disk:
         records.write_files(folder.files, folder.root, record, {} if record.is_retired else secrets)
         if not record.member:
             self._set_member_aside(folder)
+        if namesakes.is_unfinished(seen.identity, record.name):
+            namesakes.finish(folder.files, f"{folder.root}/{CHUNKS}", record.name, self._keys, self._runtime.entropy)
 
     def _set_member_aside(self, folder: LockedFolder) -> None:
         files = folder.files

@@ -34,7 +34,7 @@ from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of, metadata_disk_name
 from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
-from dfs.serve import network, unsafe_folders
+from dfs.serve import namesakes, network, unsafe_folders
 from dfs.serve.admission import Surroundings, objection, replaced_by
 from dfs.serve.clones import Clone, goes_before
 from dfs.serve.contents import FolderContents, read_folder
@@ -416,6 +416,18 @@ class Machine:
             self._log(f"{disk.path} is a new disk, {name}")
         self._use(disk, DiskRecord(self.cluster, name, 0, self.config))
 
+    def rename(self, disk: Disk, names: Collection[str]) -> None:
+        """Take one of the :meth:`namesakes` into use under a new name.  Its member is set aside.
+
+        :param names: those of the cluster's living disks.
+        """
+        seen = disk.contents
+        assert seen is not None and seen.record is not None and seen.identity is not None
+        name = namesakes.new_name(seen.identity)
+        if name not in (*names, *(record.name for _, record in self.in_use())):
+            self._log(f"{disk.path} is now called {name}, because two disks had the name {seen.record.name}")
+            self._use(disk, evolve(seen.record, name=name, member_port=0, recovery=None))
+
     def note_lost(self, names: Collection[str]) -> None:
         """Record the former disks of a machine that has returned with empty folders, as absent and replaced."""
         paths = cycle(self.options.paths)
@@ -699,6 +711,16 @@ class Machine:
     def unused_clones(self) -> list[Disk]:
         return [disk for disk in self.disks if disk.record is None and self._clone_in_use(disk)]
 
+    def namesakes(self) -> list[Disk]:
+        """The unused folders that look like clones, but only share their name with a disk in use."""
+        return [disk for disk in self.unused_clones() if self._is_namesake(disk)]
+
+    def _is_namesake(self, disk: Disk) -> bool:
+        used = self._clone_in_use(disk)
+        if used is None or used.contents is None or disk.contents is None:
+            return False
+        return namesakes.are_different(disk.contents.identity, used.contents.identity)
+
     def _goes_before(self, disk: Disk, other: Disk) -> bool:
         """Whether both hold the same disk, and the first is the one to serve."""
         if not (_are_clones(disk, other) and disk.contents and other.contents and disk.contents.record):
@@ -743,7 +765,9 @@ class Machine:
         if self.key and seen.record.cluster != self.cluster:
             return Trouble(Cause.OTHER_CLUSTER)
         used = self._clone_in_use(disk) if disk.record is None else None
-        return Trouble(Cause.CLONE, used.path) if used else None
+        if used is None:
+            return None
+        return Trouble(Cause.NAMESAKE if self._is_namesake(disk) else Cause.CLONE, used.path)
 
     def _objection(self, seen: FolderContents) -> Trouble | None:
         named = [disk.contents for disk in self.disks if disk.contents]

@@ -73,6 +73,18 @@ class AbsentDisk:
 
 
 @frozen
+class Namesake:
+    """A disk that is not in use, because another one has its name.  See :mod:`dfs.serve.namesakes`.
+
+    :ivar unused_for: seconds.
+    """
+
+    path: str
+    name: str
+    unused_for: float
+
+
+@frozen
 class Observation:
     """The state of the cluster and of this machine's disks in one round, from which :func:`make_plan` decides.
 
@@ -98,6 +110,7 @@ class Observation:
     backups: Backups | None
     has_grown: bool = False
     may_ask_to_lead: bool = True
+    namesakes: tuple[Namesake, ...] = ()
 
     @property
     def nodes(self) -> dict[str, NodeInfo]:
@@ -154,6 +167,13 @@ def host_of(address: str) -> str:
 @frozen
 class AdoptFolder:
     """Make an empty folder a disk."""
+
+    path: str
+
+
+@frozen
+class RenameDisk:
+    """Take a disk into use under a new name."""
 
     path: str
 
@@ -245,7 +265,7 @@ class Rebalance:
     """Let stored data move to a new disk."""
 
 
-DiskAction = AdoptFolder | ForgetDisk | RetireDisk | ConfirmMember | CreateMember | SetMemberAside
+DiskAction = AdoptFolder | RenameDisk | ForgetDisk | RetireDisk | ConfirmMember | CreateMember | SetMemberAside
 SettingAction = RemoveNode | RenewPolicy | SetDefaultScheme
 MemberAction = AddLearner | DismissMember | Promote | Remove | TransferLead
 Action = DiskAction | SettingAction | MemberAction | Rebalance
@@ -271,6 +291,7 @@ def make_plan(seen: Observation) -> Plan:
     is_busy = is_adding or seen.backups is None or _is_starting(seen)
 
     actions: list[Action] = [AdoptFolder(path) for path in seen.new_folders]
+    actions += [RenameDisk(each.path) for each in seen.namesakes if _may_rename(each, seen)]
     actions += _forget_disks(seen)
     actions += [RetireDisk(disk.path) for disk in seen.disks if disk.is_refused and not disk.record.member]
     if not is_adding and seen.backups is not None:
@@ -325,6 +346,16 @@ def _has_reported(node: NodeInfo) -> bool:
     recorded disk alive, but knows its space only from its first heartbeat.
     """
     return node.total > 0
+
+
+def _may_rename(namesake: Namesake, seen: Observation) -> bool:
+    """Whether the leader no longer takes this disk for a living node.  Its replicas would count twice otherwise."""
+    if namesake.unused_for <= seen.dead_after:
+        return False
+    node = seen.nodes.get(namesake.name)
+    if node is None or node.state is NodeState.DEAD:
+        return True
+    return node.state in (NodeState.ALIVE, *LEAVING) and _has_reported(node)  # so it is the other disk
 
 
 def _forget_disks(seen: Observation) -> Iterator[Action]:

@@ -34,7 +34,16 @@ from dfs.serve.machine import Machine
 from dfs.serve.member_addresses import locate
 from dfs.serve.members import MemberView
 from dfs.serve.metadata_disk import MetadataDisks
-from dfs.serve.plan import AbsentDisk, LocalDisk, Observation, data_disk_views, host_of, make_plan, nodes_by_name
+from dfs.serve.plan import (
+    AbsentDisk,
+    LocalDisk,
+    Namesake,
+    Observation,
+    data_disk_views,
+    host_of,
+    make_plan,
+    nodes_by_name,
+)
 from dfs.serve.servers import Servers
 from dfs.serve.split_brain import SplitBrainSearch
 from dfs.serve.stopwatches import Stopwatches
@@ -103,6 +112,7 @@ class Reconciler:
         self._silent_members = Stopwatches()
         self._unlisted_members = Stopwatches()
         self._absent_but_alive = Stopwatches()
+        self._namesakes = Stopwatches()
 
     def _now(self) -> float:
         return float(self._runtime.reactor.seconds())
@@ -189,6 +199,7 @@ class Reconciler:
             backups=backups,
             has_grown=self._actor.has_grown,
             may_ask_to_lead=self._metadata.may_ask_to_lead,
+            namesakes=self._observe_namesakes(),
         )
 
     def _observe_disks(self, members: Members) -> tuple[LocalDisk, ...]:
@@ -228,6 +239,12 @@ class Reconciler:
             name: AbsentDisk(known, self._machine.is_named(known.path), alive_for.get(name, 0.0))
             for name, known in absent.items()
         }
+
+    def _observe_namesakes(self) -> tuple[Namesake, ...]:
+        found = self._machine.namesakes()
+        names = {disk.path: disk.contents.record.name for disk in found if disk.contents and disk.contents.record}
+        unused_for = self._namesakes.read(names, self._now())
+        return tuple(Namesake(path, name, unused_for[path]) for path, name in names.items())
 
     def _observe_members(self, members: Members, status: ClusterStatus) -> tuple[MemberView, ...]:
         # A member that is too old runs, and counts again once it is upgraded.  So its silence never grows.

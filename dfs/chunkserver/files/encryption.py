@@ -23,11 +23,6 @@ from dfs.protocol.messages import SealedKey
 Entropy = Callable[[int], bytes]
 
 
-def is_encrypted(disk: IDisk, root: str) -> bool | None:
-    """Whether a data folder is encrypted, or None if it is not formatted yet.  Raises RefusedStart, DiskError."""
-    return bool(identities.read(disk, root).sealed_key) if identities.exists(disk, root) else None
-
-
 def _purpose(identity: FolderIdentity) -> bytes:
     return b"folder key" + identity.cluster + identity.incarnation
 
@@ -77,11 +72,25 @@ def seal_again(disk: IDisk, root: str, identity: FolderIdentity, keys: DiskKeys,
     """Seal the folder key with the current disk key.  After a crash either key opens the folder, and the key file has
     both.  The former identity is then overwritten, so that the former key finds nothing in the disk's free space.
     If it has another name, such as a hard link in a backup, it is left as it is.  Raises RefusedStart."""
-    sealed = keys.seal(_purpose(identity), folder_key(root, identity, keys), entropy)
-    identity = evolve(identity, sealed_key=sealed)
     try:
-        with erasing(disk, *both(f"{root}/identity")):
-            identities.write(disk, root, identity)
+        return change_identity(disk, root, identity, identity, keys, entropy)
     except DiskError as error:
         raise RefusedStart(identities.explain(root, error)) from error
+
+
+def change_identity(
+    disk: IDisk, root: str, former: FolderIdentity, wanted: FolderIdentity, keys: DiskKeys | None, entropy: Entropy
+) -> FolderIdentity:
+    """Replace a folder's identity durably, and return the new one.  The key of an encrypted folder is sealed for it.
+    Raises RefusedStart, DiskError.
+    """
+    if not former.sealed_key:
+        identities.write(disk, root, wanted)
+        return wanted
+
+    key = folder_key(root, former, keys)
+    assert keys is not None
+    identity = evolve(wanted, sealed_key=keys.seal(_purpose(wanted), key, entropy))
+    with erasing(disk, *both(f"{root}/identity")):
+        identities.write(disk, root, identity)
     return identity

@@ -76,6 +76,21 @@ class PlanTests(SynchronousTestCase):
         self.assertEqual((planned(disks, **two).actions, planned(disks, **two).is_adding), ((), True))
         self.check(planned([*disks[:2], evolve(disks[2], has_ended=True)], **two), is_settled=True)
 
+    def test_namesake(self):
+        """It is renamed only once the leader cannot take it for the living node of that name."""
+
+        def is_renamed(unused_for, **holder):
+            namesakes = (plan.Namesake("/4", "a-3", unused_for),)
+            found = planned(nodes=[node(1), node(2), node(3, **holder)], namesakes=namesakes)
+            return plan.RenameDisk("/4") in found.actions
+
+        self.assertTrue(is_renamed(DEAD_AFTER + 1))
+        self.assertTrue(is_renamed(DEAD_AFTER + 1, state=NodeState.DEAD))
+        self.assertFalse(is_renamed(DEAD_AFTER))
+        self.assertFalse(is_renamed(DEAD_AFTER + 1, total=0))
+        self.assertFalse(is_renamed(DEAD_AFTER + 1, state=NodeState.SUSPECT))
+        self.assertFalse(is_renamed(DEAD_AFTER + 1, state=NodeState.MAINTENANCE))
+
     def test_new_member(self):
         """Its record is on the disk before the cluster hears of it.  The leader's machine promotes it."""
         two, made = [member(1), member(2)], disk(3)

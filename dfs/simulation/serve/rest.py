@@ -175,6 +175,8 @@ class Rest:
             return Unrest.FORKED
         if not all(self._health.values()):
             return Unrest.NO_LEADER
+        if any(machine.state and machine.state.namesakes() for machine in owner.machines):
+            return "a disk is not served, because another one has its name"
         if any(map(_unused_clones, owner.machines)):
             return Unrest.CLONES
         if self._showing(ProblemKind.UNKNOWN_REPLICAS) and owner.ledger.is_whole:

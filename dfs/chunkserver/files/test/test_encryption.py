@@ -76,8 +76,6 @@ class EncryptionTests(SynchronousTestCase):
         formatted(plain, ROOT)
         for on, keys, words in ((disk, None, "give its key"), (disk, NEW, "not in /key"), (plain, NEW, "convert")):
             self.assertIn(words, str(self.assertRaises(RefusedStart, self.key, on, keys)))
-        found = [encryption.is_encrypted(on, ROOT) for on in (disk, plain, SimulatedDisk())]
-        self.assertEqual(found, [True, False, None])
 
     def test_power_cut_in_a_change_of_key(self):
         """After a cut at any step the key file still opens the folder.  At the end only the new key does."""

@@ -53,6 +53,7 @@ DETAILS = {
     Cause.TRANSIENT: "/data",
     Cause.SAME_DEVICE: "/mnt/1",
     Cause.CLONE: "/mnt/1",
+    Cause.NAMESAKE: "/mnt/1",
     Cause.IN_POOLED_DISK: "/pool/5",
     Cause.UNSAFE: unsafe_folders.message("/mnt/5", file_system("/mnt/5", "exfat"), is_in_use=False),
 }

@@ -45,6 +45,12 @@ class ForkCase(ServeCase):
         self.owner.put_back(image, nas, paths, with_memory)
         self.boot(nas, *(mounted or nas.drives))
 
+    def replace(self, nas, path):
+        nas.pull(path)
+        self.wait()
+        self.owner.replace(nas, path)
+        self.wait()
+
     def tables(self, nas):
         return next(node.program._machine for node in nas.launcher.nodes() if hasattr(node.program, "_machine"))
 
@@ -84,6 +90,26 @@ class PutBackTests(ForkCase):
         self.assertEqual(self.names(), ["files/00", "files/02"])
         self.finish()
         self.assertEqual((self.names()[:3], self.kept(nas)), (["files/00", "files/01", "files/02"], [THREE]))
+
+    def test_two_disks_get_one_name(self):
+        """Each branch has replaced the same disk.  Both new disks are served, with the files that only one has."""
+        nas = self.machine(3)
+        image = self.owner.take_image()
+        self.replace(nas, THREE)
+        self.store()
+        nas.cut_power()
+        self.owner.replace(nas, THREE)
+        self.put_back(image, nas, ONE, TWO, with_memory=False)
+        self.wait()
+        self.store()
+
+        self.owner.bring_back(self.owner.shelf[-1])
+        self.wait()
+        self.assertEqual(len({record.name for record in self.owner.records()}), 4)
+        self.assertTrue(self.do(self.owner.choose(other_branch=False)))
+        self.wait()
+        self.assertEqual(self.names(), ["files/00", "files/01", "files/02"])
+        self.finish()
 
     def test_recovery_among_forked_members(self):
         """A plain `--recover` takes one of two members that each have changes of their own.  The fork stays open."""

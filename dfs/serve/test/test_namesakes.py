@@ -1,0 +1,76 @@
+"""One of two disks with the same name becomes a new node."""
+
+import os
+import shutil
+from pathlib import Path
+
+from dfs.chunkserver.files import encryption
+from dfs.chunkserver.files import identity as identities
+from dfs.chunkserver.files.identity import FolderIdentity
+from dfs.disk.errors import DiskError
+from dfs.disk.keys import DiskKeys
+from dfs.runtime.local_cluster import CHUNKS
+from dfs.serve import namesakes
+from dfs.serve.folder_trouble import Cause
+from dfs.serve.test.test_machine import MachineCase
+from dfs.simulation.world.disk import SimulatedDisk
+
+CLUSTER = bytes(16)
+
+
+class NamesakeTests(MachineCase):
+    def format_chunks(self, files, root, incarnation, keys=None):
+        folder = identities.open_folder(files, root, "nas-2", CLUSTER)
+        identity = FolderIdentity("nas-2", CLUSTER, incarnation * 16)
+        try:
+            if keys:
+                return encryption.claim(files, folder, identity, keys, os.urandom)
+            return identities.format_folder(files, folder, identity)
+        finally:
+            folder.lock.release()
+
+    def twice_named(self, incarnation):
+        """The folders b and c are both nas-2."""
+        self.start(self.a, self.b)
+        self.stop()
+        shutil.copytree(self.b, self.c)
+        for disk, each in zip(self.start(self.a, self.b, self.c).disks[1:], (b"b", incarnation), strict=True):
+            self.format_chunks(disk.contents.folder.files, f"{disk.contents.folder.root}/{CHUNKS}", each)
+        self.run_for(1)
+        return self.machine.disks[2]
+
+    def test_clone_keeps_its_name(self):
+        """It may be a second mount, or the owner's backup."""
+        disk = self.twice_named(b"b")
+        self.assertEqual((self.machine.namesakes(), self.machine.trouble(disk).cause), ([], Cause.CLONE))
+
+    def test_renaming_is_cut_short(self):
+        """The record has the new name, and the next start gives it to the chunk server's folder too."""
+        disk = self.twice_named(b"c")
+        self.assertEqual((self.machine.namesakes(), self.machine.trouble(disk).cause), ([disk], Cause.NAMESAKE))
+
+        def fail(*arguments):
+            raise DiskError(self.c, "the power is cut", 5)
+
+        patch = self.patch(namesakes, "finish", fail)
+        self.machine.rename(disk, ())
+        self.run_for(1)
+        self.stop()
+        patch.restore()
+        self.assertEqual(identities.decode(Path(self.c, CHUNKS, "identity").read_bytes(), "").node, "nas-2")
+
+        seen = self.start(self.a, self.b, self.c).disks[2].contents
+        self.assertEqual(len(set(self.names().values())), 3)
+        self.assertEqual(seen.identity.node, seen.record.name)
+        self.assertNotEqual(seen.identity.incarnation, b"c" * 16)
+
+    def test_encrypted_folder_keeps_its_key(self):
+        """That is sealed with the incarnation.  A second call changes nothing."""
+        files, keys = SimulatedDisk(), DiskKeys("/key", (bytes(32),))
+        former = self.format_chunks(files, "/chunks", b"c", keys)
+        found = []
+        for _ in range(2):
+            namesakes.finish(files, "/chunks", namesakes.new_name(former), keys, os.urandom)
+            found.append(identities.read(files, "/chunks"))
+        self.assertEqual((found[0].node, found[0]), (namesakes.new_name(former), found[1]))
+        self.assertEqual(encryption.folder_key("", found[0], keys), encryption.folder_key("", former, keys))
