@@ -103,6 +103,12 @@ def host_name() -> str:
 
 
 @lru_cache(8)
+def _cluster_of(key: bytes) -> str:
+    """Return the cluster's id in hex.  It is cached, since every poll asks and a first key gives it only by a MAC."""
+    return Ring.decode(key).cluster.hex()
+
+
+@lru_cache(8)
 def _secrets(
     key: bytes, meta: tuple[str, ...], keys: DiskKeys | None, entropy: Callable[[int], bytes]
 ) -> Mapping[str, bytes]:
@@ -175,7 +181,7 @@ class Machine:
 
     @property
     def cluster(self) -> str:
-        return Ring.decode(self.key).cluster.hex()
+        return _cluster_of(self.key)
 
     @property
     def addresses(self) -> tuple[str, ...]:
@@ -683,7 +689,8 @@ class Machine:
             seen = disk.contents
             if seen is None or seen.record is None or seen.record.cluster != self.cluster:
                 continue
-            self.key = max(self.key, seen.key or self.key, key=lambda key: Ring.decode(key).version)
+            if seen.key and seen.key != self.key:
+                self.key = max(self.key, seen.key, key=lambda key: Ring.decode(key).version)
             if disk.record is None and seen.record.is_retired:
                 self._note_retired(disk)
             elif disk.record is None and not self.trouble(disk):
