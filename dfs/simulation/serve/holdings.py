@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from weakref import WeakKeyDictionary
 
 from attrs import define, field
@@ -66,10 +67,16 @@ def gives_file(pieces: set[Piece], file: StoredFile) -> bool:
     return all(gives_chunk(pieces, file.file_id, chunk) for chunk in range(file.chunks))
 
 
+@lru_cache(maxsize=64)
+def _decode_record(content: bytes) -> DiskRecord:
+    """Parse a disk's record.  The result is cached, since the ledger reads the same few at every audit."""
+    return decode(content)
+
+
 def record_of(drive: Drive) -> DiskRecord | None:
     for name in (DISK_FILE, f"{DISK_FILE}.copy"):
         with suppress(ValueError):
-            return decode(peek(drive.files, f"{ROOT}/{name}") or b"")
+            return _decode_record(peek(drive.files, f"{ROOT}/{name}") or b"")
     return None
 
 
@@ -150,9 +157,9 @@ def _read_member(folder: Folder, changes: Sequence[Change], found: Holdings) -> 
     tables = list(_files_below(folder.entries.get("tables")))
     if all(name != DAMAGED for name, _ in tables):
         for _, inode in tables:
-            found.applied.update(each for each in changes if each.operation in inode.content)
+            found.applied.update(each for each in changes if inode.contains(each.operation))
     found.entries |= found.applied
 
     for _, inode in _files_below(folder.entries.get("raft")):
         unseen = [each for each in changes if each not in found.entries]
-        found.entries.update(each for each in unseen if each.operation in inode.content)
+        found.entries.update(each for each in unseen if inode.contains(each.operation))

@@ -55,6 +55,7 @@ class Inode:
         self.reserved = self._synced_reserved = 0
         self._changes: list[Change] = []
         self._sums: dict[object, bytes] = {}
+        self._searched: dict[bytes, bool] = {}
         self._hidden: dict[int, int] = {}
         self._holes: set[int] = set()  # the offsets of blocks
 
@@ -82,9 +83,20 @@ class Inode:
             found = self._sums[length, hash_of] = hash_of(memoryview(self.content)[:length])
         return found
 
+    def contains(self, word: bytes) -> bool:
+        """Whether these bytes occur in the file.  The answer is cached until the file changes."""
+        found = self._searched.get(word)
+        if found is None:
+            found = self._searched[word] = word in self.content
+        return found
+
+    def _clear_caches(self) -> None:
+        self._sums.clear()
+        self._searched.clear()
+
     def overwrite(self, offset: int, content: bytes) -> None:
         """Change bytes on the disk itself, as if they had always been so."""
-        self._sums.clear()
+        self._clear_caches()
         self.content[offset : offset + len(content)] = content
 
     def hide(self, offset: int, mask: int) -> None:
@@ -97,7 +109,7 @@ class Inode:
             self.overwrite(offset, bytes([self.content[offset] ^ self._hidden.pop(offset)]))
 
     def write(self, offset: int, content: bytes) -> None:
-        self._sums.clear()
+        self._clear_caches()
         before = bytes(self.content[offset : offset + len(content)])
         self._changes.append(Change(offset, content, before, len(self.content)))
         _write(self.content, offset, content)
@@ -113,7 +125,7 @@ class Inode:
         self._hidden = {at: mask for at, mask in self._hidden.items() if not offset <= at < offset + length}
 
     def truncate(self, length: int) -> None:
-        self._sums.clear()
+        self._clear_caches()
         self._changes.append(Change(length, None, bytes(self.content[length:]), len(self.content)))
         _truncate(self.content, length)
         self._holes = {hole for hole in self._holes if hole + BLOCK <= length}
@@ -147,7 +159,7 @@ class Inode:
 
     def crash(self, random: random.Random) -> None:
         """Model a power cut: keep what was synced, and a random part of the other changes."""
-        self._sums.clear()
+        self._clear_caches()
         changes = self._changes
         self._changes = []
         _undo(self.content, changes)

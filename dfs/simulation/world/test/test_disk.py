@@ -12,6 +12,7 @@ from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, SyncFailed
 from dfs.disk.test.contract import DiskContract
 from dfs.simulation.cluster.disk_view import durable_part
 from dfs.simulation.world.disk import Costs, SimulatedCrash, SimulatedDisk
+from dfs.simulation.world.inode import BLOCK, Inode
 
 SEEDS = 200
 
@@ -347,3 +348,29 @@ class FaultTests(SynchronousTestCase):
         file.sync()
         self.assertEqual(disk.take_cost(), 22.0)
         self.assertEqual(disk.take_cost(), 0.0)
+
+
+class InodeTests(SynchronousTestCase):
+    """The caches of a simulated file."""
+
+    def test_search_follows_every_change(self) -> None:
+        """After each kind of change, a search gives the answer for the new content, and not the cached one."""
+
+        def lose_power(inode: Inode) -> None:
+            inode.lose()
+            inode.crash(Random(0))
+
+        erasures: dict[str, Callable[[Inode], None]] = {
+            "write": lambda inode: inode.write(0, b"x"),
+            "overwrite": lambda inode: inode.overwrite(0, b"x"),
+            "truncate": lambda inode: inode.truncate(2),
+            "punch": lambda inode: inode.punch(0, BLOCK),
+            "crash": lose_power,
+        }
+        for name, erase in erasures.items():
+            inode = Inode(1)
+            self.assertFalse(inode.contains(b"word"))
+            inode.write(0, b"word".ljust(BLOCK))
+            self.assertTrue(inode.contains(b"word"))
+            erase(inode)
+            self.assertFalse(inode.contains(b"word"), name)
