@@ -169,6 +169,30 @@ class FifthReleaseTests(DisksCase):
         self.assertTrue(block["BlockPublicAcls"])
 
 
+class SixthReleaseTests(DisksCase):
+    commit = "0.6.0"
+
+    def test_sqlite(self):
+        """Its tables have the audit log's changes, and a segment has a hole between two objects."""
+        self.opens(self.unpack("sqlite-plain"))
+        self.dfs("fsck", "--deep")
+
+    def check_files(self, content, middle):
+        found = self.dfs("cat", "data/large", "data/before", "data/after", "data/new-name")
+        self.assertTrue(found == content + 2 * content[:middle] + "one\n")
+        self.assertRegex(
+            self.dfs("audit", "--name", "data/"), "(?s)s3:DeleteObject  data/erased.*data/old-name data/new"
+        )
+        self.assertIn("everything (all buckets)", self.dfs("mirror", "list"))
+
+    def check_s3(self, url):
+        s3 = self.s3(url)
+        (upload,) = s3.list_multipart_uploads(Bucket="data")["Uploads"]
+        (part,) = s3.list_parts(Bucket="data", Key="parts", UploadId=upload["UploadId"])["Parts"]
+        self.assertEqual(part["Size"], 200_001)
+        self.assertRaises(ClientError, s3.head_object, Bucket="data", Key="erased")
+
+
 def contents(disks):
     return {path: path.read_bytes() for disk in disks for path in Path(disk).rglob("*") if path.is_file()}
 
