@@ -113,6 +113,12 @@ class Disk:
         return self.saved is not None and seen is not None and seen.record is not None and seen.inode == self._inode
 
     @property
+    def is_being_renamed(self) -> bool:
+        """Whether the disk has got a new name, and its chunk server's folder still has the former one."""
+        identity = self.contents.identity if self.contents else None
+        return self.record is not None and namesakes.is_unfinished(identity, self.record.name)
+
+    @property
     def is_busy(self) -> bool:
         """Whether the disk's thread is reading or writing, so that :attr:`contents` may be older than
         :attr:`record`."""
@@ -207,7 +213,7 @@ class Disk:
         if self._busy_since is None and (now >= self._next_read or is_asked):
             self._busy_since = now
             is_damaged = self.is_present and self.contents is not None and bool(self.contents.damaged)
-            polling = Deferred.fromCoroutine(self._poll(is_unsaved or is_damaged))
+            polling = Deferred.fromCoroutine(self._poll(is_unsaved or is_damaged or self.is_being_renamed))
             polling.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
     def poll_for_changes(self) -> None:

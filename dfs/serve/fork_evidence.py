@@ -76,8 +76,10 @@ def _of_other_states(machine: Machine, served: Lineage) -> Iterator[Fork | None]
             evidence = of_folder(machine, disk, METADATA, served)
             yield evidence and evolve(evidence, has_member=False)  # its folder is about to get another name
 
+    namesakes = machine.namesakes()  # their members' folders are about to get another name too
     for disk in machine.unused_clones():
-        yield of_folder(machine, disk, METADATA, served)
+        evidence = of_folder(machine, disk, METADATA, served)
+        yield evidence and evolve(evidence, has_member=disk not in namesakes)
     yield Fork(machine.last_served.position, "")
 
 

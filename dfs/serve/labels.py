@@ -116,7 +116,7 @@ def _folder(path: str, message: str, is_set_aside: bool = False, is_exposed: boo
 def _unused_folders(machine: Machine, kept: Collection[KeptFolder]) -> Iterator[UnusedFolder]:
     kept_clones = {folder.path for folder in kept if folder.standing is Standing.DOUBTFUL_CLONE}
     for disk in machine.disks:
-        if disk.saved is not None and disk.saved.has_chunks:
+        if disk.saved is not None and disk.saved.has_chunks and not disk.is_being_renamed:
             continue  # its chunk server tells what is wrong
         seen = disk.contents
         trouble = machine.trouble(disk)

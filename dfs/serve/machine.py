@@ -726,7 +726,13 @@ class Machine:
         used = self._clone_in_use(disk)
         if used is None or used.contents is None or disk.contents is None:
             return False
-        return namesakes.are_different(disk.contents.identity, used.contents.identity)
+        is_different = namesakes.are_different(disk.contents.identity, used.contents.identity)
+        return is_different and self._renamed_original(disk) is None
+
+    def _renamed_original(self, disk: Disk) -> Disk | None:
+        """Return the disk in use of which this folder is a copy from before it was renamed, or None."""
+        identity = disk.contents.identity if disk.contents else None
+        return next((each for each, record in self.in_use() if namesakes.is_unfinished(identity, record.name)), None)
 
     def _goes_before(self, disk: Disk, other: Disk) -> bool:
         """Whether both hold the same disk, and the first is the one to serve."""
@@ -774,7 +780,9 @@ class Machine:
         used = self._clone_in_use(disk) if disk.record is None else None
         if used is None:
             return None
-        return Trouble(Cause.NAMESAKE if self._is_namesake(disk) else Cause.CLONE, used.path)
+        if self._is_namesake(disk):
+            return Trouble(Cause.NAMESAKE, used.path)
+        return Trouble(Cause.CLONE, (self._renamed_original(disk) or used).path)
 
     def _objection(self, seen: FolderContents) -> Trouble | None:
         named = [disk.contents for disk in self.disks if disk.contents]

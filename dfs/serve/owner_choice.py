@@ -74,6 +74,10 @@ async def _folder_at(machine: Machine, runtime: Runtime, path: str) -> tuple[Dis
     if not name and disk.contents.set_aside:
         folders = " or ".join(f"{root}/{each}" for each in (METADATA, *disk.contents.set_aside))
         raise CommandFailed(f"{path} holds several states", f"name one of them: {folders}", 2)
+    if name == METADATA and disk.contents.set_aside and not disk.contents.has_metadata:
+        folders = " or ".join(f"{root}/{each}" for each in disk.contents.set_aside)
+        hint = f"name a folder that `dfs status` shows now; what was set aside there is in {folders}"
+        raise CommandFailed(f"{path} holds no metadata any more", hint, 3)
 
     machine.chosen = path
     end = runtime.reactor.seconds() + HANGS_AFTER
@@ -173,7 +177,8 @@ async def _chunk_servers_to_ask(machine: Machine, runtime: Runtime, nodes: Seque
 
 def _outcome(machine: Machine, report: Report, nodes: Sequence[NodeInfo]) -> str:
     silent = {node.name for node in nodes} - {*report.servers}
-    not_asked = [*report.absent, *sorted(map(machine.path_of, silent))]
+    unnamed = (*machine.namesakes(), *(disk for disk in machine.disks if disk.is_being_renamed))
+    not_asked = [*report.absent, *sorted(map(machine.path_of, silent)), *(disk.path for disk in unnamed)]
     added = report.verdicts[Verdict.RECOVERED]
     apart = report.verdicts[Verdict.LOST_AND_FOUND]
     return (

@@ -266,7 +266,7 @@ class Servers:
         members = dict[int, Wanted]()
         for disk, record in machine.in_use():
             if disk.saved is not None:
-                if record.has_chunks:
+                if record.has_chunks and not disk.is_being_renamed:
                     yield self._chunk_server(disk, record)
                 is_member = machine.has_current_member(record) and record.member in self.cleared - self.dismissed
                 # A member that was removed while its disk was away may have the port of its successor.

@@ -36,7 +36,7 @@ class Standing(enum.Enum):
     SUPERSEDED = "the served state has all its changes"
     FORKED = "it is the other branch of an open fork"
     DOUBTFUL = "it may have changes that the served state lacks, and no fork is open for them"
-    DOUBTFUL_CLONE = "it is doubtful, and lies on an unused clone of a disk"
+    DOUBTFUL_CLONE = "it is doubtful, and lies on an unused clone of a disk, or on one that is being renamed"
 
 
 @frozen
@@ -87,6 +87,9 @@ def kept_folders(machine: Machine, served: LineageReport) -> list[KeptFolder]:
         # After a fork it may hold files that no recovery has added.  Its member does not tell: it may be a newer one.
         if (served.forks or has_doubtful_member) and disk.contents is not None:
             found.append(KeptFolder(disk.contents.path, Standing.DOUBTFUL_CLONE))
+
+    being_renamed = (disk.contents for disk in machine.disks if disk.is_being_renamed)
+    found += [KeptFolder(seen.path, Standing.DOUBTFUL_CLONE) for seen in being_renamed if seen]
     return found
 
 

@@ -4,6 +4,8 @@ import os
 import shutil
 from pathlib import Path
 
+from attrs import evolve
+
 from dfs.chunkserver.files import encryption
 from dfs.chunkserver.files import identity as identities
 from dfs.chunkserver.files.identity import FolderIdentity
@@ -11,7 +13,7 @@ from dfs.disk.errors import DiskError
 from dfs.disk.keys import DiskKeys
 from dfs.runtime.local_cluster import CHUNKS
 from dfs.serve import namesakes
-from dfs.serve.folder_trouble import Cause
+from dfs.serve.folder_trouble import Cause, Trouble
 from dfs.serve.test.test_machine import MachineCase
 from dfs.simulation.world.disk import SimulatedDisk
 
@@ -63,6 +65,26 @@ class NamesakeTests(MachineCase):
         self.assertEqual(len(set(self.names().values())), 3)
         self.assertEqual(seen.identity.node, seen.record.name)
         self.assertNotEqual(seen.identity.incarnation, b"c" * 16)
+
+    def test_earlier_copy_of_a_renamed_disk(self):
+        """It is a clone of that disk, and is not promised a new name."""
+        disk = self.twice_named(b"c")
+        copy = f"{self.c}-copy"
+        shutil.copytree(self.c, copy)
+        self.machine.rename(disk, ())
+        self.run_for(1)
+        self.stop()
+
+        machine = self.start(self.a, self.b, self.c, copy)
+        self.assertEqual((machine.namesakes(), machine.trouble(machine.disks[3])), ([], Trouble(Cause.CLONE, self.c)))
+
+    def test_identity_is_unreadable_for_a_moment(self):
+        """The record is saved meanwhile.  The chunk server's folder gets its name all the same."""
+        disk = self.twice_named(b"c")
+        self.machine.rename(disk, ())
+        disk.contents = evolve(disk.contents, identity=None)
+        self.run_for(3)
+        self.assertEqual(disk.contents.identity.node, disk.saved.name)
 
     def test_encrypted_folder_keeps_its_key(self):
         """That is sealed with the incarnation.  A second call changes nothing."""
