@@ -43,7 +43,7 @@ class Cause(enum.Enum):
     )
     OTHER_CLUSTER = "belongs to another cluster and is not used: if that is the wrong disk, mount the right one"
     CLONE = "is a clone or a second mount of {} and is not used"
-    NAMESAKE = "has the same name as {}, and gets a new one once the cluster has settled: leave it mounted"
+    NAMESAKE = "has the same name as {}, and gets a new one if it stays in the command until the cluster has settled"
 
 
 EMPTY_MOUNT_POINT = frozenset((Cause.UNMOUNTED, Cause.UNMOUNTED_ON_HOST))

@@ -722,6 +722,11 @@ class Machine:
         """The unused folders that look like clones, but only share their name with a disk in use."""
         return [disk for disk in self.unused_clones() if self._is_namesake(disk)]
 
+    def paths_awaiting_rename(self) -> tuple[str, ...]:
+        """The paths of the disks whose chunk servers cannot run until they have been renamed."""
+        being_renamed = (disk for disk in self.disks if disk.is_being_renamed)
+        return tuple(disk.path for disk in (*self.namesakes(), *being_renamed))
+
     def _is_namesake(self, disk: Disk) -> bool:
         used = self._clone_in_use(disk)
         if used is None or used.contents is None or disk.contents is None:

@@ -52,7 +52,7 @@ def base_at(disk: Disk, name: str = METADATA) -> restore.Base:
 def cluster_of(machine: Machine) -> restore.Cluster:
     addresses = tuple(str(Address(machine.host, record.port)) for _, record in _sound_disks(machine) if record.port)
     has_other_machines = not all(map(machine.is_local, machine.config.members))
-    return restore.Cluster(machine.key, addresses, has_other_machines, machine.path_of)
+    return restore.Cluster(machine.key, addresses, has_other_machines, machine.path_of, machine.paths_awaiting_rename())
 
 
 def _unfitness(disk: Disk, record: DiskRecord) -> tuple[bool, ...]:

@@ -177,8 +177,7 @@ async def _chunk_servers_to_ask(machine: Machine, runtime: Runtime, nodes: Seque
 
 def _outcome(machine: Machine, report: Report, nodes: Sequence[NodeInfo]) -> str:
     silent = {node.name for node in nodes} - {*report.servers}
-    unnamed = (*machine.namesakes(), *(disk for disk in machine.disks if disk.is_being_renamed))
-    not_asked = [*report.absent, *sorted(map(machine.path_of, silent)), *(disk.path for disk in unnamed)]
+    not_asked = [*report.absent, *sorted(map(machine.path_of, silent)), *machine.paths_awaiting_rename()]
     added = report.verdicts[Verdict.RECOVERED]
     apart = report.verdicts[Verdict.LOST_AND_FOUND]
     return (

@@ -34,7 +34,7 @@ from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import CHUNKS, METADATA, member_name
 from dfs.runtime.timeout import deadline
-from dfs.serve import network
+from dfs.serve import namesakes, network
 from dfs.serve.bases import choose_base
 from dfs.serve.contents import FolderContents, read_folder
 from dfs.serve.disk import HANGS_AFTER
@@ -213,6 +213,10 @@ class ReadOnlyCluster:
                 messages.append(f"{seen.path} {seen.problem or 'is no disk of a cluster'}")
             elif clone := next((each for each in self.disks if each.record.name == seen.record.name), None):
                 messages.append(f"{seen.path} holds the same disk as {clone.path}")
+                first = next(each for each in found if each.path == clone.path)
+                if namesakes.are_different(first.identity, seen.identity):
+                    message = f"{clone.path} and {seen.path} are different disks with the same name"
+                    raise CommandFailed(message, "name one of them at a time; each may have files of its own", 2)
                 if clone.path != seen.path:
                     raise CommandFailed(messages[-1], "name only the one that you want to read", 2)
             else:
@@ -252,6 +256,10 @@ class ReadOnlyCluster:
             seen: FolderContents = await deadline(work, HANGS_AFTER, runtime.reactor)
         except DeadlineExceeded:
             return FolderContents(path, problem="does not answer")
+
+        if seen.record and seen.identity and namesakes.is_unfinished(seen.identity, seen.record.name):
+            # Its renaming cannot be finished here, and its chunk server starts only under the former name.
+            return evolve(seen, record=evolve(seen.record, name=seen.identity.node))
         return seen
 
     async def start_member(self, scratch: IDisk, folder: str, key_file: IKeyFile) -> None:

@@ -79,12 +79,14 @@ class Cluster:
 
     :ivar chunk_servers: the addresses of those that must answer.  Those that only the backup knows may be away.
     :ivar path_of: turns the name of a disk into what the owner calls it.
+    :ivar awaiting_rename: the paths of disks that cannot be asked; see :mod:`dfs.serve.namesakes`.
     """
 
     key: bytes
     chunk_servers: tuple[str, ...]
     has_other_machines: bool = False
     path_of: Callable[[str], str] = str
+    awaiting_rename: tuple[str, ...] = ()
 
     def shown(self, disks: Iterable[str]) -> list[str]:
         """Return these disks as a message names them."""
@@ -478,7 +480,7 @@ async def finish(
         raise CommandFailed(f"the recovery failed: {error.message}", AGAIN) from error
     except (DiskError, ValueError) as error:
         raise CommandFailed(f"the recovery failed: {error}", f"check the disk; {AGAIN}") from error
-    absent = cluster.shown([*progress.absent, *report.absent])
+    absent = [*cluster.shown([*progress.absent, *report.absent]), *cluster.awaiting_rename]
     return _outcome(evolve(progress, lost=cluster.shown(progress.lost)), absent, gone, has_apart)
 
 

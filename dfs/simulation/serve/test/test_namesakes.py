@@ -36,6 +36,12 @@ class NamesakeTests(ForkCase):
         self.wait()
         self.assertEqual(self.names(), [f"files/00{RENAMED}", "files/01", "files/02"])
 
+    def test_recovery(self):
+        """A plain `--recover` cannot ask it, and says so."""
+        self.boot(self.nas, THREE, self.path)
+        self.recover(self.nas)
+        self.assertIn(f"These disks were not asked: {ONE}, {TWO}, {self.path}.", "".join(self.nas.log))
+
     def test_full_disk(self):
         """It cannot be renamed.  The end of the fork and status both name it, and its file returns once it can."""
         volume = self.nas.drives[self.path].files.volume

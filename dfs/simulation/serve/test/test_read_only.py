@@ -1,8 +1,13 @@
 """Which member `dfs serve --read-only` serves, and its copy.  The doors are tried in dfs.test.functional."""
 
+from attrs import evolve
+
+from dfs.chunkserver.files import identity as identities
 from dfs.raft.survivor import log_end
 from dfs.runtime.errors import CommandFailed
-from dfs.serve import read_only
+from dfs.runtime.local_cluster import CHUNKS
+from dfs.serve import namesakes, read_only
+from dfs.serve import record as records
 from dfs.serve.machine import ServeOptions
 from dfs.simulation.cluster.disk_view import paths, peek
 from dfs.simulation.serve.drives import ROOT
@@ -52,6 +57,23 @@ class ReadOnlyTests(ServeCase):
         nas = self.machine(1)
         nas.system.mounts[THREE] = nas.drives[ONE].files
         self.assertIn("holds the same disk", str(self.assertRaises(CommandFailed, self.disks, nas, ONE, THREE)))
+
+    def test_namesakes(self):
+        """Two disks with one name are not called the same disk.  One that is half renamed has its former name."""
+        nas = self.machine(1)
+        nas.kill()
+        nas.host.restart()
+        (disk,) = self.disks(nas, ONE)
+        nas.system.mounts[THREE] = files = nas.drives[ONE].image()
+        files.volume.device = 99
+        identity = evolve(identities.read(files, f"{ROOT}/{CHUNKS}"), incarnation=bytes(16))
+        identities.write(files, f"{ROOT}/{CHUNKS}", identity)
+
+        for name in namesakes.new_name(identity), disk.record.name:
+            records.write_files(files, ROOT, evolve(disk.record, name=name), {})
+            self.assertEqual([each.record.name for each in self.disks(nas, THREE)], [identity.node])
+            refusal = self.assertRaises(CommandFailed, self.disks, nas, ONE, THREE)
+            self.assertIn("are different disks with the same name", str(refusal))
 
     def test_twin_of_from(self):
         """--from chooses between them, also if only the other one is named, as in the command that status prints."""
