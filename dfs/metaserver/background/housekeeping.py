@@ -93,9 +93,9 @@ async def purge_trash(leader: Leader) -> bool:
     if not head.waiting + head.stand_ins or not leader.active:
         return bool(lists)
 
-    files = await services.database.read_stale(queries.next_in_trash, MAX_ENDED)
-    due = tuple(file_id for file_id, file in files if file.ends_ms <= head.time_ms)
     over_limit = max(0, head.waiting + head.stand_ins - limit.files) if limit else 0
+    files = await services.database.read_stale(queries.due_in_trash, head.time_ms, over_limit, MAX_ENDED)
+    due = tuple(file_id for file_id, file in files if file.ends_ms <= head.time_ms)
     surplus = files[len(due) : over_limit]
     early = tuple(file_id for file_id, file in surplus if file.ends_ms - head.keep_ms + SPARED_MS <= head.time_ms)
     if limit and early:

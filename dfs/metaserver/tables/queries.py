@@ -322,6 +322,16 @@ def next_in_trash(store: IKeyValueStore, limit: int) -> list[tuple[int, FileReco
     return [(file_id := schema.file_id_of(key), readable_file(store, file_id)) for key, _ in pairs]
 
 
+def due_in_trash(store: IKeyValueStore, now_ms: int, at_least: int, limit: int) -> list[tuple[int, FileRecord]]:
+    """Like :func:`next_in_trash`, but only the files whose trash time is over, or the first ``at_least`` if those are
+    more.  The leader asks every second, and mostly none is due.
+    """
+    table = schema.WAITING
+    due = len(store.scan(table.letter, table.prefix(now_ms + 1), limit))
+    wanted = min(max(due, at_least), limit)
+    return next_in_trash(store, wanted) if wanted else []
+
+
 def check_limit(limit: int) -> None:
     if not 1 <= limit <= MAX_PAGE:
         raise BadRequest(f"a page has 1 to {MAX_PAGE} entries, not {limit}")

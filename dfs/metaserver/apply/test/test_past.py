@@ -206,6 +206,26 @@ class MomentTests(PastCase):
         self.tend()
         self.assertRaises(errors.HistoryGone, self.listing, stamp)
 
+    def test_due_in_trash(self):
+        """The leader's query reads the files whose time is over, and others only as far as it asks for them."""
+        self.bench.do(c.SetTrashTime(2000))
+        self.store("a/1", "a/2", "a/3")
+        for name in "a/1", "a/2", "a/3":
+            self.do(m.DeleteFile, name, None)
+            self.wait(1)
+        files = queries.next_in_trash(self.tables, 3)
+        second_ends_ms = files[1][1].ends_ms
+
+        for now_ms, at_least, limit, count in (
+            (0, 0, 3, 0),
+            (0, 1, 3, 1),
+            (0, 3, 2, 2),
+            (second_ends_ms - 1, 0, 3, 1),
+            (second_ends_ms, 1, 3, 2),
+            (second_ends_ms, 0, 1, 1),
+        ):
+            self.assertEqual(queries.due_in_trash(self.tables, now_ms, at_least, limit), files[:count])
+
     def test_floor_is_its_own(self):
         """What ends in another folder makes no moment of this one inexact, even while this one is empty."""
         self.configure(window_ms=DAY)
