@@ -36,7 +36,7 @@ from dfs.runtime.units import format_size
 from dfs.serve.launching import EXIT_TIMEOUT, FURTHER_GATEWAY, MIRROR, Start
 from dfs.serve.members import VOTERS
 
-SHARED_MODULES = (*PLUGINS.values(), "Crypto.Hash.SHA256", "Crypto.Protocol.KDF", "dfs.kv.semidbm_store")
+SHARED_MODULES = tuple(PLUGINS.values())
 PR_SET_PDEATHSIG = 1
 PR_SET_NAME = 15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
@@ -86,15 +86,16 @@ def prepare_for_sharing() -> None:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-    from dfs.kv.engines import large_engine
+    from dfs.kv.engines import BERKELEYDB, large_engine
 
     gc.unfreeze()  # the imports so far have left garbage, whose memory the next ones can use
     for name in SHARED_MODULES:
-        if name in PLUGINS.values():
-            linecache.clearcache()  # attrs keeps the source of its generated methods there
-            gc.collect()
+        linecache.clearcache()  # attrs keeps the source of its generated methods there
+        gc.collect()
         import_module(name)
-    large_engine()  # imports it
+    if large_engine() != BERKELEYDB:  # asking imports it
+        import_module("dfs.kv.semidbm_store")  # new tables begin in that
+
     nothing = bytes(32)  # OpenSSL builds its tables at their first use; this draws no random numbers
     key = X25519PrivateKey.from_private_bytes(nothing)
     AESGCM(hmac.digest(key.exchange(key.public_key()), nothing, "sha256")).encrypt(nothing[:12], nothing, None)

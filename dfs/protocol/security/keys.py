@@ -29,6 +29,8 @@ from collections.abc import Callable
 from functools import cached_property
 
 from attrs import evolve, frozen
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from dfs.codec.compile import Codec
 from dfs.codec.fields import U8, U32
@@ -57,11 +59,9 @@ _RECEIPTS = b"dfs receipt 1"
 
 
 def _hkdf(key: bytes, salt: bytes, context: bytes, count: int) -> list[bytes]:
-    from Crypto.Hash import SHA256  # clients, which have no key, start without it
-    from Crypto.Protocol.KDF import HKDF
-
-    keys = HKDF(key, KEY_LENGTH, salt, SHA256, count, context)
-    return [keys] if isinstance(keys, bytes) else keys
+    """Derive ``count`` keys by HKDF-SHA256."""
+    derived = HKDF(SHA256(), count * KEY_LENGTH, salt, context).derive(key)
+    return [derived[at : at + KEY_LENGTH] for at in range(0, len(derived), KEY_LENGTH)]
 
 
 def _mac(key: bytes, data: bytes) -> bytes:
