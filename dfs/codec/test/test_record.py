@@ -9,7 +9,7 @@ import attrs
 from attrs import frozen
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.codec.record import record
+from dfs.codec.record import evolve, record
 
 
 @record
@@ -42,6 +42,25 @@ class RecordTests(SynchronousTestCase):
         self.assertEqual(attrs.evolve(one, x=3), Point(3, (2,)))
         self.assertEqual(copy.deepcopy(one), one)
         self.assertEqual(pickle.loads(pickle.dumps(one)), one)  # noqa: S301 - our own bytes
+
+    def test_evolve(self) -> None:
+        """evolve gives what that of attrs gives, also with one field or inherited ones, and leaves the original."""
+
+        @record
+        class Single:
+            x: int
+
+        @record
+        class Derived(Single):
+            y: tuple[int, ...] = ()
+
+        one = Point(1, (2,))
+        self.assertEqual(evolve(one, y=(3,)), Point(1, (3,)))
+        self.assertEqual(evolve(one, y=(), x=4), Point(4))
+        self.assertEqual(one, Point(1, (2,)))
+        self.assertEqual(evolve(Plain(1, (2,)), x=3), Plain(3, (2,)))
+        self.assertEqual(evolve(Single(1), x=2), Single(2))
+        self.assertEqual(evolve(Derived(1, (2,)), x=3), Derived(3, (2,)))
 
     def test_completed_at_first_use(self) -> None:
         """attrs works on a record when it is first used, also through a subclass, and instances have only slots."""

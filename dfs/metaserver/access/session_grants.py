@@ -10,8 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from attrs import evolve
-
+from dfs.codec.record import evolve
 from dfs.metaserver.access.decisions import resolve
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from attrs import evolve
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from dfs.codec.record import evolve
 from dfs.metaserver.apply.chunks.stripes import check_commit
 from dfs.metaserver.apply.commands import CreateStoredFiles
 from dfs.metaserver.leader.grants import note_for

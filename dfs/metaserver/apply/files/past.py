@@ -19,8 +19,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 
-from attrs import evolve
-
+from dfs.codec.record import evolve
 from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.commands import EndExtents
 from dfs.metaserver.apply.files import extents, quota

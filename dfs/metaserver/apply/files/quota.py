@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from attrs import evolve
-
+from dfs.codec.record import evolve
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CountNames
 from dfs.metaserver.tables.folders import NAMES_PER_ENTRY
@@ -13,6 +12,8 @@ from dfs.metaserver.tables.schema import ALL_COUNTED, COUNTED, USAGE
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, QuotaExceeded
 from dfs.protocol.messages.folders import PastUsage, top_folder
+
+_NO_PAST = PastUsage()
 
 
 def check_top(folder: str) -> None:
@@ -37,9 +38,9 @@ def put_usage(state: Transaction, folder: str, record: UsageRecord) -> None:
 def count_past(state: Transaction, folder: str, **steps: int) -> None:
     """Add to these fields of the folder's PastUsage."""
     record = usage(state, folder)
-    past = record.past or PastUsage()
+    past = record.past or _NO_PAST
     past = evolve(past, **{name: getattr(past, name) + step for name, step in steps.items()})
-    put_usage(state, folder, evolve(record, past=None if past == PastUsage() else past))
+    put_usage(state, folder, evolve(record, past=None if past == _NO_PAST else past))
 
 
 def has_versions(state: Transaction, folder: str) -> bool:

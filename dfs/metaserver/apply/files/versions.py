@@ -6,8 +6,7 @@ marker.  A name has at most one null version.  The marker of the top folder itse
 
 from __future__ import annotations
 
-from attrs import evolve
-
+from dfs.codec.record import evolve
 from dfs.metaserver.apply.files import past
 from dfs.metaserver.tables.history import describe_version, find_version
 from dfs.metaserver.tables.records import NEVER, FileRecord, VersionRecord
