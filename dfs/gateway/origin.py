@@ -22,8 +22,7 @@ from enum import Enum, auto
 from functools import lru_cache
 from ipaddress import ip_address
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.runtime.address import Networks
 
 MAX_HOPS = 16
@@ -39,7 +38,7 @@ class Route(Enum):
     UNKNOWN_PROXY = auto()
 
 
-@frozen
+@record
 class Origin:
     """The address and the scheme of the client that has sent a request.
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from attrs import evolve, frozen
+from attrs import evolve
 from twisted.logger import Logger
 
 from dfs.client import outage_file
@@ -12,6 +12,7 @@ from dfs.client.api import Client, ClientOptions, connect, use_disk_keys
 from dfs.client.health import Health
 from dfs.client.health.assessment import unreachable
 from dfs.client.recipes import close_queues
+from dfs.codec.record import record
 from dfs.disk.errors import DiskError
 from dfs.disk.keys import DiskKeys
 from dfs.disk.real import RealDisk
@@ -35,7 +36,7 @@ def key_login(key_file: str) -> Login:
     return admin_login(read_key_file(RealDisk(), key_file))
 
 
-@frozen
+@record
 class GatewayConfig:
     """The options of ``twistd dfs-s3``, "" for those that are not given.  ``login`` is the one at the start."""
 

@@ -9,10 +9,11 @@ from __future__ import annotations
 from contextlib import closing, suppress
 from functools import partial
 
-from attrs import evolve, frozen
+from attrs import evolve
 from twisted.logger import Logger
 
 from dfs.codec.compile import Malformed
+from dfs.codec.record import record
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.metaserver.apply.cluster.lineage import with_run
@@ -31,7 +32,7 @@ NAME = "lineage"
 KIND = 5
 
 
-@frozen
+@record
 class MemberLineage:
     """The lineage of a stopped member, as its lineage file and its log show it.
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 
-from attrs import evolve, frozen
+from attrs import evolve
 from twisted.logger import Logger
 
+from dfs.codec.record import record
 from dfs.disk.errors import DiskError
 from dfs.disk.file_systems import warn_of_file_system
 from dfs.disk.interfaces import IDisk
@@ -40,7 +41,7 @@ SETTINGS = (*settings_of(MetaConfig), READ_GRACE, TRASH, PROTECT, LOG_FORMAT)
 _log = Logger()
 
 
-@frozen
+@record
 class Times:
     """The timeouts of the failure detector, in seconds: between heartbeats, and of silence until a chunk server is
     suspect and dead.

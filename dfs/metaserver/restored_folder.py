@@ -25,8 +25,9 @@ from functools import cached_property
 from itertools import islice
 from typing import Any
 
-from attrs import evolve, frozen
+from attrs import evolve
 
+from dfs.codec.record import record
 from dfs.disk.interfaces import IDisk
 from dfs.disk.preallocation import make_folder_for_reserves
 from dfs.kv.engines import AUTO
@@ -74,7 +75,7 @@ FORGOTTEN: tuple[Table[Any], ...] = (schema.NODE_ADMIN, schema.LABELS, schema.RE
 """Of a backup.  Without the places of the walks, the first leader goes over all files and chunks."""
 
 
-@frozen
+@record
 class Held:
     """What the chunk servers report for a recovery: their founding id, and the highest file id and generation of their
     replicas.
@@ -102,7 +103,7 @@ class Choice(enum.Enum):
     OF_THE_OWNER = "the owner has named the base, so its files keep their names"
 
 
-@frozen
+@record
 class Restored:
     """The outcome of a restore: its new epoch and lineage, which files the tables know, and what was switched off.
 

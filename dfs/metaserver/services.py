@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.clock import Timekeeper
@@ -22,7 +21,7 @@ from dfs.protocol.security.keys import KeyRing
 from dfs.runtime.interfaces import Runtime
 
 
-@frozen
+@record
 class Services:
     """
     The shared parts of a metadata server.  ``members`` are the metadata members, ``peers`` the connections to them;

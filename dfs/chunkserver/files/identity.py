@@ -18,12 +18,13 @@ cluster is refused with a message.  Everything here blocks.
 
 from __future__ import annotations
 
-from attrs import evolve, frozen
+from attrs import evolve
 from crc32c import crc32c
 
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.numbers import format_numbers
 from dfs.chunkserver.files.paths import HEX, chunk_folders
+from dfs.codec.record import record
 from dfs.disk import keys, small_files
 from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, ReadOnly
 from dfs.disk.interfaces import IDisk, IDiskLock
@@ -39,7 +40,7 @@ FILES = tuple(f"{name}{end}" for name in small_files.both("identity") for end in
 """Its copies and their drafts."""
 
 
-@frozen
+@record
 class FolderIdentity:
     """The content of a data folder's identity file.  ``cluster`` and ``incarnation`` have 16 bytes each."""
 
@@ -50,7 +51,7 @@ class FolderIdentity:
     sealed_key: bytes = b""
 
 
-@frozen
+@record
 class OpenFolder:
     """A data folder that this process has locked.  ``identity`` is None until it is formatted (see :func:`claim`)."""
 

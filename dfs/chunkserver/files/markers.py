@@ -17,9 +17,8 @@ import re
 from collections.abc import Iterable
 from contextlib import suppress
 
-from attrs import frozen
-
 from dfs.chunkserver.files.paths import Layout, is_temporary
+from dfs.codec.record import record
 from dfs.disk.errors import NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.values import ChunkRef, FileId, Generation
@@ -27,7 +26,7 @@ from dfs.protocol.values import ChunkRef, FileId, Generation
 _NAME = re.compile(r"([0-9]{1,18})\.([0-9]{1,20})(?:\.([0-9]{1,10})\.([0-9]{1,20}))?")
 
 
-@frozen
+@record
 class Marked:
     """The markers that a start found: the replicas and segments that may differ from the saved index.  ``epoch`` is
     above that of every marker.

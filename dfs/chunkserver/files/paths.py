@@ -27,8 +27,7 @@ from __future__ import annotations
 
 import re
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.protocol.values import ChunkRef, chunk_id
 
 HEX = "0123456789abcdef"
@@ -36,7 +35,7 @@ _CHUNK = re.compile(r"([0-9a-f]{64})\.([0-9]{1,20})\.chunk")
 _TEMPORARY = re.compile(r"[0-9a-f]{64}\.[0-9]{1,20}\.[0-9a-f]{16}\.tmp")
 
 
-@frozen
+@record
 class Layout:
     """Builds the paths of the files in the data folder ``root``.  ``cluster`` is the 16-byte id of its cluster."""
 

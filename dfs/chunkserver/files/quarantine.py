@@ -12,10 +12,9 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from attrs import frozen
-
 from dfs.chunkserver.files.paths import Layout, generation_of
 from dfs.chunkserver.files.writer import sync_file
+from dfs.codec.record import record
 from dfs.disk.errors import MEDIA_ERRORS, DiskError, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.values import ChunkRef, FileId, Generation, chunk_id
@@ -24,7 +23,7 @@ UNKNOWN = "x"
 _NAME = re.compile(r"(.+)\.([a-z]+)\.([0-9]{1,20})\.(x|[0-9]{1,20}-[0-9]{1,10})\.[0-9a-f]{16}")
 
 
-@frozen
+@record
 class Entry:
     """
     A file in the quarantine.  ``was`` is its old name, ``at_ms`` when it came (0: unknown), ``ref`` its chunk where

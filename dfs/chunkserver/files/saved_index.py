@@ -37,7 +37,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from itertools import chain
 
-from attrs import frozen
 from crc32c import crc32c
 
 from dfs.chunkserver.files.index_block import Block, block_of, decode_blocks
@@ -45,6 +44,7 @@ from dfs.chunkserver.files.numbers import read_reserved
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.segment_table import Usage
 from dfs.chunkserver.files.writer import sync_file
+from dfs.codec.record import record
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk, IDiskFile
 
@@ -65,7 +65,7 @@ _SEGMENT = struct.Struct(">IQQB")
 _PUNCHED = 2
 
 
-@frozen
+@record
 class Snapshot:
     """The whole replica index at one moment.  ``length`` is the bytes of all replicas, and ``files`` counts those that
     have a file of their own.
@@ -76,7 +76,7 @@ class Snapshot:
     files: int
 
 
-@frozen
+@record
 class Batch:
     """
     A batch of changes to the saved index.  ``changes`` and ``segments`` as in the file; see :func:`encode_segments`.
@@ -103,7 +103,7 @@ class Batch:
             yield self.changes[start:at]
 
 
-@frozen
+@record
 class Loaded:
     """
     A saved index as it was read.  ``batch``: all batches in one.  The snapshot ends at ``base``, the file at ``end``;

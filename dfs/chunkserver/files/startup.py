@@ -19,7 +19,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from attrs import evolve, frozen
+from attrs import evolve
 
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files import paths
@@ -27,6 +27,7 @@ from dfs.chunkserver.files.footer import BadFooter, Footer
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.quarantine import set_aside
 from dfs.chunkserver.files.reader import read_footer
+from dfs.codec.record import record
 from dfs.disk.errors import MEDIA_ERRORS, DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.messages import HeldReplica
@@ -42,7 +43,7 @@ MAX_UNREADABLE = 8
 """Files with media errors that a start puts up with; more tell of the disk, and the start is refused."""
 
 
-@frozen
+@record
 class FolderScan:
     """The result of examining some files at a start.
 

@@ -26,6 +26,7 @@ from dfs.chunkserver.files import markers
 from dfs.chunkserver.files.free_space import FreeSpace
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.segment_format import SMALL
+from dfs.codec.record import record
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile, ISharedSync
 from dfs.disk.sparse import write_sparse
@@ -42,7 +43,7 @@ FULL = "the disk is full"
 CRC_OF_ZEROS = piece_crc(memoryview(bytes(PIECE)))
 
 
-@frozen
+@record
 class WriteRules:
     """The settings for writing replicas.
 

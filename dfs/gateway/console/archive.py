@@ -19,13 +19,14 @@ from stat import S_IFDIR, S_IFREG
 from typing import IO, Any, cast
 from zipfile import ZipFile, ZipInfo
 
-from attrs import evolve, frozen
+from attrs import evolve
 
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.folders import is_marker
 from dfs.client.remote_file import RemoteFile
 from dfs.client.s3_metadata import properties_of
+from dfs.codec.record import record
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, selection
 from dfs.gateway.console.files import attachment
@@ -43,7 +44,7 @@ EARLIEST = 315_619_200  # the first and the last time that a ZIP can hold
 LATEST = (1 << 31) - 1
 
 
-@frozen
+@record
 class Contents:
     """The files of an archive: their names, the client that reads them, their total size, and the memory that their
     index takes.

@@ -7,7 +7,6 @@ import re
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
-from attrs import frozen
 from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client
@@ -23,6 +22,7 @@ from dfs.client.errors import (
 )
 from dfs.client.folders import under
 from dfs.client.names import check_name
+from dfs.codec.record import record
 from dfs.gateway.http import HttpError, Request
 from dfs.gateway.services import Services
 from dfs.runtime.address import is_http_url
@@ -45,7 +45,7 @@ HINTS: dict[type[DFSError], str] = {  # in place of those that name commands and
 }
 
 
-@frozen
+@record
 class Call:
     """A call of the console's API.  ``fs`` acts as the user; ``arguments`` are the query, or the JSON of a POST."""
 

@@ -13,13 +13,14 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from datetime import UTC, datetime
 
-from attrs import define, frozen
+from attrs import define
 
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.health.words import sentence_of, trash_warning
 from dfs.client.undo import Difference
+from dfs.codec.record import record
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument, versions_in
 from dfs.gateway.http import HttpError
@@ -37,7 +38,7 @@ MAX_DELETION_MS = 86_400_000  # how far a restore looks beyond the times that it
 CHANGE_GAP_MS = 3_000  # a longer pause ends a change that is offered as a moment
 
 
-@frozen
+@record
 class Gone:
     """A file that was deleted or replaced at ``at_ms``, which is 0 where an older server did not record it.  It is kept
     until ``ends_ms``, or with None as an S3 version.

@@ -17,10 +17,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from attrs import frozen
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 
+from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
 
 ARGON2_AES, ARGON2_CHACHA, PBKDF2_AES = range(3)
@@ -29,7 +29,7 @@ FRAGMENT = 16 << 10
 TAG = 16
 
 
-@frozen
+@record
 class Seal:
     """The header of an encrypted body: its salt, its method and its nonce."""
 

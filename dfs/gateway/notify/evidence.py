@@ -8,16 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from attrs import frozen
-
 from dfs.client.health import Health, ProblemKind
 from dfs.client.health.layout import Disk, Starter, host_of
+from dfs.codec.record import record
 from dfs.disk.probe import DiskState
 
 OF_SPACE = (ProblemKind.FULL, ProblemKind.TOO_FEW_DISKS)
 
 
-@frozen
+@record
 class Absent:
     """A problem that was reported, and that Health does not list now.
 
@@ -29,7 +28,7 @@ class Absent:
     disks: Collection[str] | None
 
 
-@frozen
+@record
 class Evidence:
     """The facts from which a gateway decides whether a problem has ended.
 

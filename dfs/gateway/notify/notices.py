@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from attrs import define, frozen
+from attrs import define
 
 from dfs.client.health import Problem, ProblemKind, Tone
+from dfs.codec.record import record
 from dfs.gateway.notify.evidence import Absent, Evidence
 
 SETTLE_SECONDS = 10.0
@@ -17,7 +18,7 @@ RENOTIFY_AFTER = 3600.0
 OUTAGE = ProblemKind.NO_LEADER
 
 
-@frozen
+@record
 class Notice:
     """
     A notification to send.  ``event`` is "began", "ended" or "test".  ``kind`` and ``subject`` are those of the

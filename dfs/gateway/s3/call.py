@@ -9,7 +9,7 @@ from functools import partial
 from urllib.parse import quote
 from xml.etree.ElementTree import Element
 
-from attrs import evolve, frozen
+from attrs import evolve
 
 from dfs.client.api import Client
 from dfs.client.expiry import with_ids
@@ -35,7 +35,7 @@ MAX_SEEN = 1024
 MAX_TRIES = 5  # of a change that others get in the way of
 
 
-@frozen
+@record
 class Bucket:
     """A bucket, which is a top folder of the cluster.  It has no marker if `dfs put` made it."""
 

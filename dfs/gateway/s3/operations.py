@@ -9,8 +9,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Awaitable, Callable
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.gateway.http import Response
 from dfs.gateway.s3 import (
     buckets,
@@ -43,7 +42,7 @@ class Check(enum.Enum):
     ANY_RIGHT = "it tells only that a bucket exists, and where, which any right in the bucket allows"
 
 
-@frozen
+@record
 class Operation:
     """A row of the table: one S3 operation, with its handler and the policy action that it needs.
 

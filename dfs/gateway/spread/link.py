@@ -16,10 +16,10 @@ from array import array
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from attrs import frozen
 from twisted.internet.protocol import Factory
 from twisted.protocols.basic import Int32StringReceiver
 
+from dfs.codec.record import record
 from dfs.gateway.http import Exchange, HttpServer
 from dfs.gateway.origin import Origin
 from dfs.gateway.spread.balance import Load
@@ -31,7 +31,7 @@ PLAIN = b"http"
 SECURE = b"https"
 
 
-@frozen
+@record
 class Turn:
     """The first gateway's request for a report, which it sends to each further one every tick.
 
@@ -43,7 +43,7 @@ class Turn:
     certificate: bytes
 
 
-@frozen
+@record
 class Report:
     """
     A further gateway's report to the first.
@@ -55,7 +55,7 @@ class Report:
     exchanges: list[Exchange]
 
 
-@frozen
+@record
 class Question:
     """An HTTP request that a further gateway passes on, because only the first can answer it."""
 
@@ -70,7 +70,7 @@ class Question:
     body: bytes
 
 
-@frozen
+@record
 class Answer:
     number: int
     status: int

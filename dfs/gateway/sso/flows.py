@@ -17,6 +17,7 @@ from attrs import field, frozen
 
 from dfs.client.oidc.claims import Claims, person_of, values_of
 from dfs.client.oidc.fetch import Answer
+from dfs.codec.record import record
 from dfs.gateway.sso.id_tokens import BadToken
 from dfs.gateway.sso.issuer import Issuer
 from dfs.protocol.errors import BadRequest, DFSError, PermissionDenied, Unavailable
@@ -95,7 +96,7 @@ class DeviceCode:
     verifier: str = field(repr=False)
 
 
-@frozen
+@record
 class Pending:
     """The person has not confirmed the code yet."""
 

@@ -6,8 +6,9 @@ from __future__ import annotations
 
 import hashlib
 
-from attrs import evolve, frozen
+from attrs import evolve
 
+from dfs.codec.record import record
 from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.accounts import Accounts
@@ -21,7 +22,7 @@ from dfs.protocol.security.backup_keys import SavedAccount, SavedUsers
 Targets = tuple[m.NotifyTarget, ...]
 
 
-@frozen
+@record
 class _Sealed:
     accounts: Accounts
     targets: Targets

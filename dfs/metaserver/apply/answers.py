@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
-from attrs import frozen
-
 from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import U8, U16, U32, U64, Absent, AtMost, Bytes16, Forms, Text
+from dfs.codec.record import record
 from dfs.metaserver.tables.records import KeyRecord
 from dfs.protocol.errors import DFSError, error_of
 from dfs.protocol.messages import (
@@ -39,7 +38,7 @@ from dfs.protocol.messages.mirrors import Mirror
 LEASE_MS = 60_000  # a lease says that a writer is alive
 
 
-@frozen
+@record
 class NodeRegistered:
     """The result of registering a chunk server.  ``returned``: it was dead.  ``joined``: it was never seen before."""
 
@@ -48,7 +47,7 @@ class NodeRegistered:
     returned: bool
 
 
-@frozen
+@record
 class MemberPinned:
     """The incarnation that is recorded for a metadata member.  If it is not the one in the command, the member is
     refused.
@@ -57,14 +56,14 @@ class MemberPinned:
     incarnation: Bytes16
 
 
-@frozen
+@record
 class Changed:
     """The answer that says how many items a command has changed; 0 if nothing changed."""
 
     count: U16
 
 
-@frozen
+@record
 class Retired:
     """The answer to RetireReplicas: which of its retirements were accepted, by position, and the index of the log
     entry.
@@ -74,14 +73,14 @@ class Retired:
     taken: Annotated[tuple[U16, ...], AtMost(256)]
 
 
-@frozen
+@record
 class Collected:
     """The result of a step of garbage collection.  ``finished``: nothing of the file is left."""
 
     finished: bool
 
 
-@frozen
+@record
 class RangeReserved:
     """A reserved range of file ids: the odd ones above ``first``.  The lowest has ``generation``."""
 
@@ -89,7 +88,7 @@ class RangeReserved:
     generation: U64
 
 
-@frozen
+@record
 class Failure:
     """The stored form of a DFSError with which a command was refused."""
 

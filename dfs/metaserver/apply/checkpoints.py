@@ -13,8 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.raft.interfaces import Command
 
 CHECKPOINT_INTERVAL = 128
@@ -62,7 +61,7 @@ class Checkpoints:
         return dict(list(self._hashes.items())[-limit:])
 
 
-@frozen
+@record
 class Difference:
     """Members that hold different states at ``index``.
 

@@ -77,7 +77,7 @@ class Attribution:
     writers: Annotated[tuple[Writer, ...], AtMost(MAX_TOGETHER)] = ()
 
 
-@frozen
+@record
 class Striped:
     """Says that the first ``count`` placements of a command are for the shards of this scheme, and the others for
     copies.
@@ -87,7 +87,7 @@ class Striped:
     count: U8
 
 
-@frozen
+@record
 class CreateUpload:
     """
     Begin an upload.  ``placements[i]`` are the node numbers proposed for index i, primary first; () where none could be
@@ -109,7 +109,7 @@ class CreateUpload:
     striped: Annotated[Striped | None, Since(LEVEL_5)] = None
 
 
-@frozen
+@record
 class ResumeUpload:
     """Resume an upload under a new epoch.  ``placements`` are proposed for its first uncommitted chunks."""
 
@@ -118,7 +118,7 @@ class ResumeUpload:
     placements: ProposedNodes
 
 
-@frozen
+@record
 class AllocateChunks:
     """Allocate further chunks of an upload.  ``placements`` are the nodes proposed for the indexes from ``first_index``
     on.
@@ -131,7 +131,7 @@ class AllocateChunks:
     striped: Annotated[Striped | None, Since(LEVEL_5)] = None
 
 
-@frozen
+@record
 class ReplaceChunk:
     """Give a chunk a new generation at ``nodes``, because the write of ``generation`` has failed."""
 
@@ -153,7 +153,7 @@ class CommitFile(messages.CommitFile):
     is_backup: Annotated[bool, Since(LEVEL_7)] = False
 
 
-@frozen
+@record
 class ExpireUpload:
     """End an upload whose lease lapsed long ago.  Nothing happens if it was resumed meanwhile, under another epoch."""
 
@@ -161,7 +161,7 @@ class ExpireUpload:
     epoch: U32
 
 
-@frozen
+@record
 class LowerQuorum:
     """Lower an upload's write quorum, because too many disks have died since it began."""
 
@@ -169,7 +169,7 @@ class LowerQuorum:
     quorum: U8
 
 
-@frozen
+@record
 class CreateUploads:
     """
     Begin a batch of small uploads.  ``nodes`` are the node numbers proposed for the one chunk of each, primary first;
@@ -185,7 +185,7 @@ class CreateUploads:
     uploads: Annotated[tuple[NewUpload, ...], AtMost(MAX_TOGETHER)]
 
 
-@frozen
+@record
 class CommitFiles:
     """Commit several files.  Each succeeds or fails independently, like a CommitFile."""
 
@@ -202,7 +202,7 @@ class FinishUploads:
     commits: Annotated[tuple[ChunkCommit, ...], AtMost(MAX_TOGETHER)]
 
 
-@frozen
+@record
 class ReserveRange:
     """Reserve file ids that the leader can grant to small files without further log entries.  They can be committed for
     ``life`` seconds.
@@ -211,7 +211,7 @@ class ReserveRange:
     life: U32
 
 
-@frozen
+@record
 class CloseRange:
     """
     Close a range of reserved ids.  ``granted``: how many of its ids were given out; only the leader that reserved it
@@ -250,7 +250,7 @@ class CodedFile:
     chunk: messages.CodedCommit
 
 
-@frozen
+@record
 class CreateCodedFiles:
     """Like CreateFiles, for files that their writer has erasure-coded."""
 
@@ -259,7 +259,7 @@ class CreateCodedFiles:
     files: Annotated[tuple[CodedFile, ...], AtMost(MAX_TOGETHER)]
 
 
-@frozen
+@record
 class CreateStoredFiles:
     """Create the files of a StoreFiles request.  Each gets its name, or is discarded entirely.
 
@@ -275,7 +275,7 @@ class CreateStoredFiles:
     shards: Annotated[tuple[messages.CodedCommit, ...], AtMost(MAX_TOGETHER)]
 
 
-@frozen
+@record
 class AbandonReserved:
     """Abort a reserved id like AbortReserved, when the leader knows the ``nodes`` that its bytes were to go to.  They
     become garbage at once.
@@ -285,7 +285,7 @@ class AbandonReserved:
     nodes: Nodes
 
 
-@frozen
+@record
 class Lost:
     """A replica recorded under ``number`` that its node does not hold (or holds corrupt)."""
 
@@ -294,7 +294,7 @@ class Lost:
     number: U64
 
 
-@frozen
+@record
 class RemoveReplicas:
     """Remove the records of replicas that a node has lost.  Each goes only if it still has the given number, and that
     is at most ``as_of``.
@@ -305,7 +305,7 @@ class RemoveReplicas:
     items: Annotated[tuple[Lost, ...], AtMost(MAX_COMMITS)]
 
 
-@frozen
+@record
 class Freed:
     """A node that holds nothing of a garbage file's chunk any more."""
 
@@ -313,7 +313,7 @@ class Freed:
     node: U32
 
 
-@frozen
+@record
 class CollectGarbage:
     """Record that nodes have deleted chunks of an ended file.  A chunk's record goes with its last node, and the file's
     with its last chunk.
@@ -323,12 +323,12 @@ class CollectGarbage:
     freed: Annotated[tuple[Freed, ...], AtMost(MAX_COMMITS)]
 
 
-@frozen
+@record
 class LabelDisks:
     labels: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
 
 
-@frozen
+@record
 class RegisterNode:
     name: Short
     incarnation: Bytes16
@@ -336,17 +336,17 @@ class RegisterNode:
     rack: Short
 
 
-@frozen
+@record
 class NodeDied:
     node: U32
 
 
-@frozen
+@record
 class NodeReturned:
     node: U32
 
 
-@frozen
+@record
 class PinMember:
     """Record a metadata member's incarnation at its first contact.  Any other incarnation is refused from then on."""
 
@@ -354,26 +354,26 @@ class PinMember:
     incarnation: Bytes16
 
 
-@frozen
+@record
 class AdvanceTime:
     """An empty command that only advances cluster time to that of its log entry."""
 
 
-@frozen
+@record
 class SetClock:
     """Record the leader's wall time as of this log entry."""
 
     wall_ms: U64
 
 
-@frozen
+@record
 class RaiseIncarnation:
     """Raise the upper bits of new file ids after a restore or rebuild, so that none was ever issued before."""
 
     incarnation: U16
 
 
-@frozen
+@record
 class SkipIds:
     """Skip the file ids and generations that lost log entries could have issued.
 
@@ -386,7 +386,7 @@ class SkipIds:
     seconds: Annotated[U64, Since(LEVEL_6)] = 0
 
 
-@frozen
+@record
 class BeginRun:
     """Begin a new run in the lineage (dfs.protocol.lineage.Run).  Its ``id``, and how many file ids are ``skipped``,
     are random.
@@ -399,7 +399,7 @@ class BeginRun:
     skipped: U32
 
 
-@frozen
+@record
 class BeginHistory:
     """A cluster's first command.  It sets the random numbers that file ids and generations begin with, so that they
     differ from those of any earlier, lost metadata under the same key.
@@ -410,21 +410,21 @@ class BeginHistory:
     protected: Annotated[bool, Since(LEVEL_4)] = False
 
 
-@frozen
+@record
 class DrainNode:
     """Begin to drain a chunk server.  It gets no new replicas, and its own serve only as sources."""
 
     node: U32
 
 
-@frozen
+@record
 class UndrainNode:
     """Cancel the drain of a chunk server, so that it stays in the cluster."""
 
     node: U32
 
 
-@frozen
+@record
 class NodeDrained:
     """
     Mark a node as drained: a scan begun at log index ``since`` found all its chunks fully replicated elsewhere.  This
@@ -435,7 +435,7 @@ class NodeDrained:
     since: U64
 
 
-@frozen
+@record
 class BeginMaintenance:
     """Let a chunk server be silent until ``until_ms`` of cluster time without being declared dead."""
 
@@ -443,7 +443,7 @@ class BeginMaintenance:
     until_ms: U64
 
 
-@frozen
+@record
 class EndMaintenance:
     """End a chunk server's maintenance.  ``lapsed``: only if its time is over."""
 
@@ -451,14 +451,14 @@ class EndMaintenance:
     lapsed: bool
 
 
-@frozen
+@record
 class RemoveNode:
     """Mark a drained or dead node for removal.  It is forgotten once no needed replica is recorded at it."""
 
     node: U32
 
 
-@frozen
+@record
 class ChunkKey:
     """Identifies a chunk or a shard by its file and index."""
 
@@ -466,7 +466,7 @@ class ChunkKey:
     index: U32
 
 
-@frozen
+@record
 class SetCopies:
     """Give the files of these chunks this number of copies.  A file without chunks is named with index 0."""
 
@@ -474,7 +474,7 @@ class SetCopies:
     places: Annotated[tuple[ChunkKey, ...], AtMost(MAX_MOVES)]
 
 
-@frozen
+@record
 class PlacedPiece:
     """A copy or a shard at a node, and the number of that replica once it is written."""
 
@@ -486,7 +486,7 @@ class PlacedPiece:
 PlacedPieces = Annotated[tuple[PlacedPiece, ...], AtMost(MAX_REPLICATION)]
 
 
-@frozen
+@record
 class BeginPieces:
     """Record where new copies or shards of a chunk are about to be written, so that garbage collection can reach
     them."""
@@ -496,7 +496,7 @@ class BeginPieces:
     pieces: PlacedPieces
 
 
-@frozen
+@record
 class SwitchScheme:
     """Switch a chunk to a new scheme, and retire its other pieces.  ``pieces``, by position, were read and give the
     committed bytes.
@@ -510,7 +510,7 @@ class SwitchScheme:
     fast_hashes: FastHashes = ()
 
 
-@frozen
+@record
 class FollowFolder:
     """Make the content that a file shows, from ``first_row`` on, follow the redundancy policy of that file's folder
     too.
@@ -520,7 +520,7 @@ class FollowFolder:
     first_row: U32
 
 
-@frozen
+@record
 class KeepPlace:
     """Save the position of one of the leader's long scans, so that any leader can go on from there."""
 
@@ -528,14 +528,14 @@ class KeepPlace:
     walk: WalkRecord
 
 
-@frozen
+@record
 class MarkFiles:
     """Mark files that a scan has found to differ from their redundancy policy, so that they get converted."""
 
     files: Annotated[tuple[U64, ...], AtMost(MAX_MOVES)]
 
 
-@frozen
+@record
 class Mark:
     """Identifies a file's mark by what is to be checked, and by the log entry ``index`` that made it."""
 
@@ -544,14 +544,14 @@ class Mark:
     index: U64
 
 
-@frozen
+@record
 class UnmarkFiles:
     """Remove the marks of files for which the leader has found nothing left to do."""
 
     marks: Annotated[tuple[Mark, ...], AtMost(MAX_MOVES)]
 
 
-@frozen
+@record
 class AdoptScheme:
     """Switch a chunk that is unreadable in its present scheme to another one, whose ``pieces`` were read and give the
     committed bytes.
@@ -563,7 +563,7 @@ class AdoptScheme:
     pieces: PlacedPieces
 
 
-@frozen
+@record
 class ForgetReplicas:
     """Remove the records of these replicas from a node that is being removed, each only if its chunk has enough
     replicas elsewhere.
@@ -573,14 +573,14 @@ class ForgetReplicas:
     places: Annotated[tuple[ChunkKey, ...], AtMost(MAX_MOVES)]
 
 
-@frozen
+@record
 class ForgetNode:
     """Delete the record of a chunk server that holds nothing any more."""
 
     node: U32
 
 
-@frozen
+@record
 class Retirement:
     """One surplus replica to retire: that of ``number`` at ``node``.  The ``survivors`` were read whole, and hold the
     committed bytes.
@@ -594,21 +594,21 @@ class Retirement:
     survivors: DurableReplicas
 
 
-@frozen
+@record
 class RetireReplicas:
     """Retire replicas, each independently.  The answer is Retired."""
 
     retirements: Annotated[tuple[Retirement, ...], AtMost(MAX_MOVES)]
 
 
-@frozen
+@record
 class CopyTarget:
     node: U32
     file_id: U64
     index: U32
 
 
-@frozen
+@record
 class BeginCopies:
     """Record where repair, a drain or rebalancing is about to write replicas, so that garbage collection can reach
     them.
@@ -617,7 +617,7 @@ class BeginCopies:
     targets: Annotated[tuple[CopyTarget, ...], AtMost(MAX_MOVES)]
 
 
-@frozen
+@record
 class Trimmed:
     """Says that a node no longer serves its retired replica of ``number``."""
 
@@ -627,12 +627,12 @@ class Trimmed:
     number: U64
 
 
-@frozen
+@record
 class TrimmedReplicas:
     trimmed: Annotated[tuple[Trimmed, ...], AtMost(MAX_MOVES)]
 
 
-@frozen
+@record
 class NoteEvent:
     """Add a summary of the leader's work to the event log.  ``node`` 0: none."""
 
@@ -643,7 +643,7 @@ class NoteEvent:
     detail: MessageText
 
 
-@frozen
+@record
 class SetBalancing:
     """Turn rebalancing on or off, or pause it.  ``threshold`` is the difference in the nodes' filling, in per mille,
     above which replicas move.
@@ -653,14 +653,14 @@ class SetBalancing:
     threshold: U16
 
 
-@frozen
+@record
 class SetTrashTime:
     """Set how long files that are deleted or replaced from now on stay in the trash."""
 
     keep_ms: U64
 
 
-@frozen
+@record
 class PurgeTrash:
     """Purge files from the trash.  With ``early``, also those whose trash time is not over.
 
@@ -680,26 +680,26 @@ class ComposeFile(messages.ComposeFile):
     spec: Spec = None  # declared again, so that it stays the last argument
 
 
-@frozen
+@record
 class EndExtents:
     """Remove the next rows of an extent list that no file uses any more."""
 
     extents: U64
 
 
-@frozen
+@record
 class ContinueRename:
     """Run the next step of a folder's rename."""
 
     number: U64
 
 
-@frozen
+@record
 class CountNames:
     """Run the next step of the migration that counts existing files in their folders' usage."""
 
 
-@frozen
+@record
 class CopyFiles:
     """Run the next step of the migration that copies the records of files into the rows of their names."""
 
@@ -711,7 +711,7 @@ class SetExpiry(messages.SetExpiry):
     wall_ms: U64
 
 
-@frozen
+@record
 class ExpireFiles:
     """Delete those of the files that are too old by the folder's lifecycle rules.  With ``rules`` it also ends a check
     of the folder: unless it has other rules by now, the next check is due in ``rest_ms``.
@@ -724,7 +724,7 @@ class ExpireFiles:
     rest_ms: U64 = 0
 
 
-@frozen
+@record
 class OldVersion:
     """
     A noncurrent version that is due to expire.  ``changed_ms`` tells one null version from the next.  If it is too old
@@ -737,7 +737,7 @@ class OldVersion:
     rule: Annotated[U8 | None, Since(LEVEL_6)] = None
 
 
-@frozen
+@record
 class ExpireVersions:
     """Erase these versions, unless the folder has other rules by now."""
 
@@ -746,14 +746,14 @@ class ExpireVersions:
     versions: Annotated[tuple[OldVersion, ...], AtMost(MAX_TOGETHER)]
 
 
-@frozen
+@record
 class ScheduleNames:
     """Run the next step of giving the names of a top folder their due times, after its lifecycle rules have changed."""
 
     folder: Name
 
 
-@frozen
+@record
 class DueName:
     """When the next version of a name expires: at ``due_ms``, or with None never.  The leader has read the versions as
     of the log entry ``index``.
@@ -764,14 +764,14 @@ class DueName:
     due_ms: U64 | None
 
 
-@frozen
+@record
 class PostponeNames:
     """Set when the leader must next check these names for expiry."""
 
     names: Annotated[tuple[DueName, ...], AtMost(MAX_TOGETHER)]
 
 
-@frozen
+@record
 class TendHistory:
     """Run one step of the upkeep of a folder's history: scheduled snapshots, trimming its change feed, releasing old
     files.
@@ -802,7 +802,7 @@ class CompleteMultipart(messages.CompleteMultipart):
     wall_ms: U64
 
 
-@frozen
+@record
 class EndMultipart:
     """Remove some parts of a multipart upload, unless it is open and was used after ``idle_since_ms``."""
 
@@ -810,7 +810,7 @@ class EndMultipart:
     idle_since_ms: U64
 
 
-@frozen
+@record
 class AddKey:
     """The AddKey request, with the random key that the leader has generated."""
 
@@ -823,7 +823,7 @@ class AddKey:
     replaces: Annotated[KeyInfo | None, Since(LEVEL_6)] = None
 
 
-@frozen
+@record
 class RestoreAccount:
     """The RestoreAccount request, with its key sealed by the leader."""
 
@@ -834,7 +834,7 @@ class RestoreAccount:
     own_policy: NamedPolicy | None
 
 
-@frozen
+@record
 class SetProvider:
     """Add or change an OpenID Connect provider.  It gets the new ``key``, unless its present one has the number
     ``kept``.
@@ -846,7 +846,7 @@ class SetProvider:
     kept: U64
 
 
-@frozen
+@record
 class ReplaceKey:
     """Replace a user's key by the same one sealed under a newer cluster key, or with ``key`` None end it because it has
     expired.

@@ -15,11 +15,12 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any
 
-from attrs import evolve, frozen
+from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
+from dfs.codec.record import record
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.cluster import founding
 from dfs.metaserver.background import (
@@ -60,7 +61,7 @@ LOAD_RETRY_DELAY = 0.2  # seconds after a try to load that failed
 Round = Callable[[Leader], Coroutine[Any, Any, bool]]
 
 
-@frozen
+@record
 class JobSpec:
     """Describes one periodic job of the leader: what it does, how often, and which alarms it owns.
 

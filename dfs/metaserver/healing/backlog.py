@@ -10,13 +10,12 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.metaserver.healing.debt import Tally
 from dfs.metaserver.tables.queries import ChunkCopies, Key
 
 
-@frozen
+@record
 class BacklogEntry:
     """A chunk that waits for a copy, with its number of ``live`` copies and its urgency."""
 

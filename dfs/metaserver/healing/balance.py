@@ -13,14 +13,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.replication import staying
 from dfs.metaserver.tables.queries import ChunkCopies
 
 
-@frozen
+@record
 class Load:
     """The capacity of a live node, and the bytes of the replicas recorded there.  Its quarantine does not count."""
 
@@ -29,7 +28,7 @@ class Load:
     bytes: int
 
 
-@frozen
+@record
 class Fill:
     """How full a node is in per mille, and by how many bytes it is above (``surplus``) or below (``lack``) the mean."""
 

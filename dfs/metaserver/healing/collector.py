@@ -13,8 +13,9 @@ from collections import OrderedDict
 from collections.abc import Collection, Container
 from itertools import islice
 
-from attrs import define, field, frozen
+from attrs import define, field
 
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.commands import CollectGarbage, Freed
 from dfs.metaserver.tables import queries
@@ -31,7 +32,7 @@ SOON_SECONDS = 5.0  # from the end of a sweep to the next one, where a node can 
 NOBODY = 0  # in place of a node: a chunk that no node holds needs no order
 
 
-@frozen
+@record
 class Request:
     """What the collector wants read: the garbage files with ids above ``after`` (None: not now), and pages of chunks,
     each as (file id, first index).
@@ -41,7 +42,7 @@ class Request:
     pages: tuple[tuple[int, int], ...]
 
 
-@frozen
+@record
 class Page:
     """A page of a deleted file's chunks, each as (index, nodes that may hold bytes).  ``evidence`` is the log index
     that ended the file, or 0 if the file is not garbage (any more).
@@ -55,7 +56,7 @@ class Page:
     was_committed: bool = True
 
 
-@frozen
+@record
 class Reply:
     request: Request
     files: tuple[int, ...]
@@ -82,7 +83,7 @@ def _page(store: IKeyValueStore, file_id: int, first: int) -> Page:
     return Page(file_id, record.ended, chunks, bound, after, record.was_committed)
 
 
-@frozen
+@record
 class Delete:
     """An order to ``node`` to delete a chunk's generations up to ``bound``.  The grant carries ``bound`` and
     ``evidence``.

@@ -8,8 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.metaserver.apply.commands import PlacedPiece
 from dfs.metaserver.placement.policy import NodePool, NodeView, size_for
 from dfs.metaserver.tables.conversions import Pieces
@@ -18,7 +17,7 @@ from dfs.protocol.redundancy import MAX_PARITY, Policy, Scheme, data_of, piece_l
 from dfs.protocol.values import NodeState
 
 
-@frozen
+@record
 class Nodes:
     """The chunk servers as they are now, and the machine of each."""
 

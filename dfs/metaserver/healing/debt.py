@@ -10,8 +10,9 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Mapping
 
-from attrs import define, frozen
+from attrs import define
 
+from dfs.codec.record import record
 from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.replication import counting
@@ -111,7 +112,7 @@ class Tally:
         self.lost += by * (live == 0)
 
 
-@frozen
+@record
 class Debt:
     """The totals of the chunks that are known to lack copies.  ``single`` chunks have one live copy, ``lost`` ones
     none, and ``unplaceable`` ones cannot get another now.  While ``scanning``, there may be more.
@@ -125,7 +126,7 @@ class Debt:
     scanning: bool
 
 
-@frozen
+@record
 class Work:
     """Counts the chunks under repair: those that wait for free nodes (``backlog``), are being copied, wait after a
     failure (``retrying``), or are unplaceable.  ``reason`` is that of the first unplaceable one.
@@ -155,7 +156,7 @@ NEAR_LIMIT_SHARE = 0.7
 """The share of the allowed rate from which on the setting is named as the limit."""
 
 
-@frozen
+@record
 class Allowed:
     """The rate limit for all copies together, in bytes a second, or 0 for none.  ``setting`` names the setting that
     decides it.  ``yields`` says that some node leaves a part of it to clients.

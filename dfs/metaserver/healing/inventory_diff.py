@@ -13,8 +13,7 @@ from __future__ import annotations
 
 from functools import cache, partial
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.chunks.chunks import has_ended, unrecorded_shard
 from dfs.metaserver.apply.cluster import lineage
@@ -30,7 +29,7 @@ from dfs.protocol.values import HISTORY_SHIFT, Generation, NodeNumber
 MAX_COMPARED = 1000  # records examined by one call
 
 
-@frozen
+@record
 class Differences:
     """The differences between an inventory and the tables.  ``missing`` goes into RemoveReplicas(node,
     as_of=inventory.number), and ``found`` into AddReplicas, both at most 256 a command.  ``stale`` are replicas of

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from attrs import define, frozen
+from attrs import define
 
+from dfs.codec.record import record
 from dfs.metaserver.healing.debt import Tally, live_copies
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.tables.queries import ChunkCopies, Key
 
 
-@frozen
+@record
 class Copy:
     """An order to ``source`` to copy a chunk to ``target``.  If they are the same node, it restores a replica that it
     was to remove.  For ``urgency`` see dfs.metaserver.placement.replication.

@@ -35,8 +35,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from itertools import islice
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.metaserver.healing.backlog import Backlog, BacklogEntry
 from dfs.metaserver.healing.balance import Balance
 from dfs.metaserver.healing.broken_links import BrokenLinks
@@ -66,7 +65,7 @@ RECOUNT_SECONDS = 3600.0  # between two counts of the lost chunks, of which file
 REBALANCE_SECONDS = 5.0  # between two scans of overfull nodes
 
 
-@frozen
+@record
 class HealingState:
     """Says what the planner is doing about one chunk, for an explanation to the operator.
 

@@ -17,8 +17,7 @@ from __future__ import annotations
 
 import enum
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 
 RESCAN_DELAY = 10.0  # seconds after a scan of a node that is to be removed left something
@@ -32,7 +31,7 @@ class Objection(enum.Enum):
     UNKNOWN_REPLICAS = enum.auto()
 
 
-@frozen
+@record
 class Inspection:
     """The result of a folder's whole inventory.
 

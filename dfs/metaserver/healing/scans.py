@@ -15,8 +15,9 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 
-from attrs import define, field, frozen
+from attrs import define, field
 
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.healing.backlog import BacklogEntry
 from dfs.metaserver.healing.debt import Tally
@@ -34,7 +35,7 @@ SWEEPS = (SWEEP, SURPLUS)
 PAGE = 200  # chunks examined by one request, and as many by its scan
 
 
-@frozen
+@record
 class Request:
     """What the planner wants read: a page of one scan, and single chunks.  ``again`` is the queue for which the scan is
     repeated, if it is.
@@ -46,7 +47,7 @@ class Request:
     again: int | None = None
 
 
-@frozen
+@record
 class Reply:
     """
     The chunks that were read for a Request.  ``after`` is where the scan goes on, None when it ended; ``listed`` are

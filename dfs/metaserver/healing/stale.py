@@ -17,8 +17,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.replication import staying
@@ -32,7 +31,7 @@ PAGE = 64
 ORDER_TIMEOUT = 120.0
 
 
-@frozen
+@record
 class Stale:
     """A stale replica on a node.  ``number`` is the sequence number under which the node has stored it."""
 
@@ -44,7 +43,7 @@ class Stale:
     length: int
 
 
-@frozen
+@record
 class StaleOrder:
     """An order to remove a stale replica.  ``committed`` is the chunk's valid generation."""
 

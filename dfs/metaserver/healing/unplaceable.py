@@ -16,8 +16,9 @@ from collections import OrderedDict
 from collections.abc import Container, Iterator
 from itertools import islice
 
-from attrs import define, field, frozen
+from attrs import define, field
 
+from dfs.codec.record import record
 from dfs.metaserver.healing.debt import OBSTACLES, Tally, explained
 from dfs.metaserver.tables.queries import ChunkCopies, Key
 from dfs.protocol.messages import RepairObstacle
@@ -28,7 +29,7 @@ WOKEN_REST_FACTOR = 3.0  # the same, until one that begins because something cha
 MAX_REPORTED = 100_000  # chunks that are remembered as reported
 
 
-@frozen
+@record
 class Held:
     """An unplaceable chunk that is kept in memory, with its reason and the round in which it was last examined."""
 

@@ -7,8 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.cluster import events as eventlog
 from dfs.metaserver.apply.commands import NoteEvent
@@ -81,7 +80,7 @@ class Activity:
         return [NoteEvent(int(kind), node, count, total, why) for (kind, node, why), (count, total) in sums.items()]
 
 
-@frozen
+@record
 class Rebalanced:
     """The chunks and bytes that rebalancing has copied."""
 

@@ -11,8 +11,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from heapq import nsmallest
 
-from attrs import evolve, frozen
+from attrs import evolve
 
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.files import snapshots
 from dfs.metaserver.services import Services
@@ -59,7 +60,7 @@ class DueTimes:
         return [folder for folder, due_ms in self._times.items() if due_ms <= now_ms]
 
 
-@frozen
+@record
 class _Due:
     folder: str
     history_ms: int

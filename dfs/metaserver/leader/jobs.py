@@ -12,8 +12,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable, Collection
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.erasing import gate
 from dfs.erasing.proofs import LeaderStep
 from dfs.protocol.messages import Job, JobKind, Recode, Removal
@@ -53,7 +52,7 @@ def make_job(
     return Job(number, kind, *chunk, length, sha256, targets, grant, removal, recode)
 
 
-@frozen
+@record
 class _Waiting:
     job: Job
     expires: float

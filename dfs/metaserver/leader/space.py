@@ -7,8 +7,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from attrs import define, frozen
+from attrs import define
 
+from dfs.codec.record import record
 from dfs.disk.watermarks import Watermarks
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.placement.capacity import shortfall
@@ -28,7 +29,7 @@ PADDING = 4096
 """About what a replica takes of its disk beyond its bytes."""
 
 
-@frozen
+@record
 class Need:
     """A need for ``size`` free bytes on each of ``disks`` disks."""
 

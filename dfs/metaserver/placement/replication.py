@@ -14,8 +14,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Collection, Mapping, Sequence
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.metaserver.placement import policy as placement
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.racks import closeness, crowding
@@ -128,7 +127,7 @@ def may_have_surplus(former: NodeView, view: NodeView) -> bool:
     return not former.settled or former.state in LEAVING or former.state is NodeState.DEAD
 
 
-@frozen
+@record
 class RecordedReplica:
     """A recorded replica as the state machine sees it: ``sound`` where its node is neither dead nor leaving."""
 

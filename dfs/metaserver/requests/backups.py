@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from weakref import ref
 
-from attrs import define, evolve, frozen
+from attrs import define, evolve
 
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import ExpireUpload
@@ -37,7 +38,7 @@ class _Reading:
     last: bytes | None = None
 
 
-@frozen
+@record
 class _Progress:
     """When the backup that is under way began, and until when it counts as making progress."""
 

@@ -19,8 +19,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from attrs import evolve, frozen
+from attrs import evolve
 
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed, NodeRegistered
 from dfs.metaserver.apply.cluster import founding
@@ -286,7 +287,7 @@ class ChunkServerRequests:
         return min(usual, max(BUSY_INTERVAL, len(self._services.roster.numbers()) / MAX_BEATS))
 
 
-@frozen
+@record
 class _Known:
     number: int
     record: NodeRecord

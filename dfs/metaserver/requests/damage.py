@@ -16,9 +16,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from attrs import frozen
 from twisted.logger import Logger
 
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import Lost, NoteEvent, RemoveReplicas
@@ -143,7 +143,7 @@ def verify(
 # ---- damage
 
 
-@frozen
+@record
 class _Found:
     """What the tables record of a damaged replica.  ``file`` is its file's name, or "" if that is not committed (any
     more).  ``recorded`` is the number under which this very replica is recorded, or None.  ``length`` is the replica's.

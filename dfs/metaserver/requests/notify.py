@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from attrs import evolve, frozen
+from attrs import evolve
 
+from dfs.codec.record import record
 from dfs.metaserver.database import Cached
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
@@ -25,7 +26,7 @@ SENDER_SILENCE = 15.0
 """Seconds without a poll after which another gateway becomes the sender."""
 
 
-@frozen
+@record
 class _Sender:
     """A gateway that sends notifications or could do so, with its last poll."""
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import AsyncIterator
 
-from attrs import evolve, frozen
+from attrs import evolve
 
+from dfs.codec.record import record
 from dfs.disk.watermarks import Fullness
 from dfs.metaserver.apply.files.uploads import RECOVERED
 from dfs.metaserver.leader.leader import Leader
@@ -23,7 +24,7 @@ MIN_GAIN_DIVISOR = 100
 """A remedy is advised if it frees at least one part in so many of all that is stored."""
 
 
-@frozen
+@record
 class Unfinished:
     """An unfinished upload.  ``epoch`` is that of its writer, or None for a multipart upload."""
 

@@ -8,8 +8,9 @@ from functools import cache
 from hashlib import blake2b
 from typing import Literal, NamedTuple
 
-from attrs import define, field, frozen
+from attrs import define, field
 
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import CensusRecord, FileRecord, FileState
@@ -24,7 +25,7 @@ Loss = Literal["present", "past", "shared"]
 """See dfs.protocol.messages.LostFiles."""
 
 
-@frozen
+@record
 class FailureDomains:
     """The drive and the machine of a chunk server that is not lost.  Servers with the same ``drive`` fail together.
     ``is_sure`` says that it answers now.

@@ -15,8 +15,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from itertools import accumulate, pairwise
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import MAX_CLOCKS, FileRecord, NumberRecord
@@ -33,7 +32,7 @@ EARLIEST_MS = 1_577_836_800_000  # 2020
 """A clock that shows less has never been set."""
 
 
-@frozen
+@record
 class Span:
     """The stamps from ``first`` to ``last``, during which the wall clock was ``offset_ms`` ahead of cluster time."""
 

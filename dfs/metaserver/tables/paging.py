@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from attrs import frozen
+from dfs.codec.record import record
 
 PAGE_BYTES = 512 << 10  # about where a page ends, well below the largest frame
 MIN_PAGE_ENTRIES = 4
@@ -16,7 +16,7 @@ MIN_PAGE_ENTRIES = 4
 mount also takes one that has only the folder's marker."""
 
 
-@frozen
+@record
 class TimeLimit:
     """How long one page may take.  ``now`` is called on the thread of the tables."""
 

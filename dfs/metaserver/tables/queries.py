@@ -8,8 +8,7 @@ from bisect import bisect_right
 from collections.abc import Container
 from typing import Protocol
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.name_row import copied_file
@@ -68,7 +67,7 @@ class States(Protocol):
         """The state of a node, with a default as in ``dict.get``."""
 
 
-@frozen
+@record
 class CodedChunk:
     """The record of a coded chunk, and those of its shards by position."""
 
@@ -77,7 +76,7 @@ class CodedChunk:
     shards: tuple[ChunkRecord, ...]
 
 
-@frozen
+@record
 class ChunkCopies:
     """A committed chunk or shard of a living file, as the repair planner needs it.  ``nodes`` are its recorded holders,
     including dead ones.  ``retired`` are nodes whose surplus replica may not be deleted yet.  If no holder is recorded,

@@ -24,11 +24,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from attrs import frozen
 from zope.interface import implementer
 
 from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import U64, Bytes16, Bytes32
+from dfs.codec.record import record
 from dfs.kv.errors import BadStream, StoreCorrupt
 from dfs.kv.folder import IStoreFolder
 from dfs.kv.interfaces import IKeyValueStore, IStoreSnapshot
@@ -43,7 +43,7 @@ LARGE_STREAM_BYTES = 4 << 20
 """Bytes of a stream.  One that grows longer is loaded anew, into the engine that would soon take over."""
 
 
-@frozen
+@record
 class StreamHead:
     """The header of a snapshot stream: its cluster, the last log entry that it covers, and the state hash there."""
 

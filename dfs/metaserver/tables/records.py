@@ -10,7 +10,7 @@ import enum
 from operator import attrgetter
 from typing import Annotated
 
-from attrs import define, fields, frozen
+from attrs import define, fields
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
@@ -166,7 +166,7 @@ class FileRecord:
         return self.since if self.past.aged_from is None else self.past.aged_from
 
 
-@frozen
+@record
 class FolderRecord:
     """The settings of a top folder.  Its quota lies beside its usage, and its rules of expiry beside their progress;
     dfs.metaserver.apply.files.settings moves and ends all three together.
@@ -234,7 +234,7 @@ class MirrorWork:
         return bool(self.next_stamp if self.is_covered else self.stamp)
 
 
-@frozen
+@record
 class SnapshotRecord:
     """A stored snapshot.  ``deadline_ms`` is as in History."""
 
@@ -266,7 +266,7 @@ class UsageRecord:
     past: Annotated[PastUsage | None, Since(LEVEL_5)] = None
 
 
-@frozen
+@record
 class RenameRecord:
     """The rename of a folder that takes several steps; the next one begins ``after`` this name."""
 
@@ -280,7 +280,7 @@ class RenameRecord:
     audit_fields: Annotated[bytes, Blob(MAX_AUDIT_FIELDS), Since(LEVEL_8)] = b""
 
 
-@frozen
+@record
 class ExpiryRecord:
     """The lifecycle rules of a top folder.  The next check of its multipart uploads is due at cluster time ``due_ms``.
     Ages that count by the wall clock were last reckoned with ``wall_ms``, at cluster time ``cluster_ms``.
@@ -305,7 +305,7 @@ class DueRecord:
     index: U64
 
 
-@frozen
+@record
 class RemovalRecord:
     """The settings that a top folder had when it was removed."""
 
@@ -315,7 +315,7 @@ class RemovalRecord:
     expiry: ExpiryRecord | None
 
 
-@frozen
+@record
 class ExtentRecord:
     """A row of an extent list: ``length`` bytes of the stored file ``content`` from ``offset`` on.  It ends at the byte
     ``end`` of the list.
@@ -328,7 +328,7 @@ class ExtentRecord:
     part: Annotated[U16, Since(LEVEL_4)] = 0  # place of its part in a multipart upload, from 1
 
 
-@frozen
+@record
 class ExtentList:
     """The header of an extent list.  ``holders`` counts the files that use it; at 0 it is removed."""
 
@@ -387,7 +387,7 @@ ChunkCursor = Annotated[bytes, Blob(12)]  # see schema.place; b"" lies before al
 Checksums = Annotated[tuple[U32, ...], AtMost(MAX_CHUNK_SERVERS)]
 
 
-@frozen
+@record
 class SweepRecord:
     """The state by which the placement sweep knows whether chunks may have better places now; see
     dfs.metaserver.healing.sweeps.
@@ -404,7 +404,7 @@ class SweepRecord:
     owed_from: ChunkCursor | None = None
 
 
-@frozen
+@record
 class CensusRecord:
     """The saved totals of a long census of all chunks; see dfs.metaserver.leader.census.  Times are cluster times.
 
@@ -421,7 +421,7 @@ class CensusRecord:
     last_lost: U64
 
 
-@frozen
+@record
 class WalkRecord:
     """The saved position of a walk (a long scan over all files or chunks), from which any leader continues.
 
@@ -441,7 +441,7 @@ class WalkRecord:
     census: CensusRecord | None = None
 
 
-@frozen
+@record
 class PartRecord:
     """A part of a multipart upload: a byte range of the extent list ``extents``, or of the stored file ``content`` if
     that is 0.  It counts as one reference to that list or file.
@@ -456,7 +456,7 @@ class PartRecord:
     properties: Properties | None
 
 
-@frozen
+@record
 class Assembly:
     """The progress of completing a multipart upload.  The extent list has the parts before position ``place``, and
     ``taken`` bytes of that one.
@@ -468,7 +468,7 @@ class Assembly:
     digest: Bytes32
 
 
-@frozen
+@record
 class MultipartRecord:
     """A multipart upload.  ``active_ms`` is the cluster time of its last use, and 0 while it has ended and still holds
     parts.  ``choice`` stands for the parts that it is completed with; ``file`` is what it became."""
@@ -631,7 +631,7 @@ class SessionRecord:
     sequences: Annotated[tuple[U64, ...], AtMost(MAX_ANSWERS)]
 
 
-@frozen
+@record
 class UnderReplicated:
     """A committed chunk with fewer recorded replicas than wanted."""
 
@@ -639,7 +639,7 @@ class UnderReplicated:
     wanted: U8
 
 
-@frozen
+@record
 class MemberRecord:
     """The incarnation of a metadata member, recorded at its first contact (R35)."""
 
@@ -653,7 +653,7 @@ class NumberRecord:
     number: U64
 
 
-@frozen
+@record
 class RebuildRecord:
     """Says that the namespace was rebuilt from chunk servers.  All that they held is at or below ``file_id`` and
     ``generation``, and all that was issued since is above.
@@ -684,7 +684,7 @@ class RebuildRecord:
         return file_id < self.known_below and not self.unknown_from <= file_id < self.unknown_below
 
 
-@frozen
+@record
 class Skip:
     """The file ids that a run has skipped, because another branch of the metadata may have issued them: above
     ``after``, up to ``upto``.
@@ -694,7 +694,7 @@ class Skip:
     upto: U64
 
 
-@frozen
+@record
 class LineageRecord:
     """The stored lineage of the metadata: its runs, the ids that they skipped, and its known forks.  See
     dfs.protocol.lineage and LineageReport.
@@ -711,7 +711,7 @@ class LineageRecord:
         return self.skips[-1].upto if self.skips else 0
 
 
-@frozen
+@record
 class BackupRecord:
     """A backup of the metadata.  ``checked`` is set once it was read back.  One that a rebuild has found is kept
     without that check.
@@ -739,7 +739,7 @@ class Balancing(enum.IntEnum):
     PAUSED = 2
 
 
-@frozen
+@record
 class NodeAdminRecord:
     """The administrative state of a node.  ``wish`` is its DesiredState, and ``until_ms`` the end of its maintenance.
     It last came back from the dead at ``returned_ms``, for the ``returns``-th time in a row (both are cluster times).
@@ -754,7 +754,7 @@ class NodeAdminRecord:
     disturbed: U64 = 0
 
 
-@frozen
+@record
 class RetiredRecord:
     """A surplus replica that no longer counts, and that its node is ordered to delete.  ``evidence`` is the log index
     that retired it.  While this record exists, no replica with this ``number`` or a lower one is recorded again.  It is
@@ -768,7 +768,7 @@ class RetiredRecord:
     gone_ms: U64 = 0
 
 
-@frozen
+@record
 class EventRecord:
     """An entry of the event log; see dfs.protocol.messages.Event.  Its sequence number is in the key."""
 
@@ -781,7 +781,7 @@ class EventRecord:
     detail: MessageText
 
 
-@frozen
+@record
 class EventsAndBalance:
     """The single record of the event log's bounds and the state of rebalancing.  ``first`` and ``next`` are sequence
     numbers of events.  ``loss`` is the last log index at which a node died or began to leave.  ``balancing`` is a
@@ -795,7 +795,7 @@ class EventsAndBalance:
     threshold: U16 = 0
 
 
-@frozen
+@record
 class KeyRecord:
     """A user's key; its secret is sealed with the cluster key of number ``sealed_by``, and so is the secret of
     the S3 keys that were chosen for it."""
@@ -806,7 +806,7 @@ class KeyRecord:
     sealed_chosen: Annotated[bytes, Blob(MAX_CHOSEN), Since(LEVEL_5)] = b""
 
 
-@frozen
+@record
 class AccountRecord:
     user: User
     keys: Annotated[tuple[KeyRecord, ...], AtMost(MAX_KEYS)] = ()
@@ -820,7 +820,7 @@ class AccountRecord:
         return (*self.terms.policies, *filter(None, (key.info.terms.policy for key in self.keys)), *of_rules)
 
 
-@frozen
+@record
 class AccessRecord:
     """
     The single record of access control.  A cluster without it is open.  ``revoked``: the keys that ended last, for

@@ -4,8 +4,7 @@ call reads one bounded page.
 
 from __future__ import annotations
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import FolderRecord, UploadRecord
@@ -17,7 +16,7 @@ from dfs.protocol.values import Lock
 PAGE_ROWS = 256
 
 
-@frozen
+@record
 class FolderPast:
     """The space that a top folder's trash, versions and snapshots use, and what may prevent freeing it.
 

@@ -10,8 +10,9 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Protocol, TypeVar, cast
 
-from attrs import evolve, frozen
+from attrs import evolve
 
+from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.name_row import NameRow, copy_of
@@ -44,7 +45,7 @@ _NO_SETTINGS = FolderRecord()
 Found = TypeVar("Found", covariant=True)
 
 
-@frozen
+@record
 class ShortChunk:
     """An event for the repair planner: a chunk has fewer replicas than wanted, or may have because some are at dead
     nodes.  It is also sent for a shard that has too many.
@@ -54,14 +55,14 @@ class ShortChunk:
     index: int
 
 
-@frozen
+@record
 class NodeChanged:
     """An event: a node's record has changed or was deleted."""
 
     node: int
 
 
-@frozen
+@record
 class UploadBegan:
     """An event: an upload was begun, or taken over by a writer with this epoch."""
 
@@ -69,28 +70,28 @@ class UploadBegan:
     epoch: int
 
 
-@frozen
+@record
 class UploadCommitted:
     """An event: an upload has become a file."""
 
     file_id: int
 
 
-@frozen
+@record
 class FileStored:
     """An event: a file was stored or named that may differ from its folder's redundancy policy."""
 
     file_id: int
 
 
-@frozen
+@record
 class FileEnded:
     """An event: a file has ended, so its chunks are garbage."""
 
     file_id: int
 
 
-@frozen
+@record
 class SparePiece:
     """An event: a copy or shard of this chunk was recorded that does not belong to the scheme in force."""
 
@@ -98,7 +99,7 @@ class SparePiece:
     index: int
 
 
-@frozen
+@record
 class FileMoved:
     """An event: the bytes of this file may have to follow another folder's redundancy policy now."""
 

@@ -10,12 +10,13 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from attrs import asdict, frozen
+from attrs import asdict
 
 from dfs.client.admin.survey import Part
 from dfs.client.health import Health, ProblemKind
 from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.client.health.words import spelled
+from dfs.codec.record import record
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import Census, Redundancy, SurveyedChunk
 from dfs.protocol.redundancy import Scheme
@@ -56,7 +57,7 @@ def group_after(part: Part, chunk: SurveyedChunk, lost: set[str], in_doubt: set[
     return Group(scheme, min(left, scheme.pieces), min(sure, scheme.pieces))
 
 
-@frozen
+@record
 class Band:
     """
     A group of equally safe chunks in the console's picture.  ``lines`` has a word for each line from the top: solid,

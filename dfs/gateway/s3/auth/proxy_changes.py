@@ -9,8 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.gateway.http import Request
 from dfs.gateway.s3.auth.links import headers_in_query
 
@@ -20,7 +19,7 @@ METHOD = ":method"
 Fields = Mapping[str, str]
 
 
-@frozen
+@record
 class Change:
     """A row of the table: one change that a proxy or a browser may make to a signed request.
 
@@ -75,7 +74,7 @@ CHANGES = (
 )
 
 
-@frozen
+@record
 class Candidate:
     """A request that the client may have signed.  ``fields`` are its headers and METHOD."""
 

@@ -11,8 +11,7 @@ from __future__ import annotations
 import re
 from urllib.parse import quote, unquote, urlsplit
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.gateway.http import Request
 from dfs.gateway.s3.auth.links import CONTENT
 from dfs.gateway.s3.auth.signature import ALGORITHM, check_time, moment_of, read_date
@@ -32,7 +31,7 @@ _SUBRESOURCE = (
 _HEADER = re.compile(r"[\w!#$%&'*+.^`|~-]+:[^\x00-\x08\x0a-\x1f]*", re.ASCII)
 
 
-@frozen
+@record
 class Claim:
     """The Version 2 signature of a request, not yet verified.  It must be that of one of the ``texts``, which all mean
     the same request.

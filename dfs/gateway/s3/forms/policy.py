@@ -8,9 +8,8 @@ from base64 import b64decode
 from datetime import datetime
 from typing import Any
 
-from attrs import frozen
-
 from dfs.client.iam.document import parse_json
+from dfs.codec.record import record
 from dfs.gateway.s3.errors import S3Error
 from dfs.protocol.messages.users import MAX_SIGNED
 
@@ -19,7 +18,7 @@ UNCONDITIONAL = re.compile("policy|signature|x-amz-signature|awsaccesskeyid|x-ig
 """The fields that need no condition.  A checksum can only make an upload fail."""
 
 
-@frozen
+@record
 class Condition:
     """A condition of a POST policy.  ``operator`` is ``eq`` or ``starts-with``."""
 
@@ -35,7 +34,7 @@ class Condition:
         return all(part.startswith(self.value) for part in parts)
 
 
-@frozen
+@record
 class FormPolicy:
     """The policy of a POST upload.  ``expires`` is wall time; ``sizes`` are the minimum and the maximum bytes of the
     file.

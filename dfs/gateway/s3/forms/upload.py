@@ -10,9 +10,10 @@ import re
 from collections.abc import AsyncIterator
 from urllib.parse import quote, urlencode, urlsplit, urlunsplit
 
-from attrs import evolve, frozen
+from attrs import evolve
 
 from dfs.client import s3_metadata as metadata
+from dfs.codec.record import record
 from dfs.gateway.http import Request, Response
 from dfs.gateway.s3 import documents, objects, tags
 from dfs.gateway.s3.auth.authentication import Sender, signer_of_form
@@ -28,7 +29,7 @@ RENAMED = {"acl": "x-amz-acl", "x-amz-checksum-algorithm": "x-amz-sdk-checksum-a
 NOT_IN_FORMS = ("x-amz-copy-source", "x-amz-decoded-content-length", "x-amz-trailer")
 
 
-@frozen
+@record
 class Form:
     """A browser's form whose signature and policy are verified.  ``request`` is the PutObject that it stands for."""
 

@@ -12,8 +12,9 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from attrs import evolve, frozen
+from attrs import evolve
 
+from dfs.codec.record import record
 from dfs.metaserver.apply.files import due, feed, provenance
 from dfs.metaserver.tables import clock
 from dfs.metaserver.tables.history import version_file
@@ -33,7 +34,7 @@ UNLOCKED = Lock()
 MAX_LOCK_MS = Locking().longest_ms
 
 
-@frozen
+@record
 class Term:
     """An object lock, with the values that decide when it ends.
 
