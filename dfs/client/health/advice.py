@@ -446,8 +446,8 @@ def choose_branch(evidence: str, layout: Layout, leader: str | None) -> list[Adv
     undone = "That undoes the renames, deletes, users and settings that only the served metadata has."
     undone = joined(undone, "You can choose again later.")
     there = commands.line_of(layout, host)
-    if not (there.disks or there.metadata):  # a machine that the cluster does not know, such as one with a clone
-        there = evolve(there, disks=(dirname(other),))
+    if dirname(other) not in (*there.disks, there.metadata):  # the cluster does not know that disk, as with a clone
+        there = evolve(there, disks=(*there.disks, dirname(other)))
     return [
         commands.read_only(there, "To look at the files of the other metadata first", other),
         keep,

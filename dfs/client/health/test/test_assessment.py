@@ -455,6 +455,11 @@ class ProblemTests(SynchronousTestCase):
             "dfs serve --recover --from /mnt/1/aside /mnt/1",
         ])  # fmt: skip
 
+    def test_fork_on_an_unused_disk(self):
+        """The command names that disk too.  A `dfs serve` that is started by it would refuse otherwise."""
+        given = served(hosts="abc", leader="nasb-2.m1", alarms=alarms((ProblemKind.FORKED, "a:/mnt/6/metadata")))
+        self.assertEqual(commands(given)[2], "dfs serve --recover --from /mnt/6/metadata /mnt/1 /mnt/6")
+
     def test_every_alarm_has_advice(self):
         """An alarm states a fact, so each kind needs a step."""
         subjects = {"metadata-space": "nasa-1.m1", "metadata-set-aside": "a:/mnt/1/aside"}
