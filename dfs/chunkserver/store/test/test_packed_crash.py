@@ -335,8 +335,8 @@ class ScanTests(SynchronousTestCase):
 
     def test_filler(self) -> None:
         """It is a clean end.  Zeros in its place are not, nor are records that were zeroed or torn before it (S10)."""
-        self.assertEqual((self.content[6 * PAGE :], self.scan().gone), (FILLER[: 2 * PAGE], 2 * PAGE))
-        for first, pages in (6, bytes(2 * PAGE)), (5, bytes(PAGE)), (4, bytes(4 * PAGE)), (4, FILLER[:PAGE]):
+        self.assertEqual((self.content[6 * PAGE :], self.scan().gone), (2 * FILLER, 2 * PAGE))
+        for first, pages in (6, bytes(2 * PAGE)), (5, bytes(PAGE)), (4, bytes(4 * PAGE)), (4, FILLER):
             self.file.pwrite([pages], first * PAGE)
             self.assertEqual((self.scan().torn, self.good()[: first - 1]), ([first * PAGE], [*range(1, first)]))
             self.file.pwrite([self.content], 0)
