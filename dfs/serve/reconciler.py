@@ -131,7 +131,7 @@ class Reconciler:
         client = await self._connect()
         self.status = None
         try:
-            self.status = status = status_of(await client.monitor.look())
+            self.status = status = status_of(await client.monitor.look_at_members())
         except Unavailable:  # none of our members answers, but another branch may
             await self.branches.meet(client, ClusterStatus.of_nobody(self._machine.config.epoch))
             raise

@@ -5,13 +5,23 @@ Nothing here waits for an election or for a dead server: what does not answer wi
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
 from attrs import Factory, define
 from twisted.internet.defer import Deferred
 
-from dfs.client.admin.status import STATUS_TIMEOUT, Look, Via, alarms_of, ask, best_view, look, outages_of
+from dfs.client.admin.status import (
+    STATUS_TIMEOUT,
+    Look,
+    Via,
+    alarms_of,
+    ask,
+    best_view,
+    look,
+    look_at_members,
+    outages_of,
+)
 from dfs.client.context import Context
 from dfs.client.errors import DFSError
 from dfs.client.folders import Folders
@@ -169,10 +179,17 @@ class Monitor:
         return (await self.look()).document()
 
     async def look(self) -> Look:
-        """For `dfs serve`: ask all members for their status, and return the typed answers behind :meth:`status`."""
+        """For `dfs rebalance`: ask all members for their status, and return the typed answers behind :meth:`status`."""
+        return await self._look(look)
+
+    async def look_at_members(self) -> Look:
+        """For `dfs serve`: the same without the leader's details, each of which waits for a leader that is cut off."""
+        return await self._look(look_at_members)
+
+    async def _look(self, poll: Callable[[Runtime, list[str], Via], Awaitable[Look]]) -> Look:
         context = self._context
         via = context.caller if context.search.is_over else None
-        found = await look(context.runtime, list(context.caller.addresses), via)
+        found = await poll(context.runtime, list(context.caller.addresses), via)
         await context.log_in()  # a monitor's client is not entered, since the cluster may be away
         return found
 

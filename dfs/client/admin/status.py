@@ -363,14 +363,20 @@ class Look:
         return document
 
 
-async def look(runtime: Runtime, addresses: list[str], via: Via = None) -> Look:
-    """Poll the status of all members, and then ask the leader for details.  Raises Unavailable, PermissionDenied."""
+async def look_at_members(runtime: Runtime, addresses: list[str], via: Via = None) -> Look:
+    """Poll the status of all members.  Raises Unavailable, PermissionDenied."""
     silences: dict[str, str] = {}
     views = await ask_all(runtime, addresses, silences, via)
     if followed_by(views):  # it is slow, or has just died: then the others have noticed that by now
         silences = {}
         views = await ask_all(runtime, addresses, silences, via)
-    found = Look(tuple(views), silences)
+    return Look(tuple(views), silences)
+
+
+async def look(runtime: Runtime, addresses: list[str], via: Via = None) -> Look:
+    """Poll the status of all members, and then ask the leader for details.  Raises Unavailable, PermissionDenied."""
+    found = await look_at_members(runtime, addresses, via)
+    views = found.views
     leader = found.leader_address
     with suppress(DFSError):  # the member went away
         access = await ask(runtime, leader or _address(views, views[0].node) or addresses[0], GetAccess(), Access, via)

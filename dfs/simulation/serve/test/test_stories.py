@@ -2,6 +2,7 @@
 
 from twisted.internet.defer import Deferred
 
+from dfs.client.admin import status
 from dfs.disk.watermarks import watermarks_of
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import CHUNK_SIZE
@@ -11,6 +12,7 @@ from dfs.simulation.cluster.disk_view import paths, remove_file
 from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.hunt import SLOW_LENGTH
+from dfs.simulation.serve.served import STRAY_TIMEOUT
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
 FOUR = "/mnt/4"
@@ -52,6 +54,27 @@ class StoryTests(ServeCase):
         other.metadata = other.plug()
         self.boot(other, *other.drives)
         self.finish()
+
+    def test_leader_is_cut_off_as_a_recovery_appears(self):
+        """That happens just after it has told its status.  The machine soon keeps its clients from the recovery."""
+        nas, recovered, leader = (self.machine(1) for _ in range(3))
+        self.ask(lambda client: client.membership.transfer(record_of(leader.drives[ONE]).member))
+        self.cut_off(recovered)
+        self.store()
+        self.recover(recovered)
+        self.assertTrue(self.do(self.owner.store(recovered, b"only there")))
+
+        ask_all, cuts = status.ask_all, []
+
+        async def ask_and_cut(runtime, *arguments):
+            views = await ask_all(runtime, *arguments)
+            if runtime is nas.state._runtime and not cuts:
+                cuts.append(self.cut_off(leader))
+            return views
+
+        self.patch(status, "ask_all", ask_and_cut)
+        self.world.run_until(lambda: cuts)
+        self.assertTrue(self.do(self.owner.until(lambda: nas.state.avoided, STRAY_TIMEOUT)))
 
     def test_recovery_of_our_branch_is_given_up(self):
         """The other machine recovers our state, and then chooses its own earlier one.  The two come together."""
