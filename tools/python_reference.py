@@ -65,6 +65,7 @@ PLUMBING = {
     "fs.monitor.lineage",
     "fs.monitor.look",
     "fs.monitor.look_at",
+    "fs.monitor.look_at_members",
     "fs.monitor.poll_members",
     "fs.monitor.poll_notifications",
     "fs.monitor.record_space",
