@@ -56,6 +56,7 @@ PLUMBING = {
     "monitor.lineage": "()",
     "monitor.look": "()",
     "monitor.look_at": "(address)",
+    "monitor.look_at_members": "()",
     "monitor.poll_members": "(poll)",
     "monitor.poll_notifications": "(poll)",
     "monitor.record_space": "(sample)",
