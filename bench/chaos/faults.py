@@ -13,6 +13,7 @@ import shutil
 import signal
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -257,6 +258,7 @@ class Faults:
         cluster.stop(machine)
         bits = sum(flip_bits(path, self._bits, None) for path in sorted(folder.glob(pattern)))
         self._say(f"  {bits} bits of {member['name']}")
+        inode = folder.stat().st_ino
         cluster.boot(machine)
         set_aside = folder / "tables.damaged"
 
@@ -268,7 +270,9 @@ class Faults:
         cluster.wait_for(unnoticed)
         self._meanwhile()
         if is_kept:
-            kept = folder.with_name(SET_ASIDE)
+            cluster.wait_for(lambda: "" if _set_aside_as(folder, inode) else f"{folder} is not set aside")
+            kept = _set_aside_as(folder, inode)
+            assert kept is not None
             cluster.wait_for(lambda: "" if f"{kept} holds" in str(cluster.status()) else f"{kept} is not reported")
             shutil.rmtree(kept)
         cluster.wait_until_whole()
@@ -384,3 +388,14 @@ class Faults:
         for disk in leaving.disks:
             disk.discard()
         return True
+
+
+def _set_aside_as(folder: Path, inode: int) -> Path | None:
+    """Return the path to which a member's folder with this inode was renamed, or None.  An earlier one may have taken
+    the first name.
+    """
+    for path in folder.parent.glob(f"{SET_ASIDE}*"):
+        with suppress(FileNotFoundError):  # that of a removed member is being erased
+            if path.stat().st_ino == inode:
+                return path
+    return None
