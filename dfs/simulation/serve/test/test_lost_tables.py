@@ -252,6 +252,11 @@ class LostTablesTests(LostTablesCase):
         for _ in range(4):
             self.write_segments()
         self.assertEqual(self.segments(), 1)
+
+        # These logs keep no trailing entries, so a compaction during the backup would outrun it.  Have that one now.
+        self.ask(lambda client: client.rename("files/renamed", "files/00"))
+        self.ask(lambda client: client.rename("files/00", "files/renamed"))
+        self.wait(0.3)
         self.ask(lambda client: client.backups.make())
         self.write_segments()
         self.assertGreater(self.segments(), 3)
