@@ -32,7 +32,7 @@ class Plain:
 
 class RecordTests(SynchronousTestCase):
     def test_as_attrs(self) -> None:
-        """They compare by class and fields, show all fields, can be keys, evolved and copied."""
+        """They compare by class and fields, show their fields, can be keys, evolved and copied."""
         one = Point(1, (2,))
         self.assertEqual(one, Point(1, (2,)))
         self.assertEqual(len({one, Point(1, (2,)), Point(2)}), 2)
@@ -42,6 +42,21 @@ class RecordTests(SynchronousTestCase):
         self.assertEqual(attrs.evolve(one, x=3), Point(3, (2,)))
         self.assertEqual(copy.deepcopy(one), one)
         self.assertEqual(pickle.loads(pickle.dumps(one)), one)  # noqa: S301 - our own bytes
+
+    def test_hidden_field(self) -> None:
+        """A field with ``repr=False`` is not shown, also where it is inherited.  Secrets are declared so."""
+
+        @record
+        class Key:
+            name: str
+            secret: str = attrs.field(repr=False)
+
+        @record
+        class NumberedKey(Key):
+            number: int
+
+        self.assertEqual(repr(Key("a", "hidden")), "Key(name='a')")
+        self.assertEqual(repr(NumberedKey("a", "hidden", 1)), "NumberedKey(name='a', number=1)")
 
     def test_evolve(self) -> None:
         """evolve gives what that of attrs gives, also with one field or inherited ones, and leaves the original."""
