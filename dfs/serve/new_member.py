@@ -5,7 +5,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from typing import TypeVar
 
 from attrs import evolve
@@ -183,32 +182,56 @@ async def _saved(machine: Machine, disk: Disk) -> None:
         raise CommandFailed(f"the recovery failed: {disk.path} {disk.problem or 'is slow'}", restore.AGAIN)
 
 
-async def finish(machine: Machine, servers: Servers, runtime: Runtime, log: Callable[[str], None]) -> str:
-    """Finish a restore that has a running member, by adding the files that are newer than its base.  Returns a message
-    on what may be missing, or "" if no restore is unfinished.  Raises CommandFailed.
-
-    The cluster may have gained members while it was unfinished.  Then a failure is only logged, because it must not
-    stand in the way of a start, or of a recovery from the loss of those members.
+async def is_unfinished(machine: Machine, disk: Disk, runtime: Runtime) -> bool | None:
+    """Whether the member on this disk comes from a restore that is still to be finished.  None if that is not known
+    now, because the disk does not answer or the machine does not follow its member's branch.
     """
-    for disk, record in _sound_disks(machine):
-        if not machine.config.epoch or not machine.has_current_member(record):
-            continue
-        target = _member_folder(machine, disk)
-        is_unfinished = False
-        with suppress(DiskError, DeadlineExceeded):  # its member will not start either, and say why
-            is_unfinished = await deadline(
-                disk.executor.run(restore.is_unfinished, target), HANGS_AFTER, runtime.reactor
-            )
-        if is_unfinished:
-            servers.has_members = True
-            meta = machine.branch_addresses
-            client = connect(meta, runtime=runtime, login=evolve(machine.login, meta=meta))
-            try:
-                return await restore.finish(runtime, cluster_of(machine), target, meta, client, log)
-            except CommandFailed as failure:
-                if list(machine.config.members) == [record.member]:
-                    raise
-                log(f"files that are newer than the restored backup are still missing: {failure.message}")
-            finally:
-                await client.close()
+    record = disk.record
+    if record is None or not disk.is_present or disk.problem:
+        return None
+    if record.member and not machine.has_current_member(record):
+        return None
+    if not record.member or not machine.config.epoch:
+        return False
+
+    asking = disk.executor.run(restore.is_unfinished, _member_folder(machine, disk))
+    try:
+        answer: bool = await deadline(asking, HANGS_AFTER, runtime.reactor)
+    except (DiskError, DeadlineExceeded):  # its member will not start either, and say why
+        return None
+    return answer if disk.is_present else None
+
+
+async def finish(machine: Machine, servers: Servers, runtime: Runtime, log: Callable[[str], None]) -> str:
+    """Finish a restore on any disk, as :func:`finish_on` does.  Returns "" if none is unfinished."""
+    for disk in machine.disks:
+        if await is_unfinished(machine, disk, runtime):
+            if outcome := await finish_on(disk, machine, servers, runtime, log):
+                return outcome
     return ""
+
+
+async def finish_on(
+    disk: Disk, machine: Machine, servers: Servers, runtime: Runtime, log: Callable[[str], None]
+) -> str:
+    """Finish the restore of this disk's member, by adding the files that are newer than its base.  Returns a message on
+    what may be missing.  Raises CommandFailed.
+
+    The cluster may have gained members while it was unfinished.  Then a failure is only logged and the result is "",
+    because it must not stand in the way of a start, or of a recovery from the loss of those members.
+    """
+    assert disk.record is not None
+    member = disk.record.member
+    target = _member_folder(machine, disk)
+    servers.has_members = True
+    meta = machine.branch_addresses
+    client = connect(meta, runtime=runtime, login=evolve(machine.login, meta=meta))
+    try:
+        return await restore.finish(runtime, cluster_of(machine), target, meta, client, log)
+    except CommandFailed as failure:
+        if list(machine.config.members) == [member]:
+            raise
+        log(f"files that are newer than the restored backup are still missing: {failure.message}")
+        return ""
+    finally:
+        await client.close()

@@ -24,7 +24,7 @@ from dfs.serve.disk import HANGS_AFTER
 from dfs.serve.service import CALM_INTERVAL
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.cluster.disk_view import write_file
-from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.events import YEAR
 from dfs.simulation.serve.hunt import Hunt, run_hunt
 from dfs.simulation.serve.launcher import DEAD_AFTER
@@ -322,28 +322,64 @@ class RecoveryTests(ServeCase):
         self.finish()
         self.assertEqual(self.kept(nas), [])
 
-    def test_restore_is_finished_late(self):
-        """A restore is cut short, and the next boot mounts its disk late.  The newer files are added then."""
+    def unfinished(self, nas):
+        mark = f"{ROOT}/{METADATA}/{restore.UNFINISHED}"
+        return [path for path, drive in nas.drives.items() if drive.files.exists(mark)]
+
+    def without_metadata(self):
+        """A stopped machine that has lost all members.  One of its two files is newer than its backup."""
         nas = self.machine(3)
         self.ask(lambda client: client.backups.make())
         self.store()
         nas.kill()
         for drive in nas.drives.values():
             drive.files.remove_tree(f"{ROOT}/{METADATA}")
+        return nas
 
-        def unfinished():
-            mark = f"{ROOT}/{METADATA}/{restore.UNFINISHED}"
-            return [path for path, drive in nas.drives.items() if drive.files.exists(mark)]
-
+    def interrupt_restore(self, nas):
+        """Restore until the new member is in place, and boot without its disk.  Returns the path of that disk."""
         nas.start(recover=True)
-        self.world.run_until(unfinished, 60.0)
+        self.world.run_until(lambda: self.unfinished(nas), 60.0)
         self.wait(0.05)
-        (late,) = unfinished()
+        (late,) = self.unfinished(nas)
         self.boot(nas, *(path for path in nas.drives if path != late))
+        return late
+
+    def assert_restore_is_finished(self, nas):
+        self.wait()
+        self.assertEqual((nas.refusals, nas.defects, self.unfinished(nas)), ([], [], []))
+        self.assertEqual(self.ask(self.owner.read_all), {"files/00": b"content", "files/01": b"content"})
+        self.assertEqual("".join(nas.messages).count("restored from its backup"), 1)
+
+    def test_restore_is_finished_late(self):
+        """A restore is cut short, and the next boot mounts its disk late.  The newer files are added then."""
+        nas = self.without_metadata()
+        nas.mount(self.interrupt_restore(nas))
+        self.assert_restore_is_finished(nas)
+
+    def test_restore_is_finished_on_a_full_disk(self):
+        """Not even its record can be saved.  The newer files are added as soon as the owner has freed space."""
+        nas = self.without_metadata()
+        late = self.interrupt_restore(nas)
+        nas.drives[late].files.fill(0)
         nas.mount(late)
         self.wait()
-        self.assertEqual(self.ask(self.owner.read_all), {"files/00": b"content", "files/01": b"content"})
-        self.assertEqual(unfinished(), [])
+        nas.drives[late].files.fill(CAPACITY)
+        self.assert_restore_is_finished(nas)
+
+    def test_restore_is_finished_after_a_read_error(self):
+        """A disk that could not tell whether a restore is unfinished is asked again."""
+        nas = self.without_metadata()
+        late = self.interrupt_restore(nas)
+        is_unfinished = restore.is_unfinished
+
+        def fail_once(target):
+            self.patch(restore, "is_unfinished", is_unfinished)
+            raise DiskError(late, "Input/output error")
+
+        self.patch(restore, "is_unfinished", fail_once)
+        nas.mount(late)
+        self.assert_restore_is_finished(nas)
 
     def test_time_of_the_last_change(self):
         """A member that has been away for long does not give the time of its new start (S71)."""
