@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from dfs.client.health import Health
+from dfs.disk.watermarks import watermarks_of
 from dfs.metaserver.damaged_tables import note_damage
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve.record import KEY_FILES, RECORD_FILES
 from dfs.simulation.cluster.disk_view import peek
-from dfs.simulation.serve.drives import ROOT, Drive
+from dfs.simulation.serve.drives import CAPACITY, ROOT, Drive
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER, ShortLogConfig
 from dfs.simulation.serve.machines import ServedMachine
@@ -24,6 +25,7 @@ MAX_MACHINES = 3
 MAX_DRIVES = 7
 RECOVERY_IS_OFFERED = 20.0  # seconds without a leader, after which the log must have printed the command
 HEALING = 60.0  # seconds in which lost tables must be back
+FLAPS = 5  # how often a drive with a loose cable fails in a row
 YEAR = 365 * 86_400.0
 
 Event = Callable[[Owner, ServedMachine, Dice], Awaitable[None]]
@@ -60,6 +62,29 @@ async def disk_returns(owner: Owner, machine: ServedMachine, dice: Dice) -> None
         machine.mount(path)
 
 
+async def cable_is_loose(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """Let one drive fail and return again and again, the metadata disk if there is one.  A member's name is used up for
+    good, so the drive must not get a new member each time.
+    """
+    path = machine.metadata or dice.pick(list(machine.drives))
+    if path not in _mounted(machine):
+        return
+    drive = machine.drives[path]
+    names_before = _names_used(drive)
+    absence = dice.pick([1.0, 3 * DEAD_AFTER, 3 * DEAD_AFTER])
+    for _ in range(FLAPS):
+        machine.pull(path)
+        await owner.sleep(absence)
+        machine.mount(path)
+        await owner.sleep(1.5 * DEAD_AFTER)
+    assert _names_used(drive) - names_before < FLAPS, f"{drive.name} gets a new member whenever it returns"
+
+
+def _names_used(drive: Drive) -> int:
+    record = record_of(drive)
+    return record.member_number if record else 0
+
+
 async def disk_hangs(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
     """Freeze one of the machine's drives, so that no call on it returns for a while."""
     if drives := machine.usable_drives():
@@ -94,13 +119,22 @@ async def disk_is_added(owner: Owner, machine: ServedMachine, dice: Dice) -> Non
 
 async def ssd_is_named(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
     """Restart the machine with --metadata on an SSD, for the first time or again.  If the last start had that flag,
-    this one leaves it out.
+    this one leaves it out.  A new SSD may be nearly full of other files, and must then get no member.
     """
     if machine.metadata:
         machine.leaves_out = not machine.leaves_out
-    else:
-        machine.metadata = machine.plug()
+        machine.start()
+        return
+
+    machine.metadata = machine.plug()
+    ssd = machine.drives[machine.metadata]
+    is_too_small = dice.chance(0.15)
+    if is_too_small:
+        ssd.files.fill(dice.below(watermarks_of(CAPACITY).uploads))
     machine.start()
+    if is_too_small:
+        await owner.sleep(2 * DEAD_AFTER)
+        assert not ssd.files.exists(f"{ROOT}/{METADATA}"), f"{ssd.name} gets a member, although it is full"
 
 
 async def disk_is_retired(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
@@ -252,6 +286,12 @@ async def owner_follows_advice(owner: Owner, machine: ServedMachine, dice: Dice)
         return
     if len(list(owner.drives())) + len(owner.shelf) < MAX_DRIVES:
         await _replace_when_told(owner, machine)
+
+
+async def owner_recovers_unasked(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """Type `dfs serve --recover` although nothing has advised it, as somebody does who remembers the command."""
+    if machine.usable_drives():
+        await owner.recover(machine)
 
 
 async def _recover_when_told(owner: Owner, machine: ServedMachine) -> None:

@@ -133,6 +133,8 @@ class Hunt:
                 events.redraw_links(owner, dice)
                 self.events["links are cut"] += owner.switch.has_cuts
             await self._happen(step, dice.pick(dice.pick(mix.kinds)), dice)
+            if dice.chance(mix.panic):
+                await self._happen(step, events.owner_recovers_unasked, dice)
             await owner.sleep(dice.pick(PAUSES))
         if dice.chance(mix.haste):
             await self._happen(step, events.owner_follows_advice, dice)

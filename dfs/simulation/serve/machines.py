@@ -89,8 +89,12 @@ class ServedMachine:
 
     def usable_drives(self) -> list[Drive]:
         """Return the drives that are named at a start, are mounted, and do not hang."""
-        named = self.data_paths if self.leaves_out else self.drives
-        return [self.drives[path] for path in named if self.is_mounted(path) and not self.drives[path].hangs]
+        left_out = self.drives.get(self.metadata) if self.leaves_out else None
+        return [drive for drive in self.sound_drives() if drive is not left_out]
+
+    def sound_drives(self) -> list[Drive]:
+        """Return the drives that are mounted and do not hang, named or not."""
+        return [drive for path, drive in self.drives.items() if self.is_mounted(path) and not drive.hangs]
 
     @property
     def data_paths(self) -> list[str]:

@@ -18,6 +18,7 @@ SHORT_LIFETIMES = Lifetimes(trash=3.0, upload=10.0, quarantine=5.0)
 KINDS: tuple[tuple[tuple[Event, ...], float], ...] = (
     ((events.disk_fails, events.disk_fails, events.disk_returns), 4.0),
     ((events.disk_hangs,), 2.0),
+    ((events.cable_is_loose,), 0.3),
     ((events.disk_is_replaced, events.disk_is_replaced, events.disk_leaves_the_shelf), 2.0),
     ((events.disk_is_retired, events.disk_is_retired, events.disk_leaves_the_shelf), 1.5),
     ((events.disk_is_added, events.machine_joins), 1.0),
@@ -48,6 +49,7 @@ class Mix:
     :ivar cuts_links: each step draws anew which links are cut.
     :ivar slow_uploads: the chance that an upload is in flight during a step's event.
     :ivar haste: the chance that the owner follows the advice after a step, and does not wait for the end.
+    :ivar panic: the chance that the owner types `--recover` after a step, without any advice.
     """
 
     disks: tuple[int, ...]
@@ -56,6 +58,7 @@ class Mix:
     cuts_links: bool
     slow_uploads: float
     haste: float
+    panic: float
     lifetimes: Lifetimes
 
     @property
@@ -64,7 +67,8 @@ class Mix:
 
     def __str__(self) -> str:
         kinds = ", ".join(kind[0].__name__ for kind in self.kinds)
-        return f"disks {self.disks}; {kinds}; cuts {self.cuts_links}; haste {self.haste}; {self.lifetimes}"
+        owner = f"haste {self.haste}; panic {self.panic}"
+        return f"disks {self.disks}; {kinds}; cuts {self.cuts_links}; {owner}; {self.lifetimes}"
 
 
 def draw_mix(dice: Dice) -> Mix:
@@ -82,5 +86,6 @@ def draw_mix(dice: Dice) -> Mix:
         cuts_links=machines > 1 and dice.chance(0.6),
         slow_uploads=dice.pick([0.0, 0.0, 0.5]),
         haste=dice.pick([0.0, 0.3, 0.7]),
+        panic=dice.weighted([(0.0, 4.0), (0.5, 1.0)]),
         lifetimes=dice.pick([Lifetimes(), SHORT_LIFETIMES]),
     )

@@ -36,6 +36,7 @@ from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.launcher import Lifetimes
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
+from dfs.simulation.serve.majority import has_majority
 from dfs.simulation.serve.served import STRAY_TIMEOUT, ServedCheck
 from dfs.simulation.serve.switch import Switch
 from dfs.simulation.world.disk import SimulatedDisk
@@ -57,7 +58,7 @@ RECOVER_COMMAND = re.compile(r"Run `dfs serve --recover(?: --from (\S+))?")
 ADVICE_TO_ERASE = re.compile(r"(/mnt/\d+)\b.*\berase (it|that folder)")
 
 
-@frozen
+@frozen(eq=False)
 class Image:
     """A snapshot of drives, and of what their machines remember outside them."""
 
@@ -110,6 +111,7 @@ class Owner:
         self.may_need_recovery = False
         self.has_started_a_clone = False
         self.settles = True
+        self._put_back: dict[Drive, tuple[Image, float]] = {}  # to which image each drive last went, and when
         self._joining: list[ServedMachine] = []
         self._host = world.host("owner")
         self._login: Login | None = None
@@ -387,6 +389,7 @@ class Owner:
         """Type `dfs serve --recover`, with --from if there is a base.  If that is refused, the plain command
         follows."""
         self.world.note(f"the owner recovers on {machine.name} {base}")
+        machine.kill()
         ledger = self.ledger
         refusals = len(machine.refusals)
         was_whole = ledger.is_whole
@@ -397,12 +400,15 @@ class Owner:
             ledger.end_forks()
         drives = [drive for each in self.all_machines for drive in each.usable_drives()]
         offered = ledger.holdings(drives).entries if base else set()
+        is_needless = was_whole and not base and has_majority(machine.sound_drives())
 
         machine.start(recover=True, base=base)
         await self.until(lambda: any(map(_is_outcome, machine.log)) or machine.state is None, 120.0)
         if len(machine.refusals) > refusals:
             ledger.is_whole = was_whole and "the recovery failed" not in machine.refusals[-1]
             machine.start()
+        elif is_needless:
+            assert not any(map(_is_outcome, machine.log)), f"{machine.name} recovers beside a majority of the members"
         elif base:
             if machine.state is not None:
                 epochs = [each.state.config.epoch for each in self.all_machines if each.state is not None]
@@ -505,11 +511,20 @@ class Owner:
             for path in paths:
                 machine.drives[path].put_back(image.drives[machine.drives[path]])
                 machine.mount(path)
+                self._put_back[machine.drives[path]] = image, self.world.clock.now
         if with_memory:
             self.reinstall(machine)
             machine.system.memory.update(image.memories.get(machine, {}))
         self.ledger.is_whole = False
         self.may_need_recovery = True
+        if self._is_all_as_in(image):
+            self.ledger.undo_uploads()
+
+    def _is_all_as_in(self, image: Image) -> bool:
+        """Whether all drives have gone back to this image just now, and no machine remembers anything later."""
+        drives = [*self._plugged_drives(), *(each.drive for each in self.shelf)]
+        are_drives_back = all(self._put_back.get(drive) == (image, self.world.clock.now) for drive in drives)
+        return are_drives_back and all(each.system.memory in ({}, image.memories.get(each)) for each in self.machines)
 
     async def start_stand_in(self, drive: Drive | SimulatedDisk, clock_error: float = 0.0) -> ServedMachine:
         """Start another machine on the same network that serves a drive, or a clone of an image, with `--recover`."""

@@ -3,17 +3,23 @@
 from collections import Counter
 
 from attrs import evolve
+from twisted.internet.defer import Deferred
 
+from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.database import Database
 from dfs.runtime.local_cluster import CHUNKS, METADATA
+from dfs.serve import recover
 from dfs.serve.record import KEY_FILES
+from dfs.serve.service import CALM_INTERVAL
 from dfs.simulation.serve import decisions
 from dfs.simulation.serve.changes import ServedState
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.holdings import RECOVERY_DRAFT
 from dfs.simulation.serve.mix import SHORT_LIFETIMES
 from dfs.simulation.serve.rest import Rest
-from dfs.simulation.serve.test.test_recovery import ONE, TWO, ServeCase
+from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
+
+FOUR = "/mnt/4"
 
 
 class CheckCase(ServeCase):
@@ -134,6 +140,55 @@ class LedgerTests(CheckCase):
         self.finish()
         ledger = self.owner.ledger
         self.assertEqual(ledger.taken, {ledger.files["files/01"].file_id: "drives of nasa are put back"})
+
+    def put_back_to_before_the_commit(self, *paths, with_memory=True):
+        """The image has the chunks of an upload and not its commit.  Returns the upload's file."""
+        self.owner.lifetimes = SHORT_LIFETIMES
+        nas = self.machine(4)
+        upload = Deferred.fromCoroutine(self.owner.store(nas, b"content"))
+        self.world.run_until(lambda: len(self.owner.ledger.holdings(nas.drives.values()).pieces) > 1)
+        image = self.owner.take_image()
+        self.world.run_until(lambda: upload.called)
+        self.wait(2 * CALM_INTERVAL)  # the machine learns of a change in its next round
+
+        self.owner.put_back(image, nas, paths, with_memory)
+        return self.owner.ledger.files["files/01"]
+
+    def test_all_drives_go_back_to_before_a_commit(self):
+        """They hold an abandoned upload, as after a power cut in that moment, and its chunks may be erased."""
+        file = self.put_back_to_before_the_commit(ONE, TWO, THREE, FOUR)
+        self.owner.machines[0].start()
+        self.wait()
+        self.finish()
+        self.assertTrue(file.is_undone)
+        self.assertNotIn(file.name, self.do(self.owner.names()))
+
+    def test_machine_remembers_a_commit(self):
+        """The upload is still demanded, and the recovery adds its file."""
+        file = self.put_back_to_before_the_commit(ONE, TWO, THREE, FOUR, with_memory=False)
+        self.recover(self.owner.machines[0])
+        self.finish()
+        self.assertFalse(file.is_undone)
+
+    def test_one_drive_stays_behind_a_commit(self):
+        """That drive may have evidence of the commit, so the upload is still demanded."""
+        file = self.put_back_to_before_the_commit(ONE, TWO, THREE)
+        self.owner.ledger.check_end(ServedState(("files/00",), {}, 0), {})
+        self.assertEqual(
+            self.hunt.violations, [f"the upload of {file.name} is not served, and no drive holds its entry"]
+        )
+
+
+class OwnerTests(CheckCase):
+    def test_needless_recovery(self):
+        """A recovery must be refused while a majority of the members is there, also if one of those has no tables."""
+        nas = self.machine(3)
+        nas.kill()
+        nas.pull(THREE)
+        note_damage(nas.drives[ONE].files, f"{ROOT}/{METADATA}")
+        self.patch(recover, "_refuse_if_majority", lambda *arguments: None)
+        with self.assertRaisesRegex(AssertionError, "nasa recovers beside a majority"):
+            self.do(self.owner.recover(nas))
 
 
 class ServedTests(CheckCase):
