@@ -17,6 +17,7 @@ from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, have_parted
 from dfs.protocol.messages import LineageReport
 from dfs.raft.survivor import epoch_of
+from dfs.runtime.address import parse_address
 from dfs.serve.branches import Branch, best_branch
 from dfs.serve.rollback import lacks
 
@@ -86,7 +87,7 @@ def decide(seen: Observation) -> Decision:
     ]
     return Decision(
         branch=best,
-        is_new=_is_new(best, ours, seen, foreign),
+        is_new=_is_new(best, ours, seen, foreign) or (leader is not None and _has_new_port(leader, seen)),
         leader=leader,
         dismissed=frozenset() if leader is None else _parted_from(leader, seen),
         foreign_leaders=foreign_leaders,
@@ -184,6 +185,26 @@ def _is_new(best: Branch, ours: Branch, seen: Observation, foreign: Collection[s
     is_misled = any(address in foreign for name, address in best.members.items() if name not in known)
     knows_no_follower = best.followers.isdisjoint(known)
     return is_misled or knows_no_follower
+
+
+def _has_new_port(leader: LineageReport, seen: Observation) -> bool:
+    """Whether the leader listens on another port than the one at which this machine looks for it.  Its own machine
+    gives it a new port if a disk that was put back has the old one.
+    """
+    if leader.node in seen.own_members:
+        return False
+
+    own_ports = _ports_of(leader.node, [leader])
+    if leader.node in seen.local.members:
+        known_ports = {parse_address(seen.local.members[leader.node]).port}
+    else:  # status asks the addresses that the other members list
+        known_ports = _ports_of(leader.node, [each for each in seen.reports.values() if each.node != leader.node])
+    return bool(own_ports and known_ports) and own_ports.isdisjoint(known_ports)
+
+
+def _ports_of(name: str, reports: Collection[LineageReport]) -> set[int]:
+    """Return the ports that these reports list for a member."""
+    return {parse_address(each.address).port for report in reports for each in report.members if each.name == name}
 
 
 def _parted_from(leader: LineageReport, seen: Observation) -> frozenset[str]:

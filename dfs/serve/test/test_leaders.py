@@ -1,5 +1,6 @@
 """Which of the leaders that answer is a machine's own (S85, S86)."""
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.messages import LineageReport, MetaMember
@@ -63,6 +64,17 @@ class DecideTests(SynchronousTestCase):
         ours, theirs = report("b", LEFT, leads=True), report("a", RIGHT.run(8), ["a"], leads=True)
         decision = on_c(COMMON, theirs, ours, report("c", LEFT))
         self.assertEqual((decision.leader, list(decision.foreign_leaders.values())), (ours, [theirs]))
+
+    def test_leader_on_a_new_port(self):
+        """Status would not find it, so the machine takes its members.  That holds for a new member too."""
+        for name, members in ("a", "abc"), ("d", "abcd"):
+            follower = report("b", LEFT, members)
+            leader = report(name, LEFT, members, leads=True)
+            self.assertFalse(on_c(LEFT, leader, follower).is_new)
+
+            listed = (evolve(each, address=f"{name}:7004") if each.name == name else each for each in leader.members)
+            decision = on_c(LEFT, evolve(leader, members=tuple(listed)), follower)
+            self.assertEqual((decision.is_new, decision.branch.members[name]), (True, f"{name}:7004"))
 
     def test_unknown_member_at_a_foreign_address(self):
         """Status would ask it, and so show the foreign leader for good.  The machine takes its leader's members."""
