@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from math import inf
 
 from attrs import evolve, frozen
 from twisted.internet.defer import Deferred
@@ -23,6 +24,7 @@ from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import disk_of
 from dfs.runtime.timeout import deadline
 from dfs.serve import fork_evidence, labels, set_aside
 from dfs.serve.actions import Actor
@@ -32,7 +34,7 @@ from dfs.serve.cluster_status import ClusterStatus, status_of
 from dfs.serve.index_memory import IndexMemory
 from dfs.serve.machine import Machine
 from dfs.serve.member_addresses import locate
-from dfs.serve.members import MemberView
+from dfs.serve.members import DiskView, MemberView
 from dfs.serve.metadata_disk import MetadataDisks
 from dfs.serve.plan import (
     AbsentDisk,
@@ -110,6 +112,7 @@ class Reconciler:
         self._pair: Pair | None = None
         self._led_at = self._now()
         self._silent_members = Stopwatches()
+        self._living_disks = Stopwatches()
         self._unlisted_members = Stopwatches()
         self._absent_but_alive = Stopwatches()
         self._namesakes = Stopwatches()
@@ -184,6 +187,7 @@ class Reconciler:
         self._metadata.check_free_space(status.files, sum(node.chunks for node in listed))
         disks = self._observe_disks(members)
         data_disks = data_disk_views(listed, disks, machine.host)
+        disk_views = data_disks | self._metadata.views(data_disks, members)
         return Observation(
             host=machine.host,
             epoch=status.epoch,
@@ -193,8 +197,8 @@ class Reconciler:
             new_folders=tuple(disk.path for disk in machine.new_disks()),
             listed=listed,
             members=members,
-            member_views=self._observe_members(members, status),
-            disk_views=data_disks | self._metadata.views(data_disks, members),
+            member_views=self._observe_members(members, status, disk_views),
+            disk_views=disk_views,
             coding=coding,
             backups=backups,
             has_grown=self._actor.has_grown,
@@ -246,10 +250,16 @@ class Reconciler:
         unused_for = self._namesakes.read(names, self._now())
         return tuple(Namesake(path, name, unused_for[path]) for path, name in names.items())
 
-    def _observe_members(self, members: Members, status: ClusterStatus) -> tuple[MemberView, ...]:
+    def _observe_members(
+        self, members: Members, status: ClusterStatus, disks: Mapping[str, DiskView]
+    ) -> tuple[MemberView, ...]:
         # A member that is too old runs, and counts again once it is upgraded.  So its silence never grows.
         silent = (member.name for member in members.members if not member.alive and member.name not in status.too_old)
         silent_for = self._silent_members.read(silent, self._now())
+
+        # A member starts more slowly than the chunk server on its disk.  So its silence counts anew when that returns.
+        alive_for = self._living_disks.read((name for name, disk in disks.items() if disk.is_alive), self._now())
+        silent_for = {name: min(seconds, alive_for.get(disk_of(name), inf)) for name, seconds in silent_for.items()}
 
         # Raft knows only the logs.  As the leader, a member would serve nothing until it has applied its own.
         goal = status.applied.get(status.leader or "", 0)

@@ -4,6 +4,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.client.admin import status
 from dfs.disk.watermarks import watermarks_of
+from dfs.metaserver.server import MetaServer
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.local_cluster import CHUNKS, METADATA
@@ -12,6 +13,7 @@ from dfs.simulation.cluster.disk_view import paths, remove_file
 from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.hunt import SLOW_LENGTH
+from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.served import STRAY_TIMEOUT
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
@@ -28,6 +30,56 @@ class StoryTests(ServeCase):
         nas.leaves_out = False
         self.boot(nas, FOUR, nas.metadata)
         self.finish()
+
+    def test_leader_has_given_its_port_away(self):
+        """The disk of its predecessor was put back, and has that port.  The other machine finds the new one."""
+        self.machine(2)
+        other = self.machine(1)
+        image = self.owner.take_image()
+        former = record_of(other.drives[ONE])
+        self.ask(lambda client: client.membership.remove(former.member))
+        self.world.run_until(lambda: not record_of(other.drives[ONE]).member)
+        other.metadata = other.plug()
+        other.start()
+        self.wait()
+        self.assertEqual(record_of(other.drives[TWO]).member_port, former.member_port)
+
+        self.owner.put_back(image, other, [ONE], with_memory=True)
+        self.cut_off(other)
+        self.boot(other, ONE)
+        other.mount(TWO)
+        self.wait(DEAD_AFTER)
+        moved = record_of(other.drives[TWO])
+        self.assertNotEqual(moved.member_port, former.member_port)
+
+        self.finish()
+        self.assertEqual(self.ask(lambda client: client.membership.members()).leader, moved.member)
+
+    def test_disk_returns_before_its_member(self):
+        """A chunk server starts faster than a member.  That member keeps its place all the same."""
+        nas = self.machine(3)
+        members = [record.member for record in self.owner.records()]
+        nas.pull(THREE)
+        self.wait()
+        self.start_members_slowly()
+        nas.mount(THREE)
+        self.wait()
+        self.assertEqual([record.member for record in self.owner.records()], members)
+
+    def test_machine_returns_before_its_member(self):
+        """The same holds after a long reboot, when another machine decides."""
+        *_, rebooted = (self.machine(1) for _ in range(3))
+        members = [record.member for record in self.owner.records()]
+        rebooted.cut_power()
+        self.wait()
+        self.start_members_slowly()
+        rebooted.start()
+        self.wait()
+        self.assertEqual([record.member for record in self.owner.records()], members)
+
+    def start_members_slowly(self):
+        start = MetaServer.startService
+        self.patch(MetaServer, "startService", lambda server: self.world.clock.callLater(DEAD_AFTER / 2, start, server))
 
     def test_chunk_servers_know_only_a_dead_member(self):
         """Their disks are put back to a time before the present members were made."""
