@@ -63,12 +63,17 @@ async def disk_returns(owner: Owner, machine: ServedMachine, dice: Dice) -> None
 
 
 async def cable_is_loose(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    """Let one drive fail and return again and again, the metadata disk if there is one.  A member's name is used up for
-    good, so the drive must not get a new member each time.
+    """Let one drive fail and return again and again, the metadata disk if there is one.  It happens once in a run.
+
+    A member's name is used up for good, so the drive must not get a new member each time.  Only one of two data disks
+    must, because the other goes on alone.
     """
     path = machine.metadata or dice.pick(list(machine.drives))
-    if path not in _mounted(machine):
+    if path not in _mounted(machine) or owner.has_had_a_loose_cable:
         return
+    owner.has_had_a_loose_cable = True
+    is_one_of_three = len(list(owner.drives())) > 2 and await sound_health(owner) is not None
+
     drive = machine.drives[path]
     names_before = _names_used(drive)
     absence = dice.pick([1.0, 3 * DEAD_AFTER, 3 * DEAD_AFTER])
@@ -77,7 +82,8 @@ async def cable_is_loose(owner: Owner, machine: ServedMachine, dice: Dice) -> No
         await owner.sleep(absence)
         machine.mount(path)
         await owner.sleep(1.5 * DEAD_AFTER)
-    assert _names_used(drive) - names_before < FLAPS, f"{drive.name} gets a new member whenever it returns"
+    if path == machine.metadata or is_one_of_three:
+        assert _names_used(drive) - names_before < FLAPS, f"{drive.name} gets a new member whenever it returns"
 
 
 def _names_used(drive: Drive) -> int:

@@ -18,7 +18,7 @@ SHORT_LIFETIMES = Lifetimes(trash=3.0, upload=10.0, quarantine=5.0)
 KINDS: tuple[tuple[tuple[Event, ...], float], ...] = (
     ((events.disk_fails, events.disk_fails, events.disk_returns), 4.0),
     ((events.disk_hangs,), 2.0),
-    ((events.cable_is_loose,), 0.3),
+    ((events.cable_is_loose, events.disk_fails, events.disk_returns), 0.7),
     ((events.disk_is_replaced, events.disk_is_replaced, events.disk_leaves_the_shelf), 2.0),
     ((events.disk_is_retired, events.disk_is_retired, events.disk_leaves_the_shelf), 1.5),
     ((events.disk_is_added, events.machine_joins), 1.0),

@@ -110,6 +110,7 @@ class Owner:
         self.retiring: set[str] = set()
         self.may_need_recovery = False
         self.has_started_a_clone = False
+        self.has_had_a_loose_cable = False
         self.settles = True
         self._put_back: dict[Drive, tuple[Image, float]] = {}  # to which image each drive last went, and when
         self._joining: list[ServedMachine] = []
@@ -389,12 +390,12 @@ class Owner:
         """Type `dfs serve --recover`, with --from if there is a base.  If that is refused, the plain command
         follows."""
         self.world.note(f"the owner recovers on {machine.name} {base}")
-        machine.kill()
         ledger = self.ledger
         refusals = len(machine.refusals)
         was_whole = ledger.is_whole
         ledger.is_whole = False
         self.served.review()
+        machine.kill()
         if base:
             self.served.forget_all()
             ledger.end_forks()

@@ -55,11 +55,15 @@ class ServedCheck:
 
     def review(self) -> None:
         """Forget the served changes that a machine's usable drives lack at the moment.  It may go on without them, and
-        get the drive back later.
+        get the drive back later.  Also forget those of an epoch that it has left for the owner's choice.
         """
         for machine, served in self._served.items():
             held = self._ledger.holdings(machine.usable_drives()).applied
-            self._served[machine] = {change: epoch for change, epoch in served.items() if change in held}
+            followed = machine.state.config.epoch if machine.state else None
+            left = {epoch for epoch, chosen in self._choices if chosen == followed}
+            self._served[machine] = {
+                change: epoch for change, epoch in served.items() if change in held and epoch not in left
+            }
 
     def forget(self, machine: ServedMachine) -> None:
         """Forget what this machine has served, because an event has erased its own record of that."""

@@ -201,6 +201,19 @@ class ServedTests(CheckCase):
         (violation,) = self.hunt.violations
         self.assertIn("serves a state without the upload of files/00", violation)
 
+    def test_recovery_after_a_choice(self):
+        """A machine that has followed the owner's choice owes nothing to the epoch that it left.  Any other does."""
+        nas = self.machine(1)
+        recovered = evolve(self.ask(self.owner.served_state), names=(), epoch=9)
+        for followed, violations in (7, 0), (8, 1):
+            nas.state.config = evolve(nas.state.config, epoch=0)
+            self.do(self.owner.inspect_machines())
+            self.owner.served.note_choice(7, [0])
+            nas.state.config = evolve(nas.state.config, epoch=followed)
+            self.owner.served.review()
+            self.owner.served.observe(nas, recovered, [])
+            self.assertEqual(len(self.hunt.violations), violations)
+
     def test_fork_without_a_cause(self):
         """A machine must show an acknowledged upload that it has never served, unless the past was brought back."""
         nas = self.machine(1)
