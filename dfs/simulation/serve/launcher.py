@@ -94,12 +94,18 @@ class SimulatedLauncher:
         host.power_cut = self._machine.power_cut
         host.wall_offset = self._machine.wall_offset
         host.restart()
-        world.network.forwarded[self._machine.ip, parse_address(flags["advertise"]).port] = host.ip, PORT
+        self._forward(parse_address(flags["advertise"]).port, host)
         build = partial(_member, self.member_config, self._local_servers) if plugin == "dfs-meta" else _chunk_server
         node = SimulatedNode(host, partial(build, self.lifetimes, flags, f"{ROOT}/{folder}", self._key))
         self.running[start.number] = start, node
         node.start()
         return start
+
+    def _forward(self, port: int, host: SimulatedHost) -> None:
+        """Let this port of the machine lead to a server's host, in place of any port that it has had before."""
+        network = self._machine.world.network
+        network.forwarded = {public: inner for public, inner in network.forwarded.items() if inner != (host.ip, PORT)}
+        network.forwarded[self._machine.ip, port] = host.ip, PORT
 
     def stop(self, start: Start) -> None:
         start.is_stopping = True
