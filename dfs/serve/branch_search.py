@@ -37,6 +37,7 @@ class BranchSearch:
         self._named_at: dict[str, float] = {}  # by address on another machine, the latest last
         self._asked_at = self._now()
         self._hurry_until = 0.0
+        self._silent_hosts: list[str] = []  # in the last search
 
     def _now(self) -> float:
         return float(self._runtime.reactor.seconds())
@@ -85,18 +86,30 @@ class BranchSearch:
         return bool(has_somewhere_to_ask) and since_last >= SEARCH_INTERVAL
 
     async def ask(self, served: LineageReport | None, further: Iterable[str]) -> dict[str, LineageReport]:
-        """Ask all members that this machine knows of, and those at the further addresses."""
+        """Ask all members that this machine knows of, and those at the further addresses.
+
+        Without a leader it also tries the likely ports of each host on which nobody answered last time.  The members
+        there may have been replaced while this machine was away.
+        """
         self._asked_at = self._now()
-        hosts = dict.fromkeys(self._hosts_of_forks(served)) if served else {}
+        hosts = list(dict.fromkeys(self._hosts_of_forks(served))) if served else self._silent_hosts
         guessed = (str(Address(host, port)) for host in hosts for port in LIKELY_MEMBER_PORTS)
-        return await ask_members(self._machine, self._runtime, (*self._named_at, *further, *guessed))
+        reports = await ask_members(self._machine, self._runtime, (*self._named_at, *further, *guessed))
+
+        known = _hosts((*self._machine.config.members.values(), *self._named_at)) - {self._machine.host}
+        self._silent_hosts = sorted(known - _hosts(reports))[:MAX_META_MEMBERS]
+        return reports
 
     def _hosts_of_forks(self, served: LineageReport) -> Iterator[str]:
         """The hosts with the other branch of an open fork, if no address is known there."""
-        known = {self._machine.host, *(parse_address(address).host for address in self._named_at)}
+        known = {self._machine.host, *_hosts(self._named_at)}
         for fork in served.open_forks:
             if fork.host and fork.host not in known:
                 yield fork.host
+
+
+def _hosts(addresses: Iterable[str]) -> set[str]:
+    return {parse_address(address).host for address in addresses}
 
 
 async def ask_members(machine: Machine, runtime: Runtime, further: Iterable[str] = ()) -> dict[str, LineageReport]:

@@ -1,5 +1,6 @@
 """Stories that drawn seeds have found.  They are scripts, because a seed tells another story once the draw changes."""
 
+from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.client.admin import status
@@ -9,7 +10,9 @@ from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.serve.contents import SET_ASIDE
-from dfs.simulation.cluster.disk_view import paths, remove_file
+from dfs.serve.network import LIKELY_MEMBER_PORTS
+from dfs.serve.record import RECORD_FILES, encode
+from dfs.simulation.cluster.disk_view import paths, remove_file, write_file
 from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.hunt import SLOW_LENGTH
@@ -54,6 +57,27 @@ class StoryTests(ServeCase):
 
         self.finish()
         self.assertEqual(self.ask(lambda client: client.membership.members()).leader, moved.member)
+
+    def test_members_have_other_ports_after_an_absence(self):
+        """A machine knows only members that were replaced while it was off.  It finds their successors."""
+        first, *others, away = (self.machine(1) for _ in range(4))
+        known = set(away.state.config.members.values())
+        for machine in *others, away:
+            machine.cut_power()
+        self.recover(first)
+
+        first.kill()
+        files = first.drives[ONE].files
+        record = evolve(record_of(first.drives[ONE]), member_port=LIKELY_MEMBER_PORTS[-1])
+        for name in RECORD_FILES:
+            write_file(files, f"{ROOT}/{name}", encode(record))
+        first.start()
+        self.wait()
+        self.assertFalse(known & set(first.state.config.members.values()))
+
+        away.start()
+        self.wait(DEAD_AFTER)
+        self.assertIsNotNone(self.do(self.owner.health(away)))
 
     def test_disk_returns_before_its_member(self):
         """A chunk server starts faster than a member.  That member keeps its place all the same."""
