@@ -113,6 +113,7 @@ class Reconciler:
         self._led_at = self._now()
         self._silent_members = Stopwatches()
         self._living_disks = Stopwatches()
+        self._observed_term = 0
         self._unlisted_members = Stopwatches()
         self._absent_but_alive = Stopwatches()
         self._namesakes = Stopwatches()
@@ -256,6 +257,11 @@ class Reconciler:
         # A member that is too old runs, and counts again once it is upgraded.  So its silence never grows.
         silent = (member.name for member in members.members if not member.alive and member.name not in status.too_old)
         silent_for = self._silent_members.read(silent, self._now())
+
+        # A new leader calls every disk alive at first, and nobody has watched the disks while there was none.
+        if status.term != self._observed_term:
+            self._observed_term = status.term
+            self._living_disks = Stopwatches()
 
         # A member starts more slowly than the chunk server on its disk.  So its silence counts anew when that returns.
         alive_for = self._living_disks.read((name for name, disk in disks.items() if disk.is_alive), self._now())

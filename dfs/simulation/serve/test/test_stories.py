@@ -5,6 +5,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.client.admin import status
 from dfs.disk.watermarks import watermarks_of
+from dfs.metaserver.leader.liveness import Liveness
 from dfs.metaserver.server import MetaServer
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import CHUNK_SIZE
@@ -76,7 +77,7 @@ class StoryTests(ServeCase):
         self.assertFalse(known & set(first.state.config.members.values()))
 
         away.start()
-        self.wait(DEAD_AFTER)
+        self.wait()
         self.assertIsNotNone(self.do(self.owner.health(away)))
 
     def test_disk_returns_before_its_member(self):
@@ -98,6 +99,24 @@ class StoryTests(ServeCase):
         self.wait()
         self.start_members_slowly()
         rebooted.start()
+        self.wait()
+        self.assertEqual([record.member for record in self.owner.records()], members)
+
+    def test_no_leader_while_a_member_is_away(self):
+        """Nobody has seen its disk go, and the next leader calls that alive.  The member keeps its place."""
+        build = Liveness.__init__
+        self.patch(Liveness, "__init__", lambda liveness, *times: build(liveness, DEAD_AFTER - 0.1, DEAD_AFTER))
+        leader, first, second = (self.machine(1) for _ in range(3))
+        members = [record.member for record in self.owner.records()]
+        first.cut_power()
+        self.world.run_until(lambda: leader.service._reconciler._silent_members._since)
+        second.cut_power()
+        self.do(self.owner.add_user(leader))  # only this log gets the entry, so the same member leads again
+        self.wait()
+
+        second.start()
+        self.wait(DEAD_AFTER - 1.0)
+        first.start()
         self.wait()
         self.assertEqual([record.member for record in self.owner.records()], members)
 
