@@ -348,8 +348,10 @@ class PutBackTests(ForkCase):
         """The same, although a founder knows its members without any entry (S85)."""
         self.test_log_that_looks_empty(ONE)
 
-    def test_damaged_log_behind_an_old_lineage(self):
-        """Only its tables have the rename, because the machine was killed before it noted their lineage (S85)."""
+    def damaged_log_behind_an_old_lineage(self):
+        """Only the third disk's tables have a rename, because the machine was killed before it noted their lineage.
+        That disk is not mounted.  Returns the machine and the new name.
+        """
         nas = self.machine(3)
         image = self.owner.take_image()
         name = self.renamed(nas)
@@ -361,6 +363,20 @@ class PutBackTests(ForkCase):
         self.put_back(image, nas, ONE, TWO, mounted=(ONE, TWO))
         self.store()
         cut_log(files, folder)
+        return nas, name
+
+    def test_damaged_log_behind_an_old_lineage(self):
+        """The member tries to start, and so notes the lineage of its tables.  That opens a fork (S85)."""
+        nas, name = self.damaged_log_behind_an_old_lineage()
+        nas.mount(THREE)
+        self.wait(6 * DEAD_AFTER)
+        self.assertIn(name, self.owner.held([nas.drives[THREE]]))
+        self.assertEqual(len(self.forks()), 1)
+
+    def test_damaged_log_of_a_member_that_never_starts(self):
+        """Nothing tells what its tables hold, so they are kept and reported (S85)."""
+        nas, name = self.damaged_log_behind_an_old_lineage()
+        nas.servers.dismissed |= {record_of(nas.drives[THREE]).member}
         nas.mount(THREE)
         self.wait(6 * DEAD_AFTER)
         self.assertIn(name, self.owner.held([nas.drives[THREE]]))
