@@ -18,7 +18,7 @@ The product itself may let four things go:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
 from dfs.protocol.audit_lines import Line
@@ -190,11 +190,15 @@ class Ledger:
             if not gives_chunk(left, file_id, chunk_of(index)):
                 self.taken[file_id] = event
 
-    def undo_uploads(self) -> None:
-        """Allow the uploads whose entry is on no drive to be missing, because all drives were put back to one image."""
+    def undo_uploads(self, earlier: Container[Change]) -> None:
+        """Allow the uploads that were committed after an image to be missing, because everything went back to it.
+
+        :param earlier: the changes that were acknowledged before that image.
+        """
         entries = together(self._held.values()).entries
         for change in self.changes:
-            if change.kind is Kind.UPLOAD and change.file is not None and change not in entries:
+            is_later = change not in earlier and change not in entries
+            if is_later and change.kind is Kind.UPLOAD and change.file is not None:
                 change.file.is_undone = True
 
     def end_trash(self) -> None:

@@ -60,10 +60,14 @@ ADVICE_TO_ERASE = re.compile(r"(/mnt/\d+)\b.*\berase (it|that folder)")
 
 @frozen(eq=False)
 class Image:
-    """A snapshot of drives, and of what their machines remember outside them."""
+    """A snapshot of drives, and of what their machines remember outside them.
+
+    :ivar changes: those that were acknowledged before it was taken.
+    """
 
     drives: Mapping[Drive, SimulatedDisk]
     memories: Mapping[ServedMachine, Mapping[str, str]]
+    changes: frozenset[Change]
 
 
 @frozen
@@ -499,7 +503,8 @@ class Owner:
     def take_image(self) -> Image:
         self.world.note("an image is taken")
         drives = {drive: drive.image() for _, _, drive in self.drives() if record_of(drive)}
-        self.images.append(Image(drives, {machine: dict(machine.system.memory) for machine in self.machines}))
+        memories = {machine: dict(machine.system.memory) for machine in self.machines}
+        self.images.append(Image(drives, memories, frozenset(self.ledger.changes)))
         return self.images[-1]
 
     def put_back(self, image: Image, machine: ServedMachine, paths: Iterable[str], with_memory: bool) -> None:
@@ -519,13 +524,14 @@ class Owner:
         self.ledger.is_whole = False
         self.may_need_recovery = True
         if self._is_all_as_in(image):
-            self.ledger.undo_uploads()
+            self.ledger.undo_uploads(image.changes)
 
     def _is_all_as_in(self, image: Image) -> bool:
         """Whether all drives have gone back to this image just now, and no machine remembers anything later."""
         drives = [*self._plugged_drives(), *(each.drive for each in self.shelf)]
         are_drives_back = all(self._put_back.get(drive) == (image, self.world.clock.now) for drive in drives)
-        return are_drives_back and all(each.system.memory in ({}, image.memories.get(each)) for each in self.machines)
+        are_memories_back = all(each.system.memory in ({}, image.memories.get(each)) for each in self.all_machines)
+        return are_drives_back and are_memories_back
 
     async def start_stand_in(self, drive: Drive | SimulatedDisk, clock_error: float = 0.0) -> ServedMachine:
         """Start another machine on the same network that serves a drive, or a clone of an image, with `--recover`."""

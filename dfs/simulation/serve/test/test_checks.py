@@ -170,6 +170,15 @@ class LedgerTests(CheckCase):
         self.finish()
         self.assertFalse(file.is_undone)
 
+    def test_upload_before_the_image_is_not_undone(self):
+        """That holds also if no drive has its entry, as after a recovery has added its file."""
+        nas = self.machine(1)
+        nas.kill()
+        with self.owner.ledger.event("the member is lost"):
+            nas.drives[ONE].files.remove_tree(f"{ROOT}/{METADATA}")
+        self.owner.put_back(self.owner.take_image(), nas, [ONE], with_memory=True)
+        self.assertFalse(self.owner.ledger.files["files/00"].is_undone)
+
     def test_one_drive_stays_behind_a_commit(self):
         """That drive may have evidence of the commit, so the upload is still demanded."""
         file = self.put_back_to_before_the_commit(ONE, TWO, THREE)
