@@ -29,7 +29,8 @@ class _Member:
 def _members_on(drives: Iterable[Drive]) -> Iterator[_Member]:
     for drive in drives:
         record = record_of(drive)
-        if record is None or not record.member or is_shut_out(drive):
+        is_full = bool(drive.files.volume.foreign)  # a member may not be able to start there
+        if record is None or not record.member or is_full or is_shut_out(drive):
             continue
         files = drive.image()  # opening a log may repair it
         try:
