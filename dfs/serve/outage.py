@@ -110,9 +110,8 @@ class Diagnosis:
 
     @property
     def _silent_disks(self) -> list[Disk]:
-        """The disks of this machine whose member does not answer."""
-        in_use = self._machine.in_use()
-        return [disk for disk, record in in_use if record.member and record.member not in self._answering]
+        """The disks of this machine whose member does not answer.  A former member does not count."""
+        return [disk for disk, record in self._machine.in_use() if record.member in self._silent]
 
     def _would_be_a_majority(self, disks: list[Disk]) -> bool:
         return bool(disks) and 2 * (len(self._answering) + len(disks)) > len(self._machine.config.members)

@@ -120,6 +120,16 @@ class StoryTests(ServeCase):
         self.wait()
         self.assertEqual([record.member for record in self.owner.records()], members)
 
+    def test_removed_member_makes_no_majority(self):
+        """It runs beside the only member that is left.  The owner is told to recover, and not to wait for it."""
+        nas = self.machine(4)
+        nas.pull(ONE)
+        self.wait()
+        self.store()
+        self.boot(nas, ONE, FOUR)
+        self.assertEqual(len(nas.launcher.members()), 2)
+        self.assertRegex(nas.messages[-1], "Only 1 of 3 metadata servers answers.*--recover")
+
     def start_members_slowly(self):
         start = MetaServer.startService
         self.patch(MetaServer, "startService", lambda server: self.world.clock.callLater(DEAD_AFTER / 2, start, server))
