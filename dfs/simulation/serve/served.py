@@ -3,7 +3,8 @@ holds.
 
 It may leave its branch in two cases.  The owner has chosen another with `--recover --from`.  Or an event has taken the
 change from members, and these have elected a leader without it; that shows in an epoch that has stayed the same.  A
-plain `--recover`, here or elsewhere, is no such case.
+plain `--recover`, here or elsewhere, is no such case.  But after such an election the machine has served both branches,
+so a recovery may take it back to the first.
 
 Until somebody types `--recover` or brings the past back, the rule is stricter: every served state has every
 acknowledged change.  So dfs never forks the history by itself.
@@ -29,6 +30,8 @@ class ServedCheck:
         self.violations: list[str] = []
         self._ledger = ledger
         self._served: dict[ServedMachine, dict[Change, int]] = {}  # with the epoch in which each was last served
+        self._ever_served: dict[ServedMachine, dict[Change, int]] = {}  # likewise, whether it is still held or not
+        self._outvoted: dict[ServedMachine, set[Change]] = {}  # of those, what a later leader of that epoch has lacked
         self._choices: set[tuple[int, int]] = set()  # an epoch, and the one that the owner has chosen over it
 
     def observe(self, machine: ServedMachine, state: ServedState, changes: list[Change]) -> None:
@@ -41,12 +44,19 @@ class ServedCheck:
                 self._report(machine, f"serves a state without {change}, although no past was brought back")
 
         held = self._ledger.holdings(machine.usable_drives()).applied
+        is_back = any(_is_proven(each, state) for each in self._outvoted.get(machine, ()))
         for change, epoch in self._served.get(machine, {}).items():
             is_outvoted = change in self._ledger.thinned and epoch == state.epoch
             is_given_up = change in self._ledger.given_up or (epoch, state.epoch) in self._choices
-            if change in held and not change.is_shown_by(state) and not (is_outvoted or is_given_up):
+            is_taken_back = is_back and epoch != state.epoch
+            if change in held and not change.is_shown_by(state) and not (is_outvoted or is_given_up or is_taken_back):
                 self._report(machine, f"serves a state without {change}, which it has served and still holds")
         self._served[machine] = {each: state.epoch for each in changes if each in held and _is_proven(each, state)}
+
+        ever_served = self._ever_served.setdefault(machine, {})
+        ever_served |= self._served[machine]
+        of_this_epoch = (each for each, epoch in ever_served.items() if epoch == state.epoch)
+        self._outvoted[machine] = {each for each in of_this_epoch if not each.is_shown_by(state)}
 
     def _report(self, machine: ServedMachine, deed: str) -> None:
         violation = f"{machine.name} {deed}"
@@ -80,6 +90,8 @@ class ServedCheck:
         have been deleted.
         """
         self._served.clear()
+        self._ever_served.clear()
+        self._outvoted.clear()
 
 
 def _is_proven(change: Change, state: ServedState) -> bool:

@@ -223,6 +223,19 @@ class ServedTests(CheckCase):
             self.owner.served.observe(nas, recovered, [])
             self.assertEqual(len(self.hunt.violations), violations)
 
+    def test_recovery_goes_back_to_an_outvoted_branch(self):
+        """A machine that has served both branches may be recovered to the first, but not to a state with neither."""
+        nas = self.machine(1)
+        self.store()
+        ledger = self.owner.ledger
+        ledger.is_whole = False
+        ledger.thinned[ledger.changes[0]] = "a member is put back"
+        for recovered, violations in (("files/00",), 0), ((), 1):
+            self.owner.served.forget_all()
+            for names, epoch in (("files/00",), 0), (("files/01",), 0), (recovered, 9):
+                self.owner.served.observe(nas, ServedState(names, {}, epoch), ledger.changes)
+            self.assertEqual(len(self.hunt.violations), violations)
+
     def test_fork_without_a_cause(self):
         """A machine must show an acknowledged upload that it has never served, unless the past was brought back."""
         nas = self.machine(1)
