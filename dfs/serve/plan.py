@@ -463,7 +463,9 @@ def _own_members(seen: Observation, step: Step) -> Iterator[Action]:
             if not is_of_this_epoch:
                 yield ConfirmMember(disk.path)
         elif step == Add(disk.name) and (not member or is_of_this_epoch):
-            yield from _add_member(disk)
+            is_served_here = seen.disk_views[disk.name].machine == seen.host  # or else this disk is a clone
+            if is_served_here:
+                yield from _add_member(disk)
         elif member and disk.may_drop_member:
             yield DismissMember(disk.path, member)
 

@@ -100,6 +100,12 @@ class PlanTests(SynchronousTestCase):
         self.check(planned(members=[*two, member(3, is_voter=False)]), Promote("a-3.m1"))
         self.check(planned(members=[*two, member(3, is_voter=False)], leader="b-1.m1"))
 
+    def test_clone_gets_no_member(self):
+        """Another machine serves its disk, and makes a member of the same name.  The cluster would accept only one."""
+        nodes = [node(1), node(2), node(3, address="10.0.0.2:7103")]
+        disks = [disk(1), disk(2), disk(3, has_member=False)]
+        self.assertEqual(planned(disks, nodes, [member(1), member(2)]).actions, ())
+
     def test_member_that_is_not_listed(self):
         """It gets time to apply its removal, is then dismissed, and at last set aside."""
         three, nodes = [disk(1), disk(2), disk(3)], list(map(node, (1, 2, 3, 4)))
