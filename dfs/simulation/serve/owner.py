@@ -518,6 +518,8 @@ class Owner:
                 machine.drives[path].put_back(image.drives[machine.drives[path]])
                 machine.mount(path)
                 self._put_back[machine.drives[path]] = image, self.world.clock.now
+                if (record := record_of(machine.drives[path])) and record.member:
+                    self.served.note_return(record.member_epoch)
         if with_memory:
             self.reinstall(machine)
             machine.system.memory.update(image.memories.get(machine, {}))

@@ -2,9 +2,9 @@
 holds.
 
 It may leave its branch in two cases.  The owner has chosen another with `--recover --from`.  Or an event has taken the
-change from members, and these have elected a leader without it; that shows in an epoch that has stayed the same.  A
-plain `--recover`, here or elsewhere, is no such case.  But after such an election the machine has served both branches,
-so a recovery may take it back to the first.
+change from members, and these have elected a leader without it.  That shows in an epoch that has stayed the same, or to
+which they were just put back.  A plain `--recover`, here or elsewhere, is no such case.  But after such an election the
+machine has served both branches, so a recovery may take it back to the first.
 
 Until somebody types `--recover` or brings the past back, the rule is stricter: every served state has every
 acknowledged change.  So dfs never forks the history by itself.
@@ -32,6 +32,7 @@ class ServedCheck:
         self._served: dict[ServedMachine, dict[Change, int]] = {}  # with the epoch in which each was last served
         self._ever_served: dict[ServedMachine, dict[Change, int]] = {}  # likewise, whether it is still held or not
         self._outvoted: dict[ServedMachine, set[Change]] = {}  # of those, what a later leader of that epoch has lacked
+        self._returned: dict[ServedMachine, set[int]] = {}  # epochs to which members went back since it was observed
         self._choices: set[tuple[int, int]] = set()  # an epoch, and the one that the owner has chosen over it
 
     def observe(self, machine: ServedMachine, state: ServedState, changes: list[Change]) -> None:
@@ -45,8 +46,9 @@ class ServedCheck:
 
         held = self._ledger.holdings(machine.usable_drives()).applied
         is_back = any(_is_proven(each, state) for each in self._outvoted.get(machine, ()))
+        has_epoch_returned = state.epoch in self._returned.pop(machine, ())
         for change, epoch in self._served.get(machine, {}).items():
-            is_outvoted = change in self._ledger.thinned and epoch == state.epoch
+            is_outvoted = change in self._ledger.thinned and (epoch == state.epoch or has_epoch_returned)
             is_given_up = change in self._ledger.given_up or (epoch, state.epoch) in self._choices
             is_taken_back = is_back and epoch != state.epoch
             if change in held and not change.is_shown_by(state) and not (is_outvoted or is_given_up or is_taken_back):
@@ -78,6 +80,11 @@ class ServedCheck:
     def forget(self, machine: ServedMachine) -> None:
         """Forget what this machine has served, because an event has erased its own record of that."""
         self._served.pop(machine, None)
+
+    def note_return(self, epoch: int) -> None:
+        """Record that a member was put back to this epoch."""
+        for machine in self._served:
+            self._returned.setdefault(machine, set()).add(epoch)
 
     def note_choice(self, chosen: int, others: Iterable[int]) -> None:
         """Record which epoch the owner has chosen.  The machines of the other epochs may go on serving those until they

@@ -236,6 +236,18 @@ class ServedTests(CheckCase):
                 self.owner.served.observe(nas, ServedState(names, {}, epoch), ledger.changes)
             self.assertEqual(len(self.hunt.violations), violations)
 
+    def test_members_go_back_to_before_a_recovery(self):
+        """They may elect a leader in their old epoch.  Without such an event, no machine may go back to it."""
+        nas = self.machine(1)
+        ledger = self.owner.ledger
+        ledger.is_whole = False
+        ledger.thinned[ledger.changes[0]] = "a member is put back"
+        for returned, violations in (0, 0), (5, 1):
+            self.owner.served.observe(nas, ServedState(("files/00",), {}, 9), ledger.changes)
+            self.owner.served.note_return(returned)
+            self.owner.served.observe(nas, ServedState((), {}, 0), ledger.changes)
+            self.assertEqual(len(self.hunt.violations), violations)
+
     def test_fork_without_a_cause(self):
         """A machine must show an acknowledged upload that it has never served, unless the past was brought back."""
         nas = self.machine(1)
