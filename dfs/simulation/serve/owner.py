@@ -232,11 +232,22 @@ class Owner:
                 return False
 
             is_followed = machine.state is not None and machine.state.config.epoch == state.epoch
+            if not is_followed and self._is_misled(machine, state.epoch):
+                break
             if is_followed or is_last:
                 self.served.observe(machine, state, changes)
                 break
             await self.sleep(STRAY_TIMEOUT)
         return True
+
+    def _is_misled(self, machine: ServedMachine, epoch: int) -> bool:
+        """Whether another machine of this one's branch is cut off from the branch with this epoch.  Its member then
+        cannot know that a foreign one has taken over an address, and goes on naming that address to clients.
+        """
+        epochs = {each: each.state.config.epoch for each in self.all_machines if each.state is not None}
+        partners = [each for each in epochs if each is not machine and epochs[each] == epochs.get(machine)]
+        foreign = [each for each in epochs if epochs[each] == epoch]
+        return any(self.switch.is_cut(partner.name, other.name) for partner in partners for other in foreign)
 
     async def names(self) -> list[str]:
         """List all names in the cluster.  Raises DFSError."""

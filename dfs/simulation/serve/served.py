@@ -11,7 +11,7 @@ acknowledged change.  So dfs never forks the history by itself.
 
 A recovery keeps its member's address.  So when two branches can first reach each other, a client may be served by
 either, until its machine's next round has told them apart.  That may last for STRAY_TIMEOUT, and only while the machine
-itself does not follow that branch.
+itself does not follow that branch.  It lasts longer only while a cut hides that branch from a partner of the machine.
 """
 
 from __future__ import annotations
