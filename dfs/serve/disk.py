@@ -202,8 +202,8 @@ class Disk:
         self.executor.run(self._close).addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
     def poll(self) -> None:
-        """Start the disk's next work in its thread: save the record if it has changed or is damaged, and read the
-        folder if that is due.
+        """Start the disk's next work in its thread: save the record if it has changed, is damaged or could not be
+        saved last time, and read the folder if that is due.
         """
         now = self._runtime.reactor.seconds()
         is_unsaved = self.record is not None and (self.record, self._secrets()) != (self.saved, self._saved_secrets)
@@ -213,7 +213,8 @@ class Disk:
         if self._busy_since is None and (now >= self._next_read or is_asked):
             self._busy_since = now
             is_damaged = self.is_present and self.contents is not None and bool(self.contents.damaged)
-            polling = Deferred.fromCoroutine(self._poll(is_unsaved or is_damaged or self.is_being_renamed))
+            must_save = is_unsaved or is_damaged or self.is_being_renamed or bool(self.failure)
+            polling = Deferred.fromCoroutine(self._poll(must_save))
             polling.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
     def poll_for_changes(self) -> None:

@@ -153,6 +153,21 @@ class StoryTests(ServeCase):
         self.finish()
         self.assertEqual(self.hunt.operations["fork"], 1)
 
+    def test_disk_returns_full(self):
+        """Its record has not changed, but cannot be written again.  That problem ends once there is space."""
+        nas = self.machine(3)
+        nas.pull(THREE)
+        self.wait()
+        files = nas.drives[THREE].files
+        files.fill(0)
+        nas.mount(THREE)
+        self.wait(DEAD_AFTER)
+        self.assertIn("/mnt/3 cannot be written", "".join(nas.log))
+
+        files.fill(files.capacity)
+        self.wait(DEAD_AFTER)
+        self.assertEqual([disk.problem for disk in nas.state.disks], ["", "", ""])
+
     def start_members_slowly(self):
         start = MetaServer.startService
         self.patch(MetaServer, "startService", lambda server: self.world.clock.callLater(DEAD_AFTER / 2, start, server))
