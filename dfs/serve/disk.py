@@ -213,7 +213,8 @@ class Disk:
         if self._busy_since is None and (now >= self._next_read or is_asked):
             self._busy_since = now
             is_damaged = self.is_present and self.contents is not None and bool(self.contents.damaged)
-            must_save = is_unsaved or is_damaged or self.is_being_renamed or bool(self.failure)
+            has_failed = self.is_present and bool(self.failure)
+            must_save = is_unsaved or is_damaged or has_failed or self.is_being_renamed
             polling = Deferred.fromCoroutine(self._poll(must_save))
             polling.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
@@ -365,6 +366,8 @@ class Disk:
     def _lock(self, seen: FolderContents) -> LockedFolder:
         if seen.folder is None:
             raise DiskError(seen.path, "it could not be read just now", errno.ESTALE)
+        if seen.record is None and self.saved is not None:  # another folder is at its path, perhaps the mount point
+            raise DiskError(seen.path, "it has gone just now", errno.ESTALE)
         folder = self._system.lock(seen.folder)
         try:
             if seen.record is None and not set(folder.files.list_folder(folder.root)).isdisjoint(RECORD_FILES):

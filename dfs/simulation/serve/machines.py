@@ -179,6 +179,8 @@ class ServedMachine:
     def _log(self, message: str) -> None:
         self.host.world.note(f"{self.name} says: {message}")
         self.messages.append(message)
+        if "failed unexpectedly" in message:  # a disk's work has raised an error that nothing expects
+            self.defects.append(Failure(AssertionError(message)))
         self.on_message(message)
 
     def kill(self) -> None:

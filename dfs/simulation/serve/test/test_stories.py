@@ -168,6 +168,24 @@ class StoryTests(ServeCase):
         self.wait(DEAD_AFTER)
         self.assertEqual([disk.problem for disk in nas.state.disks], ["", "", ""])
 
+    def test_disk_goes_again_before_it_is_locked(self):
+        """Its record and the key are not written into the bare mount point."""
+        nas = self.machine(3)
+        nas.pull(THREE)
+        self.wait()
+        lock = nas.system.lock
+        tried = []
+
+        def unmount_and_lock(folder):
+            tried.append(folder.file_system.mount)
+            nas.system.mounts.pop(THREE, None)
+            return lock(folder)
+
+        nas.system.lock = unmount_and_lock
+        nas.mount(THREE)
+        self.wait(DEAD_AFTER)
+        self.assertEqual(tried, [THREE])
+
     def start_members_slowly(self):
         start = MetaServer.startService
         self.patch(MetaServer, "startService", lambda server: self.world.clock.callLater(DEAD_AFTER / 2, start, server))
