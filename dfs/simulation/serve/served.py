@@ -1,7 +1,7 @@
 """Checks that a machine never steps back: it serves no state that lacks a change which it has served before and still
 holds.
 
-It may leave its branch in two cases.  The owner has chosen another with `--recover --from`.  Or an event has taken the
+It may leave its branch in two cases.  The owner has chosen against it with `--recover --from`.  Or an event has taken the
 change from members, and these have elected a leader without it.  That shows in an epoch that has stayed the same, or to
 which they were just put back.  A plain `--recover`, here or elsewhere, is no such case.  But after such an election the
 machine has served both branches, so a recovery may take it back to the first.
@@ -33,7 +33,7 @@ class ServedCheck:
         self._ever_served: dict[ServedMachine, dict[Change, int]] = {}  # likewise, whether it is still held or not
         self._outvoted: dict[ServedMachine, set[Change]] = {}  # of those, what a later leader of that epoch has lacked
         self._returned: dict[ServedMachine, set[int]] = {}  # epochs to which members went back since it was observed
-        self._choices: set[tuple[int, int]] = set()  # an epoch, and the one that the owner has chosen over it
+        self._overruled: set[int] = set()  # the epochs against which the owner has last chosen
 
     def observe(self, machine: ServedMachine, state: ServedState, changes: list[Change]) -> None:
         """Check a state that a client of this machine was shown against the changes that the machine has served before.
@@ -49,7 +49,7 @@ class ServedCheck:
         has_epoch_returned = state.epoch in self._returned.pop(machine, ())
         for change, epoch in self._served.get(machine, {}).items():
             is_outvoted = change in self._ledger.thinned and (epoch == state.epoch or has_epoch_returned)
-            is_given_up = change in self._ledger.given_up or (epoch, state.epoch) in self._choices
+            is_given_up = change in self._ledger.given_up or epoch in self._overruled
             is_taken_back = is_back and epoch != state.epoch
             if change in held and not change.is_shown_by(state) and not (is_outvoted or is_given_up or is_taken_back):
                 self._report(machine, f"serves a state without {change}, which it has served and still holds")
@@ -67,15 +67,11 @@ class ServedCheck:
 
     def review(self) -> None:
         """Forget the served changes that a machine's usable drives lack at the moment.  It may go on without them, and
-        get the drive back later.  Also forget those of an epoch that it has left for the owner's choice.
+        get the drive back later.
         """
         for machine, served in self._served.items():
             held = self._ledger.holdings(machine.usable_drives()).applied
-            followed = machine.state.config.epoch if machine.state else None
-            left = {epoch for epoch, chosen in self._choices if chosen == followed}
-            self._served[machine] = {
-                change: epoch for change, epoch in served.items() if change in held and epoch not in left
-            }
+            self._served[machine] = {change: epoch for change, epoch in served.items() if change in held}
 
     def forget(self, machine: ServedMachine) -> None:
         """Forget what this machine has served, because an event has erased its own record of that."""
@@ -88,9 +84,9 @@ class ServedCheck:
 
     def note_choice(self, chosen: int, others: Iterable[int]) -> None:
         """Record which epoch the owner has chosen.  The machines of the other epochs may go on serving those until they
-        learn of the choice.
+        learn of the choice, and then owe them nothing.
         """
-        self._choices = {(other, chosen) for other in others if other != chosen}
+        self._overruled = set(others) - {chosen}
 
     def forget_all(self) -> None:
         """Forget what all machines have served, because the owner has chosen a branch, or has had files added that may

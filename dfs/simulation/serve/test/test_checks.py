@@ -211,15 +211,12 @@ class ServedTests(CheckCase):
         self.assertIn("serves a state without the upload of files/00", violation)
 
     def test_recovery_after_a_choice(self):
-        """A machine that has followed the owner's choice owes nothing to the epoch that it left.  Any other does."""
+        """A machine owes nothing to an epoch against which the owner has chosen, wherever it goes from there."""
         nas = self.machine(1)
         recovered = evolve(self.ask(self.owner.served_state), names=(), epoch=9)
-        for followed, violations in (7, 0), (8, 1):
-            nas.state.config = evolve(nas.state.config, epoch=0)
+        for overruled, violations in (0, 0), (8, 1):
             self.do(self.owner.inspect_machines())
-            self.owner.served.note_choice(7, [0])
-            nas.state.config = evolve(nas.state.config, epoch=followed)
-            self.owner.served.review()
+            self.owner.served.note_choice(7, [overruled])
             self.owner.served.observe(nas, recovered, [])
             self.assertEqual(len(self.hunt.violations), violations)
 
