@@ -1,10 +1,10 @@
 """Checks that a machine never steps back: it serves no state that lacks a change which it has served before and still
 holds.
 
-It may leave its branch in two cases.  The owner has chosen against it with `--recover --from`.  Or an event has taken the
-change from members, and these have elected a leader without it.  That shows in an epoch that has stayed the same, or to
-which they were just put back.  A plain `--recover`, here or elsewhere, is no such case.  But after such an election the
-machine has served both branches, so a recovery may take it back to the first.
+It may leave its branch in two cases.  The owner has chosen against it with `--recover --from`.  Or an event has taken
+the change from members, and these have elected a leader without it.  That shows in an epoch that has stayed the same,
+or to which they were just put back.  A plain `--recover`, here or elsewhere, is no such case.  But after such an
+election the machine has served both branches, so a recovery may take it back to the first.
 
 Until somebody types `--recover` or brings the past back, the rule is stricter: every served state has every
 acknowledged change.  So dfs never forks the history by itself.
