@@ -18,7 +18,6 @@ class StoredFile:
     :ivar chunks: how many it has.
     :ivar kept_until: when its time in the trash is over at the earliest.  None unless a delete was tried.
     :ivar is_deleted_in_fork: the leader that took the delete had an open fork, which has not ended yet.
-    :ivar is_undone: all drives were put back to a moment before its commit.
     """
 
     name: str
@@ -29,7 +28,6 @@ class StoredFile:
     is_deleted: bool = False
     kept_until: float | None = None
     is_deleted_in_fork: bool = False
-    is_undone: bool = False
 
     @property
     def may_be_deleted(self) -> bool:

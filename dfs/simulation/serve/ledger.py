@@ -5,11 +5,9 @@ The ledger reads the drives after each operation that may erase something, and b
 something.  It knows neither runs nor epochs, and nothing of how the product decides to erase.  A drive that has lost
 its key, is retired, or that the owner was told to erase, holds nothing.
 
-The product itself may let four things go:
+The product itself may let three things go:
 
 - The pieces of a deleted file, after the time of the trash.  If a fork was open at the delete, that must have ended.
-- The pieces of an upload, if all drives were put back to a moment before its commit, and no machine remembers anything
-  later.  That is exactly what a power cut in that moment leaves: an abandoned upload.
 - An entry that an event has taken from other drives, and that is left in logs only.  No member knows that it was
   committed, so Raft may overwrite it.
 - At a `dfs meta discard` of which status has warned, the entry of a change that is lost or given up already, or that
@@ -18,7 +16,7 @@ The product itself may let four things go:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 
 from dfs.protocol.audit_lines import Line
@@ -134,8 +132,6 @@ class Ledger:
                     self._report(f"dfs {how} a last piece of {file.name}")
 
     def _may_go(self, file: StoredFile) -> bool:
-        if file.is_undone:
-            return True
         if file.kept_until is None or self._world.clock.now < file.kept_until:
             return False
         if file.is_deleted_in_fork:
@@ -189,17 +185,6 @@ class Ledger:
         for file_id, index in together(before.values()).replicas - left:
             if not gives_chunk(left, file_id, chunk_of(index)):
                 self.taken[file_id] = event
-
-    def undo_uploads(self, earlier: Container[Change]) -> None:
-        """Allow the uploads that were committed after an image to be missing, because everything went back to it.
-
-        :param earlier: the changes that were acknowledged before that image.
-        """
-        entries = together(self._held.values()).entries
-        for change in self.changes:
-            is_later = change not in earlier and change not in entries
-            if is_later and change.kind is Kind.UPLOAD and change.file is not None:
-                change.file.is_undone = True
 
     def end_trash(self) -> None:
         """Allow deleted files to be erased from now on, because full drives have ended the trash early."""
@@ -289,7 +274,7 @@ class Ledger:
 
     def _may_be_missing(self, change: Change, state: ServedState, held: Holdings) -> bool:
         if change.kind is Kind.UPLOAD and change.file is not None:  # whichever state is chosen gets the other's files
-            return change.file.is_undone or self._has_lost_its_bytes(change.file, held)
+            return self._has_lost_its_bytes(change.file, held)
         if change.kind is Kind.RENAME and not state.lists(change.subject):
             return True  # the check of its upload tells
         return change in self.given_up or (change in self.thinned and change not in held.applied)

@@ -58,16 +58,12 @@ RECOVER_COMMAND = re.compile(r"Run `dfs serve --recover(?: --from (\S+))?")
 ADVICE_TO_ERASE = re.compile(r"(/mnt/\d+)\b.*\berase (it|that folder)")
 
 
-@frozen(eq=False)
+@frozen
 class Image:
-    """A snapshot of drives, and of what their machines remember outside them.
-
-    :ivar changes: those that were acknowledged before it was taken.
-    """
+    """A snapshot of drives, and of what their machines remember outside them."""
 
     drives: Mapping[Drive, SimulatedDisk]
     memories: Mapping[ServedMachine, Mapping[str, str]]
-    changes: frozenset[Change]
 
 
 @frozen
@@ -116,7 +112,6 @@ class Owner:
         self.has_started_a_clone = False
         self.has_had_a_loose_cable = False
         self.settles = True
-        self._put_back: dict[Drive, tuple[Image, float]] = {}  # to which image each drive last went, and when
         self._joining: list[ServedMachine] = []
         self._host = world.host("owner")
         self._login: Login | None = None
@@ -232,22 +227,11 @@ class Owner:
                 return False
 
             is_followed = machine.state is not None and machine.state.config.epoch == state.epoch
-            if not is_followed and self._is_misled(machine, state.epoch):
-                break
             if is_followed or is_last:
                 self.served.observe(machine, state, changes)
                 break
             await self.sleep(STRAY_TIMEOUT)
         return True
-
-    def _is_misled(self, machine: ServedMachine, epoch: int) -> bool:
-        """Whether another machine of this one's branch is cut off from the branch with this epoch.  Its member then
-        cannot know that a foreign one has taken over an address, and goes on naming that address to clients.
-        """
-        epochs = {each: each.state.config.epoch for each in self.all_machines if each.state is not None}
-        partners = [each for each in epochs if each is not machine and epochs[each] == epochs.get(machine)]
-        foreign = [each for each in epochs if epochs[each] == epoch]
-        return any(self.switch.is_cut(partner.name, other.name) for partner in partners for other in foreign)
 
     async def names(self) -> list[str]:
         """List all names in the cluster.  Raises DFSError."""
@@ -514,8 +498,7 @@ class Owner:
     def take_image(self) -> Image:
         self.world.note("an image is taken")
         drives = {drive: drive.image() for _, _, drive in self.drives() if record_of(drive)}
-        memories = {machine: dict(machine.system.memory) for machine in self.machines}
-        self.images.append(Image(drives, memories, frozenset(self.ledger.changes)))
+        self.images.append(Image(drives, {machine: dict(machine.system.memory) for machine in self.machines}))
         return self.images[-1]
 
     def put_back(self, image: Image, machine: ServedMachine, paths: Iterable[str], with_memory: bool) -> None:
@@ -528,23 +511,11 @@ class Owner:
             for path in paths:
                 machine.drives[path].put_back(image.drives[machine.drives[path]])
                 machine.mount(path)
-                self._put_back[machine.drives[path]] = image, self.world.clock.now
-                if (record := record_of(machine.drives[path])) and record.member:
-                    self.served.note_return(record.member_epoch)
         if with_memory:
             self.reinstall(machine)
             machine.system.memory.update(image.memories.get(machine, {}))
         self.ledger.is_whole = False
         self.may_need_recovery = True
-        if self._is_all_as_in(image):
-            self.ledger.undo_uploads(image.changes)
-
-    def _is_all_as_in(self, image: Image) -> bool:
-        """Whether all drives have gone back to this image just now, and no machine remembers anything later."""
-        drives = [*self._plugged_drives(), *(each.drive for each in self.shelf)]
-        are_drives_back = all(self._put_back.get(drive) == (image, self.world.clock.now) for drive in drives)
-        are_memories_back = all(each.system.memory in ({}, image.memories.get(each)) for each in self.all_machines)
-        return are_drives_back and are_memories_back
 
     async def start_stand_in(self, drive: Drive | SimulatedDisk, clock_error: float = 0.0) -> ServedMachine:
         """Start another machine on the same network that serves a drive, or a clone of an image, with `--recover`."""

@@ -1,17 +1,16 @@
 """Checks that a machine never steps back: it serves no state that lacks a change which it has served before and still
 holds.
 
-It may leave its branch in two cases.  The owner has chosen against it with `--recover --from`.  Or an event has taken
-the change from members, and these have elected a leader without it.  That shows in an epoch that has stayed the same,
-or to which they were just put back.  A plain `--recover`, here or elsewhere, is no such case.  But after such an
-election the machine has served both branches, so a recovery may take it back to the first.
+It may leave its branch in two cases.  The owner has chosen another with `--recover --from`.  Or an event has taken the
+change from members, and these have elected a leader without it; that shows in an epoch that has stayed the same.  A
+plain `--recover`, here or elsewhere, is no such case.
 
 Until somebody types `--recover` or brings the past back, the rule is stricter: every served state has every
 acknowledged change.  So dfs never forks the history by itself.
 
 A recovery keeps its member's address.  So when two branches can first reach each other, a client may be served by
 either, until its machine's next round has told them apart.  That may last for STRAY_TIMEOUT, and only while the machine
-itself does not follow that branch.  It lasts longer only while a cut hides that branch from a partner of the machine.
+itself does not follow that branch.
 """
 
 from __future__ import annotations
@@ -30,10 +29,7 @@ class ServedCheck:
         self.violations: list[str] = []
         self._ledger = ledger
         self._served: dict[ServedMachine, dict[Change, int]] = {}  # with the epoch in which each was last served
-        self._ever_served: dict[ServedMachine, dict[Change, int]] = {}  # likewise, whether it is still held or not
-        self._outvoted: dict[ServedMachine, set[Change]] = {}  # of those, what a later leader of that epoch has lacked
-        self._returned: dict[ServedMachine, set[int]] = {}  # epochs to which members went back since it was observed
-        self._overruled: set[int] = set()  # the epochs against which the owner has last chosen
+        self._choices: set[tuple[int, int]] = set()  # an epoch, and the one that the owner has chosen over it
 
     def observe(self, machine: ServedMachine, state: ServedState, changes: list[Change]) -> None:
         """Check a state that a client of this machine was shown against the changes that the machine has served before.
@@ -45,20 +41,12 @@ class ServedCheck:
                 self._report(machine, f"serves a state without {change}, although no past was brought back")
 
         held = self._ledger.holdings(machine.usable_drives()).applied
-        is_back = any(_is_proven(each, state) for each in self._outvoted.get(machine, ()))
-        has_epoch_returned = state.epoch in self._returned.pop(machine, ())
         for change, epoch in self._served.get(machine, {}).items():
-            is_outvoted = change in self._ledger.thinned and (epoch == state.epoch or has_epoch_returned)
-            is_given_up = change in self._ledger.given_up or epoch in self._overruled
-            is_taken_back = is_back and epoch != state.epoch
-            if change in held and not change.is_shown_by(state) and not (is_outvoted or is_given_up or is_taken_back):
+            is_outvoted = change in self._ledger.thinned and epoch == state.epoch
+            is_given_up = change in self._ledger.given_up or (epoch, state.epoch) in self._choices
+            if change in held and not change.is_shown_by(state) and not (is_outvoted or is_given_up):
                 self._report(machine, f"serves a state without {change}, which it has served and still holds")
         self._served[machine] = {each: state.epoch for each in changes if each in held and _is_proven(each, state)}
-
-        ever_served = self._ever_served.setdefault(machine, {})
-        ever_served |= self._served[machine]
-        of_this_epoch = (each for each, epoch in ever_served.items() if epoch == state.epoch)
-        self._outvoted[machine] = {each for each in of_this_epoch if not each.is_shown_by(state)}
 
     def _report(self, machine: ServedMachine, deed: str) -> None:
         violation = f"{machine.name} {deed}"
@@ -77,24 +65,17 @@ class ServedCheck:
         """Forget what this machine has served, because an event has erased its own record of that."""
         self._served.pop(machine, None)
 
-    def note_return(self, epoch: int) -> None:
-        """Record that a member was put back to this epoch."""
-        for machine in self._served:
-            self._returned.setdefault(machine, set()).add(epoch)
-
     def note_choice(self, chosen: int, others: Iterable[int]) -> None:
         """Record which epoch the owner has chosen.  The machines of the other epochs may go on serving those until they
-        learn of the choice, and then owe them nothing.
+        learn of the choice.
         """
-        self._overruled = set(others) - {chosen}
+        self._choices = {(other, chosen) for other in others if other != chosen}
 
     def forget_all(self) -> None:
         """Forget what all machines have served, because the owner has chosen a branch, or has had files added that may
         have been deleted.
         """
         self._served.clear()
-        self._ever_served.clear()
-        self._outvoted.clear()
 
 
 def _is_proven(change: Change, state: ServedState) -> bool:

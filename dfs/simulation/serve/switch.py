@@ -18,9 +18,6 @@ class Switch:
     def has_cuts(self) -> bool:
         return bool(self._cuts)
 
-    def is_cut(self, one: str, other: str) -> bool:
-        return (one, other) in self._cuts or (other, one) in self._cuts
-
     def cut(self, one: str, other: str) -> None:
         self._world.note(f"cut {one} from {other}")
         self._cuts.append((one, other))

@@ -3,14 +3,12 @@
 from collections import Counter
 
 from attrs import evolve
-from twisted.internet.defer import Deferred
 
 from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.database import Database
 from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.serve import recover
 from dfs.serve.record import KEY_FILES
-from dfs.serve.service import CALM_INTERVAL
 from dfs.simulation.serve import decisions
 from dfs.simulation.serve.changes import ServedState
 from dfs.simulation.serve.drives import ROOT
@@ -18,8 +16,6 @@ from dfs.simulation.serve.holdings import RECOVERY_DRAFT
 from dfs.simulation.serve.mix import SHORT_LIFETIMES
 from dfs.simulation.serve.rest import Rest
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
-
-FOUR = "/mnt/4"
 
 
 class CheckCase(ServeCase):
@@ -141,52 +137,6 @@ class LedgerTests(CheckCase):
         ledger = self.owner.ledger
         self.assertEqual(ledger.taken, {ledger.files["files/01"].file_id: "drives of nasa are put back"})
 
-    def put_back_to_before_the_commit(self, *paths, with_memory=True):
-        """The image has the chunks of an upload and not its commit.  Returns the upload's file."""
-        self.owner.lifetimes = SHORT_LIFETIMES
-        nas = self.machine(4)
-        upload = Deferred.fromCoroutine(self.owner.store(nas, b"content"))
-        self.world.run_until(lambda: len(self.owner.ledger.holdings(nas.drives.values()).pieces) > 1)
-        image = self.owner.take_image()
-        self.world.run_until(lambda: upload.called)
-        self.wait(2 * CALM_INTERVAL)  # the machine learns of a change in its next round
-
-        self.owner.put_back(image, nas, paths, with_memory)
-        return self.owner.ledger.files["files/01"]
-
-    def test_all_drives_go_back_to_before_a_commit(self):
-        """They hold an abandoned upload, as after a power cut in that moment, and its chunks may be erased."""
-        file = self.put_back_to_before_the_commit(ONE, TWO, THREE, FOUR)
-        self.owner.machines[0].start()
-        self.wait()
-        self.finish()
-        self.assertTrue(file.is_undone)
-        self.assertNotIn(file.name, self.do(self.owner.names()))
-
-    def test_machine_remembers_a_commit(self):
-        """The upload is still demanded, and the recovery adds its file."""
-        file = self.put_back_to_before_the_commit(ONE, TWO, THREE, FOUR, with_memory=False)
-        self.recover(self.owner.machines[0])
-        self.finish()
-        self.assertFalse(file.is_undone)
-
-    def test_upload_before_the_image_is_not_undone(self):
-        """That holds also if no drive has its entry, as after a recovery has added its file."""
-        nas = self.machine(1)
-        nas.kill()
-        with self.owner.ledger.event("the member is lost"):
-            nas.drives[ONE].files.remove_tree(f"{ROOT}/{METADATA}")
-        self.owner.put_back(self.owner.take_image(), nas, [ONE], with_memory=True)
-        self.assertFalse(self.owner.ledger.files["files/00"].is_undone)
-
-    def test_one_drive_stays_behind_a_commit(self):
-        """That drive may have evidence of the commit, so the upload is still demanded."""
-        file = self.put_back_to_before_the_commit(ONE, TWO, THREE)
-        self.owner.ledger.check_end(ServedState(("files/00",), {}, 0), {})
-        self.assertEqual(
-            self.hunt.violations, [f"the upload of {file.name} is not served, and no drive holds its entry"]
-        )
-
 
 class OwnerTests(CheckCase):
     def test_needless_recovery(self):
@@ -209,41 +159,6 @@ class ServedTests(CheckCase):
         self.owner.served.observe(nas, older, [])
         (violation,) = self.hunt.violations
         self.assertIn("serves a state without the upload of files/00", violation)
-
-    def test_recovery_after_a_choice(self):
-        """A machine owes nothing to an epoch against which the owner has chosen, wherever it goes from there."""
-        nas = self.machine(1)
-        recovered = evolve(self.ask(self.owner.served_state), names=(), epoch=9)
-        for overruled, violations in (0, 0), (8, 1):
-            self.do(self.owner.inspect_machines())
-            self.owner.served.note_choice(7, [overruled])
-            self.owner.served.observe(nas, recovered, [])
-            self.assertEqual(len(self.hunt.violations), violations)
-
-    def test_recovery_goes_back_to_an_outvoted_branch(self):
-        """A machine that has served both branches may be recovered to the first, but not to a state with neither."""
-        nas = self.machine(1)
-        self.store()
-        ledger = self.owner.ledger
-        ledger.is_whole = False
-        ledger.thinned[ledger.changes[0]] = "a member is put back"
-        for recovered, violations in (("files/00",), 0), ((), 1):
-            self.owner.served.forget_all()
-            for names, epoch in (("files/00",), 0), (("files/01",), 0), (recovered, 9):
-                self.owner.served.observe(nas, ServedState(names, {}, epoch), ledger.changes)
-            self.assertEqual(len(self.hunt.violations), violations)
-
-    def test_members_go_back_to_before_a_recovery(self):
-        """They may elect a leader in their old epoch.  Without such an event, no machine may go back to it."""
-        nas = self.machine(1)
-        ledger = self.owner.ledger
-        ledger.is_whole = False
-        ledger.thinned[ledger.changes[0]] = "a member is put back"
-        for returned, violations in (0, 0), (5, 1):
-            self.owner.served.observe(nas, ServedState(("files/00",), {}, 9), ledger.changes)
-            self.owner.served.note_return(returned)
-            self.owner.served.observe(nas, ServedState((), {}, 0), ledger.changes)
-            self.assertEqual(len(self.hunt.violations), violations)
 
     def test_fork_without_a_cause(self):
         """A machine must show an acknowledged upload that it has never served, unless the past was brought back."""
