@@ -203,9 +203,7 @@ class FloorTests(ServeCase):
         Then a machine that is still too old does not keep it from starting (S39)."""
         one, two, path = self.disks("a", "b"), self.disks("c"), self.local("file", 1000)
         with released_command(self, "edacbd4d"):
-            first = self.serve(1, one)
-            second = self.serve(2, two, "--join", self.document("invite")["invitation"])
-            self.until(lambda: self.seats() == ["m1-1", "m1-2", "m2-1"], "three members")
+            first, second = self.two_old_machines(one, two)
             self.upload(path, "data/file")
         self.power_off(first)
         before, words = contents(one), ["--address", self.address(1), *one]
@@ -226,6 +224,26 @@ class FloorTests(ServeCase):
         self.serve(1, one)
         self.assert_same("data/file", path)
         check_command(self, "edacbd4d")
+
+    def two_old_machines(self, one, two):
+        """Returns their processes, once they have three members.
+
+        `dfs serve` of 0.3.0 ends if it sees a new member before its address.  It is then started again, as by its unit.
+        """
+        machines = [self.serve(1, one)]
+        joining = ["--name", "m2", "--any-folder", "--join", self.document("invite")["invitation"]]
+        machines.append(self.start(["--address", self.address(2), *joining, *two]))
+
+        def has_three_members():
+            for at, disks in enumerate((one, two)):
+                if machines[at].process.poll() is not None:
+                    self.assertIn("'' is not an address", machines[at].errors)
+                    machines[at] = self.start(["--address", self.address(at + 1), *disks])
+            return self.seats() == ["m1-1", "m1-2", "m2-1"] and "Files have" in machines[1].out
+
+        self.dir = two[0]
+        self.until(has_three_members, "three members")
+        return machines
 
     def check_daemons(self, disk, other):
         """The daemons that are started by hand refuse too."""
