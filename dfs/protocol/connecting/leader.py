@@ -39,6 +39,7 @@ from dfs.protocol.errors import (
 )
 from dfs.protocol.interfaces import IConnection, Identity, IService
 from dfs.protocol.messages import GetLineage, GetMembers, GetStatus, Members, Status
+from dfs.runtime.address import NO_PORT
 from dfs.runtime.backoff import full_jitter, while_starting
 from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
@@ -113,6 +114,13 @@ class Route:
         """
         self._former = tuple(each for each in (*self._former, *self._members) if each not in members)[-MAX_HINTS:]
         self._members = tuple(members)[:MAX_HINTS]
+
+    def without_hidden(self, members: Sequence[str]) -> list[str]:
+        """Drop the unknown addresses on each host that was given with NO_PORT, because another branch answers there.
+        A member without a leader may be cut off from that host, and go on naming the address.
+        """
+        hosts = {each.rpartition(":")[0] for each in self._addresses if each.endswith(f":{NO_PORT}")}
+        return [each for each in members if each in self.known or each.rpartition(":")[0] not in hosts]
 
     def leave(self, address: str) -> None:
         """Stop preferring ``address``, as the leader or for reads."""
@@ -409,7 +417,8 @@ class LeaderCaller:
         if isinstance(answer, Members) and answer.leader == answer.node:
             self._learnt(answer)
         elif isinstance(answer, Status):
-            self._route.learn([member.address for member in answer.members if member.address])
+            listed = [member.address for member in answer.members if member.address]
+            self._route.learn(listed if answer.leader else self._route.without_hidden(listed))
             for member in answer.members:
                 if member.name == answer.leader and member.address and not self._route.leader:
                     self._route.follow(address if member.name == answer.node else member.address)

@@ -130,6 +130,28 @@ class StoryTests(ServeCase):
         self.assertEqual(len(nas.launcher.members()), 2)
         self.assertRegex(nas.messages[-1], "Only 1 of 3 metadata servers answers.*--recover")
 
+    def test_member_that_is_cut_off_names_another_branch(self):
+        """It cannot see the recovery at that address.  A client of a machine that has seen it does not go there."""
+        nas, blind, recovered = (self.machine(1) for _ in range(3))
+        image = self.owner.take_image()
+        self.do(self.owner.rename(nas, "files/00"))
+        self.do(self.owner.inspect_machines())
+        self.cut_off(nas)
+        for machine in blind, recovered:
+            self.owner.put_back(image, machine, [ONE], with_memory=True)
+            machine.start()
+        self.wait(DEAD_AFTER)
+        self.assertTrue(self.do(self.owner.store(blind, b"parts the members")))
+
+        recovered.kill()
+        self.owner.switch.heal()
+        self.owner.switch.cut(blind.name, recovered.name)
+        self.recover(recovered)
+        self.assertTrue(nas.state.avoided)
+        self.assertEqual(self.do(self.owner.inspect_machines()), [recovered])
+        self.assertFalse(self.do(self.owner.store(nas, b"must not go to the other branch")))
+        self.finish()
+
     def test_disk_returns_full(self):
         """Its record has not changed, but cannot be written again.  That problem ends once there is space."""
         nas = self.machine(3)
