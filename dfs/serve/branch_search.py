@@ -115,6 +115,12 @@ def _hosts(addresses: Iterable[str]) -> set[str]:
 async def ask_members(machine: Machine, runtime: Runtime, further: Iterable[str] = ()) -> dict[str, LineageReport]:
     """Ask the machine's members, and those at the ``further`` addresses, for their lineages.  Returns the answers by
     address.
+    """
+    return await ask_at(machine, runtime, (*machine.addresses, *sorted(machine.avoided), *further))
+
+
+async def ask_at(machine: Machine, runtime: Runtime, addresses: Iterable[str]) -> dict[str, LineageReport]:
+    """Ask the members at these addresses for their lineages.  Returns the answers by address.
 
     Each learns where our members are, so that its machine comes to the same result.
     """
@@ -127,9 +133,9 @@ async def ask_members(machine: Machine, runtime: Runtime, further: Iterable[str]
         except DFSError:  # it is down, or no member is there
             return None
 
-    addresses = list(dict.fromkeys((*machine.addresses, *sorted(machine.avoided), *further)))
-    answers = await gather(runtime.reactor, map(ask_one, addresses))
-    return {address: report for address, report in zip(addresses, answers, strict=True) if report is not None}
+    asked = list(dict.fromkeys(addresses))
+    answers = await gather(runtime.reactor, map(ask_one, asked))
+    return {address: report for address, report in zip(asked, answers, strict=True) if report is not None}
 
 
 async def ask_widely(machine: Machine, runtime: Runtime) -> dict[str, LineageReport]:

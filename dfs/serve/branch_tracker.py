@@ -16,7 +16,7 @@ from dfs.protocol.messages import LineageReport
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.interfaces import Runtime
 from dfs.serve import fork_evidence, leaders, local_branches
-from dfs.serve.branch_search import BranchSearch
+from dfs.serve.branch_search import BranchSearch, ask_at
 from dfs.serve.branches import Branch, best_branch, is_ahead
 from dfs.serve.cluster_status import ClusterStatus
 from dfs.serve.disk import Disk
@@ -70,7 +70,7 @@ class BranchTracker:
         self._served = None
 
     def _follow(self, branch: Branch) -> None:
-        self._machine.follow(branch.epoch, branch.members)
+        self._machine.follow(branch)
         self._served = None
         self._led_at = self._now()
 
@@ -141,12 +141,11 @@ class BranchTracker:
         if decision.is_new and not self._knows_own_state():
             return False
 
-        # A search waits for silent addresses.  Our leader may have acknowledged a change meanwhile.
-        if decision.is_new and claimed is not None and decision.branch.epoch != epoch:
-            latest = await client.monitor.lineage()
-            has_switched = (changes, epoch) != (machine.branch_changes, machine.config.epoch)
-            if has_switched or not self._is_still_left(latest, reports, is_overdue):
+        if decision.is_new and decision.branch.epoch != epoch:
+            reports |= await self._ask_our_members_again(reports)
+            if (changes, epoch) != (machine.branch_changes, machine.config.epoch):
                 return False
+            decision = leaders.decide(local_branches.observe(machine, reports, is_overdue))
         self._act(decision)
         if is_search:
             await self._face_foreign_branches(decision, reports)
@@ -157,14 +156,14 @@ class BranchTracker:
             return True
         return self.served is not None and status.leader == claimed.node == self.served.node
 
-    def _is_still_left(self, latest: LineageReport, reports: Mapping[str, LineageReport], is_overdue: bool) -> bool:
-        """Whether the machine would leave its branch also by this newer report of its leader."""
-        newer = {
-            address: latest if (report.node, report.term) == (latest.node, latest.term) else report
-            for address, report in reports.items()
-        }
-        decision = leaders.decide(local_branches.observe(self._machine, newer, is_overdue))
-        return decision.branch.epoch != self._machine.config.epoch
+    async def _ask_our_members_again(self, reports: Mapping[str, LineageReport]) -> dict[str, LineageReport]:
+        """Return newer reports of our branch's members, before the machine leaves it.  A search waits for silent
+        addresses, and meanwhile our members may have started, elected a leader and acknowledged a change.
+        """
+        machine = self._machine
+        here = (address for name, address in machine.config.members.items() if machine.is_local(name))
+        answered = (at for at, report in reports.items() if at and epoch_of(report.term) == machine.config.epoch)
+        return await ask_at(machine, self._runtime, (*here, *answered))
 
     def _is_as_known(self, leader: LineageReport, status: ClusterStatus) -> bool:
         """Whether the leader has the members and the changes that this machine expects.  If not, it may be a member

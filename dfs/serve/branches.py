@@ -11,6 +11,7 @@ Invariants, which the tests search exhaustively:
 
 - a machine leaves a branch that it has served only for one that contains it, for one that the owner has chosen over
   it, or for the one that a majority of its own members has elected;
+- it does not go back when it then loses that leader, unless the branch that it has left turns out to have more;
 - two machines never swap their branches, and no choices lead round in a circle.
 """
 
@@ -19,7 +20,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Collection, Iterable, Mapping
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, Order, compare, contains
@@ -38,6 +39,7 @@ class Branch:
     :ivar followers: the members that have answered and are in its leader's run.
     :ivar overruled: the epochs that the owner has left for this branch.
     :ivar given_up: the forks that the owner has ended in favour of this branch.
+    :ivar is_newly_followed: the machine has gone over to its leader, and has not served it yet.
     """
 
     epoch: int
@@ -48,6 +50,7 @@ class Branch:
     followers: frozenset[str] = frozenset()
     overruled: Collection[int] = ()
     given_up: tuple[Fork, ...] = ()
+    is_newly_followed: bool = False
 
     @property
     def can_serve(self) -> bool:
@@ -232,13 +235,24 @@ def _forks_against(one: Branch, other: Branch) -> list[Fork]:
     return [fork for fork in one.given_up if is_of_other(fork)]
 
 
-# ---- two branches on the disks of one machine, before either has a leader
+# ---- two branches that one machine knows, while neither has a leader
+
+
+def newly_followed(on_disks: Branch, led: Branch) -> Branch:
+    """Describe a branch that a machine has gone over to, and whose leader it has lost before serving anything.
+
+    Its disks know nothing of that branch yet.  By them alone it would go back at once, or on to any other leader.
+
+    :param led: that branch, as its leader had reported it.
+    """
+    lineages = (*on_disks.lineages, *led.lineages)
+    return evolve(on_disks, lineages=lineages, overruled=led.overruled, given_up=led.given_up, is_newly_followed=True)
 
 
 def _choose_at_start(ours: Branch, theirs: Branch, last_served: int | None) -> Choice:
     if is_ahead(ours, theirs):
         return Choice.LACKS_OUR_CHANGES
-    if ours.epoch == last_served:
+    if ours.epoch == last_served or (ours.is_newly_followed and _contains(ours, theirs)):
         return Choice.NO_BETTER
     if theirs.epoch == last_served:
         return Choice.LAST_SERVED

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.messages import LineageReport
-from dfs.serve.branches import Branch
+from dfs.serve.branches import Branch, newly_followed
 from dfs.serve.disk import Disk
 from dfs.serve.leaders import Observation
 from dfs.serve.machine import Machine
@@ -32,8 +32,11 @@ def other_members(machine: Machine) -> Members:
 
 
 def ours(machine: Machine) -> Branch:
-    """Describe the branch that this machine follows, from its own disks only."""
-    return _branch(machine, machine.config, our_members(machine))
+    """Describe the branch that this machine follows, without asking any member."""
+    on_disks = _branch(machine, machine.config, our_members(machine))
+    if machine.followed is None or machine.last_served.epoch == on_disks.epoch:
+        return on_disks
+    return newly_followed(on_disks, machine.followed)
 
 
 def others(machine: Machine) -> tuple[Branch, ...]:

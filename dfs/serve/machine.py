@@ -36,6 +36,7 @@ from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of, met
 from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
 from dfs.serve import namesakes, network, unsafe_folders
 from dfs.serve.admission import Surroundings, objection, replaced_by
+from dfs.serve.branches import Branch
 from dfs.serve.clones import Clone, goes_before
 from dfs.serve.contents import FolderContents, read_folder
 from dfs.serve.disk import HANGS_AFTER, IN_USE, Disk
@@ -131,6 +132,7 @@ class Machine:
     :ivar key: the newest cluster key of any disk.
     :ivar host: the address under which others reach this machine.
     :ivar branch_changes: counts how often its servers have had to forget the members that they knew.
+    :ivar followed: the branch in the config as its leader reported it, if this process has gone over to that leader.
     :ivar avoided: the addresses at which members of a foreign branch answer.  Its servers are not given them.
     :ivar chosen: the real path of the latest --from, or "".  Its disk goes before a clone.
     :ivar peer_members: the addresses that the peers have just given for their members, by name.
@@ -159,6 +161,7 @@ class Machine:
         self.chosen = options.base
 
         self.branch_changes = 0
+        self.followed: Branch | None = None
         self.avoided: frozenset[str] = frozenset()
         self._former_members: list[str] = []
         self.peer_members: Mapping[str, str] = {}
@@ -471,21 +474,24 @@ class Machine:
         assert disk.record is not None
         disk.record = evolve(disk.record, member_port=0, recovery=None, config=self.config)
 
-    def follow(self, epoch: int, members: Mapping[str, str]) -> None:
+    def follow(self, branch: Branch) -> None:
         """Switch this machine to another branch of the cluster's history.  Our members of other branches stop.  Their
         folders stay as they are until this one has a leader, because they may be all that is left.
         """
-        disks = ", ".join(self.path_of(disk_of(member)) for member in members)
+        disks = ", ".join(self.path_of(disk_of(member)) for member in branch.members)
         self._log(f"the cluster goes on with the metadata on {disks}; this machine follows it")
         self.branch_changes += 1
-        self.change_branch(epoch, members)
-        self.update_config(members=self.with_local_addresses(members))
+        self.change_branch(branch.epoch, branch.members)
+        self.update_config(members=self.with_local_addresses(branch.members))
+        if branch.has_leader:
+            self.followed = branch
 
     def change_branch(self, epoch: int, members: Mapping[str, str]) -> None:
         """Save the epoch and the members of another branch in the config.  The former members are still asked for a
         while, so that their machines learn of the change.
         """
         self._note_former_members(self.config.members.values())
+        self.followed = None
         self.peer_members = {}
         self.avoided = frozenset()
         self.update_config(epoch=epoch, members=members, is_founding=False)

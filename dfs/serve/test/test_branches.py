@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.messages import Fork
-from dfs.serve.branches import Branch, Choice, best_branch, choose
+from dfs.serve.branches import Branch, Choice, best_branch, choose, newly_followed
 from dfs.serve.test.histories import COMMON, FURTHER_LEFT, LEFT, RIGHT, STATES
 
 THREE, OTHER_THREE, ONE = ("a", "b", "c"), ("a", "b", "d"), ("a",)
@@ -109,6 +109,25 @@ class SearchTests(SynchronousTestCase):
         for ours, theirs, choice in pairs():
             if choice.follows:
                 self.assertFalse(choose(theirs.branch, ours.branch, theirs.branch.epoch).follows, (ours, theirs))
+
+    def test_no_way_back(self):
+        """A machine that has left its branch for a leader, and loses that leader, does not return."""
+        for ours, theirs, choice in pairs():
+            if choice.follows and theirs.branch.has_leader and theirs.branch.epoch != ours.branch.epoch:
+                lost = newly_followed(Branch(theirs.branch.epoch, theirs.branch.members), theirs.branch)
+                left = evolve(ours.branch, has_leader=False)
+                self.assertIs(best_branch(lost, [left], left.epoch), lost, (ours, theirs))
+
+    def test_no_way_on_to_less(self):
+        """Nor does it go on to a third leader that lacks changes of the one that it has lost."""
+        for followed, third in product(STATES, repeat=2):
+            lost = newly_followed(Branch(1, {}), branch(followed, 1))
+            self.assertIs(choose(lost, branch(third, 2, ONE), 0).follows, followed.changes <= third.changes)
+
+    def test_way_back_to_a_late_change(self):
+        """The member that it has stopped had acknowledged a change in the last moment."""
+        lost = newly_followed(Branch(1, {}), branch(RIGHT, 1))
+        self.assertIs(choose(lost, branch(LEFT, condition=ELECTING), 0), Choice.LAST_SERVED)
 
     def test_no_circle(self):
         """Three leaders that meet do not send their machines round and round."""

@@ -33,6 +33,7 @@ from dfs.protocol.messages import Fork, LineageReport
 from dfs.runtime.local_cluster import KEY_FILE, METADATA
 from dfs.serve import disk as disk_module
 from dfs.serve import labels, mounts, record, set_aside
+from dfs.serve.branches import Branch
 from dfs.serve.contents import RECOVER_FILE, SET_ASIDE, read_folder
 from dfs.serve.disk import Disk
 from dfs.serve.folder_trouble import Cause
@@ -335,7 +336,7 @@ class MachineTests(MachineCase):
         machine = self.start(self.a, self.b)
         for folder in (Path(self.a, "metadata/old"), Path(self.a, SET_ASIDE, "older")):
             folder.mkdir(parents=True)
-        machine.follow(1, {"nas-3.m2": "127.0.0.1:7003"})
+        machine.follow(Branch(1, {"nas-3.m2": "127.0.0.1:7003"}))
         self.run_for(2)
         self.assertEqual([disk.saved.config.epoch for disk in machine.disks], [0, 1])
         self.assertFalse(machine.has_current_member(machine.disks[0].saved))

@@ -55,6 +55,7 @@ OUTCOMES = (
 """How the last message of a recovery begins."""
 
 RECOVER_COMMAND = re.compile(r"Run `dfs serve --recover(?: --from (\S+))?")
+FOLLOWS = "this machine follows it"
 ADVICE_TO_ERASE = re.compile(r"(/mnt/\d+)\b.*\berase (it|that folder)")
 
 
@@ -352,6 +353,8 @@ class Owner:
         return machine
 
     def _read_message(self, machine: ServedMachine, message: str) -> None:
+        if message.endswith(FOLLOWS):
+            self.served.note_switch(machine)
         advice = ADVICE_TO_ERASE.search(message)
         if advice is not None and advice[1] in machine.drives:
             self.ledger.check_advice_to_erase(machine.drives[advice[1]])

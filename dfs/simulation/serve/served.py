@@ -11,10 +11,13 @@ acknowledged change.  So dfs never forks the history by itself.
 A recovery keeps its member's address.  So when two branches can first reach each other, a client may be served by
 either, until its machine's next round has told them apart.  That may last for STRAY_TIMEOUT, and only while the machine
 itself does not follow that branch.
+
+Nor does a machine go round in circles: between two events it changes its branch at most MAX_SWITCHES times.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
 
 from dfs.simulation.serve.changes import Change, Kind, ServedState
@@ -22,6 +25,7 @@ from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
 
 STRAY_TIMEOUT = 6.0
+MAX_SWITCHES = 8
 
 
 class ServedCheck:
@@ -30,6 +34,7 @@ class ServedCheck:
         self._ledger = ledger
         self._served: dict[ServedMachine, dict[Change, int]] = {}  # with the epoch in which each was last served
         self._choices: set[tuple[int, int]] = set()  # an epoch, and the one that the owner has chosen over it
+        self._switches: Counter[ServedMachine] = Counter()  # since the last event
 
     def observe(self, machine: ServedMachine, state: ServedState, changes: list[Change]) -> None:
         """Check a state that a client of this machine was shown against the changes that the machine has served before.
@@ -48,15 +53,22 @@ class ServedCheck:
                 self._report(machine, f"serves a state without {change}, which it has served and still holds")
         self._served[machine] = {each: state.epoch for each in changes if each in held and _is_proven(each, state)}
 
+    def note_switch(self, machine: ServedMachine) -> None:
+        """Check that a machine which has just followed another branch does not do so again and again."""
+        self._switches[machine] += 1
+        if self._switches[machine] == MAX_SWITCHES + 1:
+            self._report(machine, "keeps switching between branches")
+
     def _report(self, machine: ServedMachine, deed: str) -> None:
         violation = f"{machine.name} {deed}"
         machine.host.world.note(f"VIOLATION {violation}")
         self.violations.append(violation)
 
     def review(self) -> None:
-        """Forget the served changes that a machine's usable drives lack at the moment.  It may go on without them, and
-        get the drive back later.
+        """Start anew after an event.  Forget the served changes that a machine's usable drives lack at the moment,
+        because it may go on without them, and get the drive back later.
         """
+        self._switches.clear()
         for machine, served in self._served.items():
             held = self._ledger.holdings(machine.usable_drives()).applied
             self._served[machine] = {change: epoch for change, epoch in served.items() if change in held}

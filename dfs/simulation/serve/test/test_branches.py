@@ -6,6 +6,7 @@ from twisted.internet.defer import CancelledError, Deferred
 
 from dfs.client.errors import DFSError
 from dfs.protocol.messages import ProblemKind
+from dfs.runtime.local_cluster import METADATA
 from dfs.serve.branch_search import SEARCH_INTERVAL, BranchSearch
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.members import VOTERS
@@ -13,7 +14,7 @@ from dfs.simulation.cluster.disk_view import clone
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
-from dfs.simulation.serve.owner import record_of
+from dfs.simulation.serve.owner import FOLLOWS, record_of
 from dfs.simulation.serve.test.test_forks import ForkCase
 from dfs.simulation.serve.test.test_recovery import ONE, TWO
 
@@ -47,6 +48,18 @@ class BranchCase(ForkCase):
         (command,) = self.choices_at(machine)[step].commands
         self.do(self.owner.recover(on, command[command.index("--from") + 1]))
         self.wait()
+
+    def with_recovered_clone(self):
+        """Returns the first of two machines, and a spare one that is cut off and serves a clone of the second."""
+        nas, attic = self.machine(3), self.machine(1)
+        image = self.owner.take_image()
+        attic.cut_power()
+        nas.cut_power()
+        spare = self.do(self.owner.start_stand_in(image.drives[attic.drives[ONE]]))
+        self.owner.switch.cut(nas.name, spare.name)
+        nas.start()
+        self.wait()
+        return nas, spare
 
     def assert_one_branch(self, machines):
         self.assertEqual(len({(each.state.config.epoch, *each.state.config.members) for each in machines}), 1)
@@ -165,6 +178,72 @@ class EqualBranchesTests(BranchCase):
         self.assertEqual(stored, [True])
         self.assertEqual([message for message in younger.messages if "follows it" in message], [])
         self.assertEqual(self.at(younger, lambda client: client.read("files/02")), b"just in time")
+
+    def test_election_during_the_search(self):
+        """A machine had no leader when it found one that is ahead.  By the end of that search it has stored a file."""
+        nas, spare = self.with_recovered_clone()
+        self.renamed(nas)
+        ask, stored = BranchSearch.ask, []
+
+        async def ask_and_store(search, served, further):
+            reports = await ask(search, served, further)
+            if search._machine is spare.state and not stored and any(each.is_leader for each in reports.values()):
+                await self.owner.until(lambda: not member.host.paused, 30.0)
+                stored.append(served is None and await self.owner.store(spare, b"just in time"))
+            return reports
+
+        self.patch(BranchSearch, "ask", ask_and_store)
+        (member,) = (node for node in spare.launcher.nodes() if node.program in spare.launcher.members())
+        member.host.pause(20.0)
+        self.wait(10.0)
+        self.owner.switch.heal()
+        self.wait(30.0)
+        self.assertEqual(stored, [True])
+        self.assertEqual([message for message in spare.messages if message.endswith(FOLLOWS)], [])
+        self.assertEqual(self.at(spare, lambda client: client.read("files/02")), b"just in time")
+
+
+class LostLeaderTests(BranchCase):
+    """A machine follows another branch, and loses that leader before it has served anything there."""
+
+    def follow_and_lose(self, machine, leader):
+        """Let the machine meet this leader, cut the link when it follows, and check that it goes nowhere else."""
+        read = machine.on_message
+
+        def cut(message):
+            read(message)
+            if message.endswith(FOLLOWS):
+                self.owner.switch.cut(machine.name, leader.name)
+
+        machine.on_message = cut
+        self.owner.switch.heal()
+        self.wait(SEARCH_INTERVAL + 3 * DEAD_AFTER)
+        self.assertEqual(machine.state.config.epoch, leader.state.config.epoch)
+        self.assertEqual(sum(message.endswith(FOLLOWS) for message in machine.messages), 1)
+
+        machine.on_message = read
+        self.owner.switch.heal()
+        self.wait()
+        self.assertEqual(self.names_at(machine), self.names_at(leader))
+
+    def test_branch_is_ahead(self):
+        nas, spare = self.with_recovered_clone()
+        self.renamed(nas)
+        self.follow_and_lose(spare, nas)
+
+    def test_branch_is_equal(self):
+        nas, spare = self.with_recovered_clone()
+        self.follow_and_lose(spare, nas)
+
+    def test_branch_was_chosen(self):
+        nas, spare = self.with_recovered_clone()
+        self.renamed(nas)
+        self.assertTrue(self.do(self.owner.store(spare, b"given up")))
+        self.owner.switch.heal()
+        self.wait(SEARCH_INTERVAL + DEAD_AFTER)
+        self.owner.switch.cut(nas.name, spare.name)
+        self.do(self.owner.recover(nas, f"{ONE}/{METADATA}"))
+        self.follow_and_lose(spare, nas)
 
 
 class StandInTests(BranchCase):

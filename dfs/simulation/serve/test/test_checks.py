@@ -8,6 +8,7 @@ from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.database import Database
 from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.serve import recover
+from dfs.serve.branches import Branch
 from dfs.serve.record import KEY_FILES
 from dfs.simulation.serve import decisions
 from dfs.simulation.serve.changes import ServedState
@@ -15,6 +16,7 @@ from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.holdings import RECOVERY_DRAFT
 from dfs.simulation.serve.mix import SHORT_LIFETIMES
 from dfs.simulation.serve.rest import Rest
+from dfs.simulation.serve.served import MAX_SWITCHES
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
 
@@ -159,6 +161,15 @@ class ServedTests(CheckCase):
         self.owner.served.observe(nas, older, [])
         (violation,) = self.hunt.violations
         self.assertIn("serves a state without the upload of files/00", violation)
+
+    def test_machine_goes_round_in_circles(self):
+        """Only the switches since the last event count."""
+        nas = self.machine(1)
+        for switches, violations in (MAX_SWITCHES, 0), (MAX_SWITCHES, 0), (MAX_SWITCHES + 1, 1):
+            self.owner.served.review()
+            for _ in range(switches):
+                nas.state.follow(Branch(0, nas.state.config.members))
+            self.assertEqual(len(self.hunt.violations), violations)
 
     def test_fork_without_a_cause(self):
         """A machine must show an acknowledged upload that it has never served, unless the past was brought back."""
