@@ -100,6 +100,7 @@ class Disk:
         self._saved_secrets: Mapping[str, bytes] = {}
         self._folder: LockedFolder | None = None  # while the disk is in use; only the executor uses it
         self._inode: tuple[int, int] | None = None
+        self._had_record = False  # when it was taken into use
         self._busy_since: float | None = None
         self._next_read = 0.0
         self._next_check = 0.0
@@ -188,6 +189,7 @@ class Disk:
     def use(self, record: DiskRecord) -> None:
         """Take the disk into use.  The next poll locks the folder and saves this record in it."""
         self.record = record
+        self._had_record = self.contents is not None and self.contents.record is not None
         self._last_seen = self._runtime.reactor.seconds()
 
     def release(self) -> None:
@@ -366,7 +368,8 @@ class Disk:
     def _lock(self, seen: FolderContents) -> LockedFolder:
         if seen.folder is None:
             raise DiskError(seen.path, "it could not be read just now", errno.ESTALE)
-        if seen.record is None and self.saved is not None:  # another folder is at its path, perhaps the mount point
+        is_no_new_disk = self._had_record or self.saved is not None
+        if seen.record is None and is_no_new_disk:  # another folder is at its path, perhaps the mount point
             raise DiskError(seen.path, "it has gone just now", errno.ESTALE)
         folder = self._system.lock(seen.folder)
         try:

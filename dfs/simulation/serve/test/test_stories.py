@@ -1,9 +1,12 @@
 """Stories that drawn seeds have found.  They are scripts, because a seed tells another story once the draw changes."""
 
+import errno
+
 from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.client.admin import status
+from dfs.disk.errors import DiskError
 from dfs.disk.watermarks import watermarks_of
 from dfs.metaserver.leader.liveness import Liveness
 from dfs.metaserver.server import MetaServer
@@ -166,6 +169,23 @@ class StoryTests(ServeCase):
         files.fill(files.capacity)
         self.wait(DEAD_AFTER)
         self.assertEqual([disk.problem for disk in nas.state.disks], ["", "", ""])
+
+    def test_disk_goes_again_while_it_is_locked_by_another(self):
+        """Nothing was saved on it yet.  The bare mount point is not taken for a new disk."""
+        nas = self.machine(3)
+        nas.pull(THREE)
+        self.wait()
+        tried = []
+
+        def unmount_and_refuse(folder):
+            tried.append(folder.file_system.mount)
+            nas.system.mounts.pop(THREE, None)
+            raise DiskError(folder.path, "it is locked", errno.EAGAIN)
+
+        nas.system.lock = unmount_and_refuse
+        nas.mount(THREE)
+        self.wait(DEAD_AFTER)
+        self.assertEqual(tried, [THREE])
 
     def test_disk_goes_again_before_it_is_locked(self):
         """Its record and the key are not written into the bare mount point."""
