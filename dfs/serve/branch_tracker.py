@@ -142,9 +142,10 @@ class BranchTracker:
             return False
 
         if decision.is_new and decision.branch.epoch != epoch:
-            reports |= await self._ask_our_members_again(reports)
-            if (changes, epoch) != (machine.branch_changes, machine.config.epoch):
+            latest = await self._ask_again_before_leaving(reports)
+            if latest is None or (changes, epoch) != (machine.branch_changes, machine.config.epoch):
                 return False
+            reports = latest
             decision = leaders.decide(local_branches.observe(machine, reports, is_overdue))
         self._act(decision)
         if is_search:
@@ -156,14 +157,26 @@ class BranchTracker:
             return True
         return self.served is not None and status.leader == claimed.node == self.served.node
 
-    async def _ask_our_members_again(self, reports: Mapping[str, LineageReport]) -> dict[str, LineageReport]:
-        """Return newer reports of our branch's members, before the machine leaves it.  A search waits for silent
-        addresses, and meanwhile our members may have started, elected a leader and acknowledged a change.
+    async def _ask_again_before_leaving(self, reports: Mapping[str, LineageReport]) -> dict[str, LineageReport] | None:
+        """Return these reports with newer ones of our branch, or None if its leader no longer answers.
+
+        A search waits for silent addresses.  Meanwhile our members may have started, elected a leader and acknowledged
+        a change.  The leader is asked last and by itself, so that its answer waits for nobody.
         """
         machine = self._machine
-        here = (address for name, address in machine.config.members.items() if machine.is_local(name))
-        answered = (at for at, report in reports.items() if at and epoch_of(report.term) == machine.config.epoch)
-        return await ask_at(machine, self._runtime, (*here, *answered))
+        epoch = machine.config.epoch
+        latest = dict(reports)
+
+        def of_our_epoch() -> dict[str, LineageReport]:
+            return {address: report for address, report in latest.items() if address and epoch_of(report.term) == epoch}
+
+        if not any(report.is_leader for report in of_our_epoch().values()):
+            here = [address for name, address in machine.config.members.items() if machine.is_local(name)]
+            latest |= await ask_at(machine, self._runtime, (*here, *of_our_epoch()))
+
+        leading = [address for address, report in of_our_epoch().items() if report.is_leader]
+        answers = await ask_at(machine, self._runtime, leading)
+        return latest | answers if answers or not leading else None
 
     def _is_as_known(self, leader: LineageReport, status: ClusterStatus) -> bool:
         """Whether the leader has the members and the changes that this machine expects.  If not, it may be a member

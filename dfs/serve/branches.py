@@ -11,7 +11,7 @@ Invariants, which the tests search exhaustively:
 
 - a machine leaves a branch that it has served only for one that contains it, for one that the owner has chosen over
   it, or for the one that a majority of its own members has elected;
-- it does not go back when it then loses that leader, unless the branch that it has left turns out to have more;
+- if it then loses that leader, it goes back only for a change that the new branch lacks, or after a restart;
 - two machines never swap their branches, and no choices lead round in a circle.
 """
 

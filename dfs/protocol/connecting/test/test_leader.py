@@ -28,6 +28,7 @@ from dfs.protocol.errors import (
 from dfs.protocol.messages import GetMembers, GetStatus, Lease, MemberInfo, Members
 from dfs.protocol.test.nodes import ASK, CLUSTER, PORT, Service, identity
 from dfs.protocol.values import Role
+from dfs.runtime.address import NO_PORT
 from dfs.simulation.world.host import World
 
 CLIENT = identity(Role.CLIENT, "client", key=b"", cluster=b"")
@@ -333,6 +334,12 @@ class RouteTests(SynchronousTestCase):
             route.follow(f"h{number}:1")
         route.leave("h999:1")
         self.assertEqual(len({route.next_address() for _ in range(1000)}), MAX_HINTS + 1)
+
+    def test_hidden_host(self) -> None:
+        """Only addresses that are known already pass on a host where another branch answers."""
+        route = Route(["a:7001", f"b:{NO_PORT}", "b:7002"], 0)
+        listed = ["a:7003", "b:7001", "b:7002", "c:7001"]
+        self.assertEqual(route.without_hidden(listed), ["a:7003", "b:7002", "c:7001"])
 
     def test_redirects_are_bounded(self) -> None:
         """Two nodes that point at one another are not asked without pause."""

@@ -19,6 +19,11 @@ from dfs.simulation.serve.test.test_forks import ForkCase
 from dfs.simulation.serve.test.test_recovery import ONE, TWO
 
 
+def only_member(machine):
+    (node,) = (each for each in machine.launcher.nodes() if each.program in machine.launcher.members())
+    return node
+
+
 class BranchCase(ForkCase):
     def at(self, machine, work):
         """With the login of this machine."""
@@ -179,6 +184,25 @@ class EqualBranchesTests(BranchCase):
         self.assertEqual([message for message in younger.messages if "follows it" in message], [])
         self.assertEqual(self.at(younger, lambda client: client.read("files/02")), b"just in time")
 
+    def test_leader_stalls_after_the_search(self):
+        """It has just stored a file.  Its machine does not leave by the report that it gave before."""
+        nas, spare = self.with_recovered_clone()
+        self.renamed(nas)
+        ask, stored = BranchSearch.ask, []
+
+        async def ask_and_store(search, *arguments):
+            reports = await ask(search, *arguments)
+            if search._machine is spare.state and not stored and sum(each.is_leader for each in reports.values()) == 2:
+                stored.append(await self.owner.store(spare, b"just in time"))
+                only_member(spare).host.pause(2.5)
+            return reports
+
+        self.patch(BranchSearch, "ask", ask_and_store)
+        self.owner.switch.heal()
+        self.wait(SEARCH_INTERVAL + DEAD_AFTER)
+        self.assertEqual(stored, [True])
+        self.assertEqual(self.at(spare, lambda client: client.read("files/02")), b"just in time")
+
     def test_election_during_the_search(self):
         """A machine had no leader when it found one that is ahead.  By the end of that search it has stored a file."""
         nas, spare = self.with_recovered_clone()
@@ -193,7 +217,7 @@ class EqualBranchesTests(BranchCase):
             return reports
 
         self.patch(BranchSearch, "ask", ask_and_store)
-        (member,) = (node for node in spare.launcher.nodes() if node.program in spare.launcher.members())
+        member = only_member(spare)
         member.host.pause(20.0)
         self.wait(10.0)
         self.owner.switch.heal()
