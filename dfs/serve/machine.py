@@ -601,8 +601,13 @@ class Machine:
         return record
 
     def with_local_addresses(self, members: Mapping[str, str]) -> dict[str, str]:
-        """The same members, with this machine's present address for those on its disks."""
-        ports = {name: parse_address(address).port for name, address in members.items() if self.is_local(name)}
+        """The same members, with this machine's present address for those on its disks.
+
+        A member that is named after a disk here, which does not hold it, keeps its address.  It may run on a clone.
+        """
+        in_use = {record.name for _, record in self.in_use()}
+        absent = (name for name in members if self.is_local(name) and disk_of(name) not in in_use)
+        ports = {name: parse_address(members[name]).port for name in absent}
         own = (record for _, record in self.in_use() if record.member in members and self.is_on_our_branch(record))
         ports |= {record.member: record.member_port for record in own}
         return {**members, **{name: str(Address(self.host, port)) for name, port in ports.items()}}

@@ -300,6 +300,21 @@ class StandInTests(BranchCase):
         self.wait(SEARCH_INTERVAL + DEAD_AFTER)
         self.assertEqual((spare.state.config.epoch, self.names_at(spare)[0]), (0, name))
 
+    def test_stand_in_is_ahead(self):
+        """The original machine returns and follows it, although that member is named after one of its own disks."""
+        nas = self.machine(3)
+        image = self.owner.take_image()
+        nas.cut_power()
+        spare = self.do(self.owner.start_stand_in(image.drives[nas.drives[ONE]]))
+        self.wait()
+        self.assertTrue(self.do(self.owner.store(spare, b"meanwhile")))
+        nas.hints = tuple(spare.state.config.members.values())
+        nas.start()
+        self.wait(SEARCH_INTERVAL)
+        self.assertEqual(self.at(nas, lambda client: client.read("files/01")), b"meanwhile")
+        self.assertEqual(self.at(spare, lambda client: client.read("files/01")), b"meanwhile")
+        self.finish()
+
     def test_stand_in_has_gone_again(self):
         """The other machine knows our disk only at the stand-in's address.  Both recover alone, and status tells."""
         nas, attic = self.machine(1), self.machine(1)
