@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 from dfs.client.health import Health
 from dfs.disk.watermarks import watermarks_of
 from dfs.metaserver.damaged_tables import note_damage
+from dfs.metaserver.placement.replication import LEAVING
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve.record import KEY_FILES, RECORD_FILES
 from dfs.simulation.cluster.disk_view import peek
@@ -151,7 +152,8 @@ async def disk_is_retired(owner: Owner, machine: ServedMachine, dice: Dice) -> N
     if await _may_lose_a_disk(owner) and (record := record_of(machine.drives[path])):
         async with owner.client() as client:
             policies = (await client.folders.coding()).policies
-            staying = len(await client.operator.nodes()) - 1
+            others = [node for node in await client.operator.nodes() if node.name != record.name]
+        staying = sum(node.state not in LEAVING for node in others)
         if all(each.policy.scheme.pieces <= staying for each in policies if each.policy):
             await owner.retire(record.name, dice.pick([1.0, 30.0, 30.0]))
 
