@@ -29,17 +29,20 @@ async def round(leader: Leader) -> bool:
         if not leader.active:
             return False
         more |= await _advance_node(leader, number)
-    for node, since in planner.drains.clean() if _has_all_inventories(leader) else ():
+    for node, since in planner.drains.clean() if _are_replicas_confirmed(leader) else ():
         await services.database.propose(NodeDrained(node, since), Changed)
     return more
 
 
-def _has_all_inventories(leader: Leader) -> bool:
-    """Whether every live node has sent its inventory.  A drain counts on the replicas of the other nodes, and a folder
-    that was restored from an old copy lacks some of them (S85).
+def _are_replicas_confirmed(leader: Leader) -> bool:
+    """Whether the replicas on which a drain counts are there: no node is suspect, and every live one has sent its
+    inventory.  A suspect node may never return, and a folder that was restored from an old copy lacks some (S85).
     """
-    numbers = leader.services.roster.numbers()
-    return all(leader.inventories.may_delete(each) or leader.state(each) is not NodeState.ALIVE for each in numbers)
+    for number in leader.services.roster.numbers():
+        state = leader.state(number)
+        if state is NodeState.SUSPECT or (state is NodeState.ALIVE and not leader.inventories.may_delete(number)):
+            return False
+    return True
 
 
 async def _advance_node(leader: Leader, number: int) -> bool:
@@ -58,7 +61,7 @@ async def _advance_node(leader: Leader, number: int) -> bool:
 
     if entry.record.standing == Standing.DEAD:  # if its folder returns, it is readmitted
         return await _remove(leader, number, entry.record.incarnation, None)
-    is_drained = entry.record.standing == Standing.DRAINED and _has_all_inventories(leader)
+    is_drained = entry.record.standing == Standing.DRAINED and _are_replicas_confirmed(leader)
     if is_drained and leader.objection_to_removal(number) is None:
         return await _remove(leader, number, entry.record.incarnation, leader.inspection(number))
     return False

@@ -10,8 +10,8 @@ from dfs.disk.errors import DiskError
 from dfs.disk.watermarks import watermarks_of
 from dfs.metaserver.leader.liveness import Liveness
 from dfs.metaserver.server import MetaServer
-from dfs.protocol.messages import ProblemKind
-from dfs.protocol.values import CHUNK_SIZE
+from dfs.protocol.messages import NodeChange, ProblemKind
+from dfs.protocol.values import CHUNK_SIZE, NodeState
 from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.network import LIKELY_MEMBER_PORTS
@@ -154,6 +154,28 @@ class StoryTests(ServeCase):
         self.assertEqual(self.do(self.owner.inspect_machines()), [recovered])
         self.assertFalse(self.do(self.owner.store(nas, b"must not go to the other branch")))
         self.finish()
+
+    def test_disk_is_retired_beside_a_silent_one(self):
+        """The silent disk may have the copies that replace its own.  So it stays until that one answers again."""
+        nas = self.machine(5)
+        records = [record_of(drive) for drive in nas.drives.values()]
+        leaving, silent = (record.name for record in records if not record.member)
+
+        def states():
+            return {node.name: node.state for node in self.ask(lambda client: client.operator.nodes())}
+
+        self.ask(lambda client: client.operator.change(leaving, NodeChange.DRAIN))
+        self.wait()
+        self.assertIs(states()[leaving], NodeState.DRAINED)
+        self.world.hosts[f"{nas.name} {silent}"].pause(DEAD_AFTER - 1.0)
+        self.wait(5.0)
+        self.assertIs(states()[silent], NodeState.SUSPECT)
+
+        self.ask(lambda client: client.operator.change(leaving, NodeChange.REMOVE))
+        self.wait(1.5)
+        self.assertIs(states().get(leaving), NodeState.DRAINED)
+        self.wait()
+        self.assertNotIn(leaving, states())
 
     def test_disk_returns_full(self):
         """Its record has not changed, but cannot be written again.  That problem ends once there is space."""
