@@ -14,6 +14,7 @@ from attrs import evolve, frozen
 
 from dfs.codec.compile import Malformed
 from dfs.protocol.lineage import LINEAGE_CODEC, Lineage
+from dfs.runtime.address import parse_address
 from dfs.runtime.interfaces import Runtime
 from dfs.serve.system import ISystem
 
@@ -23,9 +24,15 @@ WRITE_INTERVAL = 60.0  # seconds; the system's disk may be a memory card
 
 @frozen
 class Served:
+    """One entry of the note.
+
+    :ivar members: the addresses of that branch's members.  The disks may have only those of another branch.
+    """
+
     epoch: int
     position: Lineage
     paths: tuple[str, ...]
+    members: tuple[str, ...] = ()
 
 
 class LastServed:
@@ -65,12 +72,14 @@ class LastServed:
         self.served_from = found.paths if found else ()
         self._written = entries[0] if entries else None
 
-    async def remember(self, cluster: str, epoch: int, lineage: Lineage, paths: Collection[str]) -> None:
-        """Note what is served now.  A new epoch, run or set of paths is written at once; further changes within one run
+    async def remember(
+        self, cluster: str, epoch: int, lineage: Lineage, paths: Collection[str], members: Collection[str] = ()
+    ) -> None:
+        """Note what is served now.  A new epoch, run, path or member is written at once; further changes within one run
         are written at intervals.
         """
         self._cluster = cluster
-        self.latest = latest = Served(epoch, lineage.position(), tuple(sorted(paths)))
+        self.latest = latest = Served(epoch, lineage.position(), tuple(sorted(paths)), tuple(sorted(members)))
         written = self._written
         is_alike = written is not None and evolve(written, position=latest.position) == latest
         is_same_stage = is_alike and written is not None and written.position.stage == latest.position.stage
@@ -89,10 +98,19 @@ class LastServed:
     def _read(self) -> list[Served]:
         with suppress(ValueError, TypeError, Malformed):
             rows = json.loads(self._system.recall(self._cluster))
-            return [Served(epoch, LINEAGE_CODEC.decode(bytes.fromhex(at)), tuple(paths)) for epoch, at, paths in rows]
+            return [_entry(*row) for row in rows]
         return []
 
     def _write(self, latest: Served) -> None:
         entries = [latest, *(each for each in self._read() if not set(each.paths) <= set(latest.paths))]
-        rows = [(each.epoch, LINEAGE_CODEC.encode(each.position).hex(), each.paths) for each in entries[:MAX_ENTRIES]]
-        self._system.remember(self._cluster, json.dumps(rows))
+        self._system.remember(self._cluster, json.dumps([_row(each) for each in entries[:MAX_ENTRIES]]))
+
+
+def _row(entry: Served) -> tuple[object, ...]:
+    return entry.epoch, LINEAGE_CODEC.encode(entry.position).hex(), entry.paths, entry.members
+
+
+def _entry(epoch: int, position: str, paths: list[str], members: Collection[str] = ()) -> Served:
+    """Decode a row of the note.  Those of 0.5.0 have no members.  Raises ValueError, TypeError or Malformed."""
+    addresses = tuple(str(parse_address(each)) for each in members)
+    return Served(epoch, LINEAGE_CODEC.decode(bytes.fromhex(position)), tuple(paths), addresses)

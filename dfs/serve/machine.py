@@ -298,6 +298,8 @@ class Machine:
         former = [known.path for config in own for known in config.disks.values()]
         await self.last_served.recall(self.cluster, [seen.path for seen in found], former)
         self.config = max(own, key=lambda each: (each.epoch == self.last_served.epoch, each.epoch, each.revision))
+        if (served := self.last_served.latest) and served.epoch != self.config.epoch:
+            self._note_former_members(served.members)
 
         self.name = self.options.name or origin
         self.find_address()
@@ -516,7 +518,7 @@ class Machine:
     async def remember(self, epoch: int, lineage: Lineage) -> None:
         """Note which state is served, so that a later start does not serve an older one from these disks."""
         paths = [disk.contents.path for disk, _ in self.in_use() if disk.contents]
-        await self.last_served.remember(self.cluster, epoch, lineage, paths)
+        await self.last_served.remember(self.cluster, epoch, lineage, paths, self.config.members.values())
 
     async def publish(self, outage: ServeOutage | None) -> None:
         """Let this machine's commands and gateway know why nothing is served, or that this has ended."""

@@ -28,7 +28,7 @@ from dfs.disk.file_systems import risk_of
 from dfs.disk.keys import DiskKeys
 from dfs.erasing.rule import Verdict
 from dfs.metaserver.lineage_file import MemberLineage
-from dfs.protocol.lineage import Lineage, Run
+from dfs.protocol.lineage import LINEAGE_CODEC, Lineage, Run
 from dfs.protocol.messages import Fork, LineageReport
 from dfs.runtime.local_cluster import KEY_FILE, METADATA
 from dfs.serve import disk as disk_module
@@ -410,6 +410,14 @@ class MachineTests(MachineCase):
         self.stop()
         machine = self.start(self.a)
         self.assertEqual((machine.last_served.epoch, machine.last_served.position), (0, served))
+
+    def test_memory_of_the_fifth_release(self):
+        """Its entries have no members."""
+        machine, served = self.start(self.a), Lineage((Run(1, 2, 3),), 0, 4)
+        self.stop()
+        row = 0, LINEAGE_CODEC.encode(served).hex(), [os.path.realpath(self.a)]
+        RealSystem().remember(machine.cluster, json.dumps([row]))
+        self.assertEqual(self.start(self.a).last_served.position, served)
 
     def retire(self, disk):
         return self.machine.retire(disk, set_aside.key_proof(disk, SERVED))

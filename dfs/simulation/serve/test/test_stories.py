@@ -177,6 +177,23 @@ class StoryTests(ServeCase):
         self.wait()
         self.assertNotIn(leaving, states())
 
+    def test_only_disk_returns_with_another_branch(self):
+        """Its machine has served the cluster meanwhile.  Only the machine still knows those members."""
+        nas, _, lone = (self.machine(1) for _ in range(3))
+        self.cut_off(lone)
+        self.recover(lone)
+        self.assertTrue(self.do(self.owner.store(lone, b"alone")))
+        self.assertTrue(self.do(self.owner.store(nas, b"together")))
+        self.owner.switch.heal()
+        self.wait(DEAD_AFTER)
+        lone.pull(ONE)
+        self.do(self.owner.recover(nas, f"{ONE}/{METADATA}"))
+        self.wait()
+        self.assertEqual(lone.state.last_served.epoch, 0)
+
+        self.boot(lone, ONE)
+        self.finish()
+
     def test_disk_returns_full(self):
         """Its record has not changed, but cannot be written again.  That problem ends once there is space."""
         nas = self.machine(3)
