@@ -251,15 +251,18 @@ class LostLeaderTests(BranchCase):
         self.assertEqual(self.names_at(machine), self.names_at(leader))
 
     def test_branch_is_ahead(self):
+        """It has a change more than the one on the machine's disk."""
         nas, spare = self.with_recovered_clone()
         self.renamed(nas)
         self.follow_and_lose(spare, nas)
 
     def test_branch_is_equal(self):
+        """It has the same changes, and was there first."""
         nas, spare = self.with_recovered_clone()
         self.follow_and_lose(spare, nas)
 
     def test_branch_was_chosen(self):
+        """It lacks a change that the machine has served, which the owner has given up."""
         nas, spare = self.with_recovered_clone()
         self.renamed(nas)
         self.assertTrue(self.do(self.owner.store(spare, b"given up")))
