@@ -158,7 +158,7 @@ class BranchTracker:
         return self.served is not None and status.leader == claimed.node == self.served.node
 
     async def _ask_again_before_leaving(self, reports: Mapping[str, LineageReport]) -> dict[str, LineageReport] | None:
-        """Return these reports with newer ones of our branch, or None if its leader no longer answers.
+        """Return these reports with newer ones of our branch, or None if its leader is gone or deposed.
 
         A search waits for silent addresses.  Meanwhile our members may have started, elected a leader and acknowledged
         a change.  The leader is asked last and by itself, so that its answer waits for nobody.
@@ -176,7 +176,8 @@ class BranchTracker:
 
         leading = [address for address, report in of_our_epoch().items() if report.is_leader]
         answers = await ask_at(machine, self._runtime, leading)
-        return latest | answers if answers or not leading else None
+        has_lost_leader = leading and not any(report.is_leader for report in answers.values())
+        return None if has_lost_leader else latest | answers
 
     def _is_as_known(self, leader: LineageReport, status: ClusterStatus) -> bool:
         """Whether the leader has the members and the changes that this machine expects.  If not, it may be a member

@@ -607,8 +607,9 @@ class Machine:
 
         A member that is named after a disk here, which does not hold it, keeps its address.  It may run on a clone.
         """
-        in_use = {record.name for _, record in self.in_use()}
-        absent = (name for name in members if self.is_local(name) and disk_of(name) not in in_use)
+        records = (disk.record or (disk.contents and disk.contents.record) for disk in self.disks)
+        found = {record.name for record in records if record}  # at a start, some are not in use yet
+        absent = (name for name in members if self.is_local(name) and disk_of(name) not in found)
         ports = {name: parse_address(members[name]).port for name in absent}
         own = (record for _, record in self.in_use() if record.member in members and self.is_on_our_branch(record))
         ports |= {record.member: record.member_port for record in own}

@@ -37,6 +37,8 @@ async def round(leader: Leader) -> bool:
 def _are_replicas_confirmed(leader: Leader) -> bool:
     """Whether the replicas on which a drain counts are there: no node is suspect, and every live one has sent its
     inventory.  A suspect node may never return, and a folder that was restored from an old copy lacks some (S85).
+
+    A node in maintenance is never suspect.  The owner has said that it returns, so its replicas count.
     """
     for number in leader.services.roster.numbers():
         state = leader.state(number)

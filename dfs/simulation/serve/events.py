@@ -12,6 +12,7 @@ from dfs.client.health import Health
 from dfs.disk.watermarks import watermarks_of
 from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.placement.replication import LEAVING
+from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve.record import KEY_FILES, RECORD_FILES
 from dfs.simulation.cluster.disk_view import peek
@@ -153,7 +154,7 @@ async def disk_is_retired(owner: Owner, machine: ServedMachine, dice: Dice) -> N
         async with owner.client() as client:
             policies = (await client.folders.coding()).policies
             others = [node for node in await client.operator.nodes() if node.name != record.name]
-        staying = sum(node.state not in LEAVING for node in others)
+        staying = sum(node.state not in (*LEAVING, NodeState.DEAD) for node in others)
         if all(each.policy.scheme.pieces <= staying for each in policies if each.policy):
             await owner.retire(record.name, dice.pick([1.0, 30.0, 30.0]))
 

@@ -318,6 +318,23 @@ class StandInTests(BranchCase):
         self.assertEqual(self.at(spare, lambda client: client.read("files/01")), b"meanwhile")
         self.finish()
 
+    def test_restart_after_following_the_stand_in(self):
+        """The disks are taken up one by one.  The member on the clone of a later one keeps its address."""
+        nas = self.machine(3)
+        image = self.owner.take_image()
+        nas.cut_power()
+        spare = self.do(self.owner.start_stand_in(image.drives[nas.drives[TWO]]))
+        self.wait()
+        self.assertTrue(self.do(self.owner.store(spare, b"meanwhile")))
+        nas.hints = tuple(spare.state.config.members.values())
+        nas.start()
+        self.world.run_until(lambda: any(record_of(each).config.epoch for each in nas.drives.values()))
+
+        nas.hints = ()
+        self.boot(nas, *nas.drives)
+        self.assertEqual(self.at(nas, lambda client: client.read("files/01")), b"meanwhile")
+        self.owner.dismiss(spare)
+
     def test_stand_in_has_gone_again(self):
         """The other machine knows our disk only at the stand-in's address.  Both recover alone, and status tells."""
         nas, attic = self.machine(1), self.machine(1)
