@@ -280,6 +280,9 @@ class Machine:
 
         found = self._with_keys()
         self._check_disk_key(found)
+        for disk in self.disks:  # the owner may unplug it before any other disk is there
+            if disk.contents and disk.contents.record and disk.contents.record.is_retired:
+                self._note_retired(disk)
         if not found:
             return False
 

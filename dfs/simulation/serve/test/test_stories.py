@@ -194,6 +194,20 @@ class StoryTests(ServeCase):
         self.boot(lone, ONE)
         self.finish()
 
+    def test_retired_disk_is_unplugged_while_the_machine_waits(self):
+        """The log has said to unplug it.  So its empty mount point is no problem once the other disks are there."""
+        nas = self.machine(4)
+        self.assertTrue(self.do(self.owner.retire(record_of(nas.drives[FOUR]).name, 60.0)))
+        self.wait()
+        self.boot(nas, FOUR)
+        self.assertIn("unplug it", nas.log[-1])
+        nas.system.mounts.pop(FOUR)
+        self.wait(DEAD_AFTER)
+        for path in ONE, TWO, THREE:
+            nas.mount(path)
+        self.wait()
+        self.assertEqual(self.do(self.owner.health()).problems, ())
+
     def test_disk_returns_full(self):
         """Its record has not changed, but cannot be written again.  That problem ends once there is space."""
         nas = self.machine(3)
