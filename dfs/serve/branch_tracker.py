@@ -210,9 +210,9 @@ class BranchTracker:
         self.have_parted = any(have_parted(*pair) for pair in combinations(members, 2))
         self.foreign_leaders = decision.foreign_leaders
 
-        # An address stays avoided while it is silent, or while another epoch answers there.
-        ours_again = {address for address, report in reports.items() if _may_be_of(report, machine.config.epoch)}
-        machine.avoid((machine.avoided - ours_again) | decision.foreign)
+        # A member of another epoch is avoided even before its leader is found.  A silent address stays avoided.
+        of_other_epochs = {at for at, report in reports.items() if not _may_be_of(report, machine.config.epoch)}
+        machine.avoid((machine.avoided - reports.keys()) | of_other_epochs | decision.foreign)
 
         for address, leader in decision.foreign_leaders.items():
             await fork_evidence.report_to_foreign_leader(machine, self._runtime, decision.branch, address, leader)

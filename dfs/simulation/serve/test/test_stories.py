@@ -208,6 +208,23 @@ class StoryTests(ServeCase):
         self.wait()
         self.assertEqual(self.do(self.owner.health()).problems, ())
 
+    def test_member_of_another_epoch_without_a_leader(self):
+        """It has the address of one of ours, and may lead clients to its leader at any moment.  So it is avoided."""
+        *lost, recovered = (self.machine(1) for _ in range(3))
+        image = self.owner.take_image()
+        for machine in *lost, recovered:
+            machine.cut_power()
+        self.recover(recovered)
+        for machine in lost:
+            self.owner.machines.remove(machine)
+        joined = self.machine(1)
+        address = next(at for at in joined.state.config.members.values() if at.startswith(f"{recovered.host.ip}:"))
+
+        self.owner.put_back(image, recovered, [ONE], with_memory=True)
+        recovered.start()
+        self.wait(DEAD_AFTER)
+        self.assertEqual(joined.state.avoided, {address})
+
     def test_disk_returns_full(self):
         """Its record has not changed, but cannot be written again.  That problem ends once there is space."""
         nas = self.machine(3)
