@@ -74,8 +74,8 @@ class RestoreTests(ServeCase):
         files = {f"p/{number}": self.local(f"f{number}", 1000) for number in range(12)}
         for name, path in files.items():
             self.upload(path, name, "--replication", "1")
-        for served in (first, second):
-            self.power_off(served)
+        self.assertEqual(second.stop(), 0)  # it asks the leader once more; after a kill it knows only its last round
+        self.power_off(first)
         self.erase_metadata(ours + theirs)
         second = self.start(["--address", self.address(2), *theirs])
         self.assertIn("restored from its backup", self.serve(1, ours, "--recover").errors)
