@@ -514,7 +514,7 @@ class Machine:
         """Set the addresses of foreign members, which this machine's servers must not contact."""
         known = {*self.config.members.values(), *self.options.hints, *self.peer_members.values()}
         avoided = frozenset(known.intersection(addresses))
-        if not avoided <= self.avoided:
+        if avoided != self.avoided:  # a server that was started without an address may never learn it
             self.branch_changes += 1
         self.avoided = avoided
 

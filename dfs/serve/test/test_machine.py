@@ -402,6 +402,14 @@ class MachineTests(MachineCase):
             (unused,) = labels.report(machine, kept=kept).unused
             self.assertEqual(unused.sentence.endswith("it may hold the only copy of some files"), bool(forks))
 
+    def test_address_is_no_longer_avoided(self):
+        """Its servers were started without that address, so they are started again."""
+        machine = self.start(self.a)
+        machine.avoid(machine.addresses)
+        changes = machine.branch_changes
+        machine.avoid(())
+        self.assertEqual(machine.branch_changes, changes + 1)
+
     def test_memory(self):
         """A start finds what was served from these disks, and nothing of a copy at another path."""
         machine, served = self.start(self.a), Lineage((Run(1, 2, 3),), 0, 4)
