@@ -303,16 +303,21 @@ class StandInTests(BranchCase):
         self.wait(SEARCH_INTERVAL + DEAD_AFTER)
         self.assertEqual((spare.state.config.epoch, self.names_at(spare)[0]), (0, name))
 
-    def test_stand_in_is_ahead(self):
-        """The original machine returns and follows it, although that member is named after one of its own disks."""
+    def returns_beside_a_stand_in(self, path):
+        """Returns a machine that is just starting, and a spare one that has stored a file on a clone of this disk."""
         nas = self.machine(3)
         image = self.owner.take_image()
         nas.cut_power()
-        spare = self.do(self.owner.start_stand_in(image.drives[nas.drives[ONE]]))
+        spare = self.do(self.owner.start_stand_in(image.drives[nas.drives[path]]))
         self.wait()
         self.assertTrue(self.do(self.owner.store(spare, b"meanwhile")))
         nas.hints = tuple(spare.state.config.members.values())
         nas.start()
+        return nas, spare
+
+    def test_stand_in_is_ahead(self):
+        """The original machine returns and follows it, although that member is named after one of its own disks."""
+        nas, spare = self.returns_beside_a_stand_in(ONE)
         self.wait(SEARCH_INTERVAL)
         self.assertEqual(self.at(nas, lambda client: client.read("files/01")), b"meanwhile")
         self.assertEqual(self.at(spare, lambda client: client.read("files/01")), b"meanwhile")
@@ -320,14 +325,7 @@ class StandInTests(BranchCase):
 
     def test_restart_after_following_the_stand_in(self):
         """The disks are taken up one by one.  The member on the clone of a later one keeps its address."""
-        nas = self.machine(3)
-        image = self.owner.take_image()
-        nas.cut_power()
-        spare = self.do(self.owner.start_stand_in(image.drives[nas.drives[TWO]]))
-        self.wait()
-        self.assertTrue(self.do(self.owner.store(spare, b"meanwhile")))
-        nas.hints = tuple(spare.state.config.members.values())
-        nas.start()
+        nas, spare = self.returns_beside_a_stand_in(TWO)
         self.world.run_until(lambda: any(record_of(each).config.epoch for each in nas.drives.values()))
 
         nas.hints = ()
