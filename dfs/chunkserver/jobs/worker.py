@@ -13,9 +13,11 @@ from functools import partial
 from attrs import evolve
 from twisted.internet.defer import succeed
 
+from dfs.chunkserver.jobs.jobs import failed
 from dfs.chunkserver.jobs.recode import Recoding
 from dfs.chunkserver.jobs.remove import Remover
 from dfs.chunkserver.store.handles import ReadHandle
+from dfs.chunkserver.store.local_copy import salvage
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.transfer.forward import Pool, connected
 from dfs.chunkserver.transfer.send import copy_request, send_copy
@@ -70,6 +72,8 @@ class Worker:
                 return [_done(job, self._number(), await self._remover.trim(job, issuer))]
             case JobKind.RESTORE:
                 return [_done(job, self._number(), await self._remover.restore(job))]
+            case JobKind.SALVAGE:
+                return [await self._salvage(job)]
             case JobKind.RECODE:
                 sent = partial(self.on_sent, job)
                 return [await Recoding(self._runtime, self._store, self._pool, self._number(), job, sent).run()]
@@ -98,6 +102,13 @@ class Worker:
             reading.close()
         wanted = {target.node for target in job.targets}
         return [_done(job, one.node, one.number) for one in written.replicas if one.node in wanted]
+
+    async def _salvage(self, job: Job) -> JobResult:
+        """Make a lost chunk's replica from a stale one.  Most servers have none, so that is not logged as a failure."""
+        held = await salvage(self._store, _ref(job), job.sha256)
+        if held is None:
+            return failed(job, ReplicaNotFound(f"{self._node} has no stale replica with the committed bytes"))
+        return _done(job, self._number(), held.number)
 
     async def _probe(self, job: Job) -> JobResult:
         target = job.targets[0]

@@ -17,5 +17,6 @@
       fork_evidence  how far each branch of the metadata had come; the facts for each ordered erasure
       locks          one for each generation of a chunk that is worked on
       disk           calls on threads, failure of the disk, free space
+    local_copy       makes a replica from a quarantined or stale one
     founding         which cluster the folder belongs to
 """

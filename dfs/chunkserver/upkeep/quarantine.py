@@ -30,13 +30,12 @@ from dfs.chunkserver.files import quarantine
 from dfs.chunkserver.files import reader as reading
 from dfs.chunkserver.files.footer import Footer
 from dfs.chunkserver.files.quarantine import Entry
-from dfs.chunkserver.files.reader import READ, ChunkReader
+from dfs.chunkserver.store.local_copy import copy_within_disk
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.erasing import gate
 from dfs.erasing.gate import ErasurePermit
 from dfs.erasing.proofs import Cause, DuplicatePiece, Order
 from dfs.erasing.unlink import erase_file
-from dfs.protocol.digests import is_fast
 from dfs.protocol.errors import DFSError, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import HeldReplica, QuarantineVerdict, RemovalKind, SetAside
 from dfs.protocol.values import ChunkRef, FileId, Generation, may_delete
@@ -360,33 +359,11 @@ class QuarantineReview:
         quarantine.  Raises ReplicaCorrupt, NoSpace, DiskFailed.
         """
         store = self._store
-        reader: ChunkReader = await store.disk.with_files(ChunkReader, ref, self._path(entry))
-        try:
-            held = await self._copy(reader, ref, sha256)
-        except Exception:
-            await store.disk.run(reader.close)
-            raise
-        await store.disk.run(reader.close)
-
+        held = await copy_within_disk(store, (ref, self._path(entry)), ref, sha256)
         kept = await store.verify(ref)  # read back: no healthy byte goes before its replacement is proven
         _log.info("{node} serves {ref} again", node=self._node, ref=ref)
         await self._erase(entry, gate.permit(DuplicatePiece(ref, kept.ref)))
         return held
-
-    async def _copy(self, reader: ChunkReader, ref: ChunkRef, sha256: bytes) -> HeldReplica:
-        length = reader.footer.length
-        if reader.footer.sha256 != sha256:
-            raise ReplicaCorrupt(f"{self._node} has bytes that differ from the committed ones", nodes=(self._node,))
-        writing = self._store.begin(
-            ref, max(1, length), length, reader.footer.description, is_upload=False, has_fast_hash=is_fast(sha256)
-        )
-        try:
-            for offset in range(0, length, READ):
-                await writing.append(await self._store.disk.run(reader.read, offset, READ))
-        except Exception:
-            await writing.abort()
-            raise
-        return await writing.finish((), length, sha256)
 
     async def restore(self, ref: ChunkRef, sha256: bytes) -> HeldReplica:
         """Restore a trimmed replica from the quarantine, or renumber one that is still listed.  It gets a new change

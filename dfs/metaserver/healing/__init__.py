@@ -12,6 +12,7 @@
       broken_links.py      pairs of nodes that do not reach one another
       pending.py           copies under way; retries.py: those that failed
       unplaceable.py       chunks that are lost, or have no place
+    salvage.py           asks for stale replicas of lost chunks
     balance.py           rebalancing: which nodes are too full; drains.py: which nodes are being emptied
     removals.py          when a node's folder may leave the cluster
     trimmer.py           which surplus replicas to remove; stale.py: and which outdated ones

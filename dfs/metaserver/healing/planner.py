@@ -86,6 +86,7 @@ class Planner:
     :param extra_streams: see dfs.metaserver.healing.streams.
     :ivar on_surplus: called with each chunk of which more replicas stay than are wanted.
     :ivar on_unplaceable: called once with each chunk for which there is no place, and why.
+    :ivar on_lost: called whenever a chunk is found to have no live copy.
     :ivar balance: how full the nodes are, while rebalancing is on.
     :ivar has_more: the last call of plan ended before it had tried everything, and the next one may begin something.
     :ivar planned: when that was.
@@ -128,6 +129,7 @@ class Planner:
         self.has_more = False
         self.on_surplus: Callable[[Key], None] = lambda key: None
         self.on_unplaceable: Callable[[ChunkCopies, str], None] = lambda chunk, reason: None
+        self.on_lost: Callable[[ChunkCopies], None] = lambda chunk: None
 
     # ---- what happened
 
@@ -207,6 +209,10 @@ class Planner:
         if len(self._to_read) > self._max_to_read:
             self._to_read.popitem(last=False)
             self._scan_again = True
+
+    def recheck_unplaceable(self) -> None:
+        """Read the lost and unplaceable chunks again soon, because a client waits for one of them."""
+        self._unplaceable.wake(has_returned=False)
 
     def result(
         self, job: int, succeeded: bool, now: float, is_recorded: bool = False, is_unreachable: bool = False
@@ -314,6 +320,8 @@ class Planner:
         if scan is not None and scan.again is not None and not is_known:
             self._scans.found((queue, urgency), copies, live)
 
+        if not live:
+            self.on_lost(copies)
         if reason := self._needs.obstacle(copies, live, urgency):
             self._put_unplaceable(copies, reason, now, scan)
         elif self._retries.holds(key, live):
@@ -498,6 +506,10 @@ class Planner:
     def lacks_free_space(self) -> bool:
         """Whether some chunk cannot be repaired until a node has more free space."""
         return any(held.reason == NO_FREE_SPACE for held in self._unplaceable.held.values())
+
+    def has_lost_chunk(self, file_id: int) -> bool:
+        """Whether a chunk of this file had no live copy when it was last read.  Only chunks in memory are known."""
+        return file_id in self._unplaceable.lost_by_file
 
     def work(self) -> Work:
         """How many chunks wait, and for what."""

@@ -20,7 +20,7 @@ from dfs.protocol.values import FileId, Generation, Grant, Target
 
 MAX_WAITING = 1000
 """Jobs that wait for one node; more are dropped, as if lost on the way."""
-_HARMLESS = (JobKind.COPY, JobKind.VERIFY, JobKind.RESTORE, JobKind.RECODE)  # they only read and write
+_HARMLESS = (JobKind.COPY, JobKind.VERIFY, JobKind.RESTORE, JobKind.RECODE, JobKind.SALVAGE)  # they erase nothing
 _PRECEDENCE = {JobKind.VERIFY: 1, JobKind.DELETE: 2, JobKind.TRIM: 2}  # what makes a replica comes first
 
 TERM_SHIFT = 32  # a job's number: the term, two bits for its kind, a count

@@ -29,6 +29,7 @@ from dfs.metaserver.healing.collector import Collector
 from dfs.metaserver.healing.planner import Planner
 from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.healing.removals import Inspection, Objection, Removals, objection
+from dfs.metaserver.healing.salvage import Salvage
 from dfs.metaserver.healing.stale import StaleReplicas
 from dfs.metaserver.healing.streams import MAX_COPY_STREAMS, first_streams
 from dfs.metaserver.healing.trimmer import Trimmer
@@ -97,6 +98,7 @@ class Leader:
         remove.
     :ivar conversions: chunks that are to get another scheme.
     :ivar verifications: replicas that nodes are asked to read again.
+    :ivar salvage: lost chunks for whose stale replicas nodes are asked.
     :ivar machine_reports: by host, when its `dfs serve` last reported, and what.
     :ivar space_samples: those of the used space that are not in the tables yet.
     :ivar last_inherited_id: the file ids up to this one were issued or reserved before this leadership.
@@ -138,6 +140,7 @@ class Leader:
         self.stale = StaleReplicas(first_job(term, JobKind.TRIM) + (1 << 29))  # the upper half of these numbers
         self.garbage = Collector(first_job(term, JobKind.DELETE))
         self.verifications = Verifications(first_job(term, JobKind.VERIFY))
+        self.salvage = Salvage(first_job(term, JobKind.VERIFY) + (1 << 29))
         self.conversions = Conversions(first_job(term, JobKind.COPY) + (1 << 29))
         self.probe_numbers = itertools.count(first_job(term, JobKind.COPY) + (3 << 28))
         self.removals = Removals()
@@ -150,6 +153,7 @@ class Leader:
         self.last_inherited_id = last_id(services.machine.head)
         self.repair_planner.on_surplus = self.trims.offer
         self.repair_planner.on_unplaceable = self._unplaceable
+        self.repair_planner.on_lost = self._offer_for_salvage
 
         self.kept_walk = Cached(services.database, walks.read_conversions_walk)
         self.walk_rest = Rest()
@@ -393,6 +397,7 @@ class Leader:
         self.jobs.drop(number)
         self.trims.node_died(number)
         self.stale.forget(number)
+        self.salvage.forget(number)
         self.repair_planner.links.forget(number)
         self.verifications.forget(number)
 
@@ -406,6 +411,11 @@ class Leader:
         self.activity.unplaceable(chunk, reason)
         if reason == LOST:
             self.conversions.doubt((chunk.file_id, chunk_of(chunk.index)))
+
+    def _offer_for_salvage(self, chunk: queries.ChunkCopies) -> None:
+        for node in chunk.tried:
+            if node in self.services.roster and self.is_alive(node):
+                self.salvage.offer(node, chunk, self.services.seconds())
 
     def _job_expired(self, job: Job) -> None:
         """Report a job as failed to its planner, because no node took it, or its node restarted or died."""

@@ -27,7 +27,9 @@ from dfs.metaserver.apply.answers import Changed, NodeRegistered
 from dfs.metaserver.apply.cluster import founding
 from dfs.metaserver.apply.commands import NodeReturned, RegisterNode
 from dfs.metaserver.cluster.feature_level import FAST_SHARDS
+from dfs.metaserver.healing import salvage
 from dfs.metaserver.healing.removals import objection
+from dfs.metaserver.leader.jobs import make_job
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.liveness import Beat
 from dfs.metaserver.leader.periodic_job import PeriodicJob
@@ -40,9 +42,10 @@ from dfs.metaserver.tables.records import NodeRecord, Standing
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import Forbidden, NotReady, Unavailable
 from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.levels import SALVAGE_LEVEL
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.lineage import Lineage, contains
-from dfs.protocol.messages import Fork, Heartbeat, HeartbeatAnswer, ProblemKind, Register, Registered
+from dfs.protocol.messages import Fork, Heartbeat, HeartbeatAnswer, JobKind, ProblemKind, Register, Registered
 from dfs.protocol.messages.keys import GetProtection, Protection
 from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState
 
@@ -172,6 +175,7 @@ class ChunkServerRequests:
         leader.inventories.registered(number, is_new_process)
         if is_new_process:
             leader.jobs.restarted(number)
+            leader.salvage.restarted(number)
             leader.repair_planner.links.forget(number)
         leader.node_changed(number)
 
@@ -250,6 +254,8 @@ class ChunkServerRequests:
         leader.jobs.heard(node, beat.running, [result.job for result in beat.results], services.seconds())
         if beat.results and self._may_repair(leader):
             await leader.run(PeriodicJob.REPAIR)  # so that the node has its next jobs in this very answer
+        if peer.level >= SALVAGE_LEVEL:
+            _order_salvage(leader, node)
         return self._answer(leader, beat)
 
     def _may_repair(self, leader: Leader) -> bool:
@@ -291,6 +297,15 @@ class ChunkServerRequests:
 class _Known:
     number: int
     record: NodeRecord
+
+
+def _order_salvage(leader: Leader, node: int) -> None:
+    """Ask a node for stale replicas of the next lost chunks."""
+    now = leader.services.seconds()
+    for number, chunk in leader.salvage.orders(node, now):
+        where = chunk.file_id, chunk.index, chunk.generation
+        job = make_job(number, JobKind.SALVAGE, *where, chunk.length, chunk.sha256)
+        leader.jobs.put(node, job, now + salvage.ORDER_TIMEOUT)
 
 
 def _is_unused(store: IKeyValueStore) -> bool:

@@ -54,6 +54,8 @@ async def record(leader: Leader, beat: Heartbeat) -> None:
                 leader.check()
             case JobKind.TRIM:
                 _trimmed(leader, beat.node, result)
+            case JobKind.SALVAGE:
+                await _salvaged(leader, beat.node, result)
 
     if recoded := [result for result in beat.results if result.kind is JobKind.RECODE]:
         await _recoded(leader, recoded)
@@ -92,6 +94,16 @@ async def _copied(leader: Leader, node: int, results: Sequence[JobResult]) -> No
         if copy is not None and result.code == 0:
             leader.activity.copied(copy, now)
     leader.wake(PeriodicJob.REPAIR)
+
+
+async def _salvaged(leader: Leader, node: int, result: JobResult) -> None:
+    """Record the replica that a node has made from a stale one, or note that it has none."""
+    if result.code == 0:
+        await _record_copies(leader, [result])
+        leader.check()
+        leader.repair_planner.short(result.file_id, result.index)  # it is no longer lost, even if one copy is enough
+        leader.wake(PeriodicJob.REPAIR)
+    leader.salvage.ended(node, result.job, is_refused=result.code == ReplicaNotFound.code)
 
 
 async def _record_copies(leader: Leader, results: Sequence[JobResult]) -> bool:

@@ -25,6 +25,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests import full_disks, purging
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import multipart, queries
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
@@ -154,7 +155,15 @@ class UploadRequests:
 
     async def commit(self, request: m.CommitFile) -> FileInfo:
         leader = self._leading()
-        upload = await self._upload(request.file_id) if leader.is_backing_up else None
+        is_unreadable = leader.repair_planner.has_lost_chunk(request.file_id)
+        upload = await self._upload(request.file_id) if leader.is_backing_up or is_unreadable else None
+        if upload is not None and is_unreadable:  # the writer may delete its original once this is acknowledged
+            leader.repair_planner.recheck_unplaceable()
+            raise Unavailable(
+                f"a part of {quoted(upload.name)} was lost with its disks during the upload",
+                hint="bring those disks back, or upload the file again from its start (`dfs put --no-resume`)",
+            )
+
         is_backup = upload is not None and upload.part == m.BACKUP_PART
         command = filled(commands.CommitFile, request, wall_ms=self._services.wall_ms(), is_backup=is_backup)
         file = await self._database.propose(command, FileInfo)

@@ -79,8 +79,8 @@ class CodedChunk:
 @record
 class ChunkCopies:
     """A committed chunk or shard of a living file, as the repair planner needs it.  ``nodes`` are its recorded holders,
-    including dead ones.  ``retired`` are nodes whose surplus replica may not be deleted yet.  If no holder is recorded,
-    ``former`` are other nodes that may have damaged bytes of it.
+    including dead ones.  ``retired`` are nodes whose surplus replica may not be deleted yet.  ``tried`` are other nodes
+    that may have bytes of it, damaged or of another generation.
 
     A shard is healed like a chunk that wants one replica.  ``coded`` is then the chunk that it belongs to.
     """
@@ -93,8 +93,13 @@ class ChunkCopies:
     nodes: tuple[int, ...]
     wanted: int
     retired: tuple[int, ...] = ()
-    former: tuple[int, ...] = ()
+    tried: tuple[int, ...] = ()
     coded: CodedChunk | None = None
+
+    @property
+    def former(self) -> tuple[int, ...]:
+        """The nodes that may still have bytes of a chunk for which no holder is recorded."""
+        return () if self.nodes else tuple(node for node in self.tried if node not in self.retired)
 
     @property
     def scheme(self) -> Scheme:
@@ -512,7 +517,7 @@ def copies(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | Non
         nodes=record.nodes,
         wanted=wanted,
         retired=retired,
-        former=() if record.nodes else tuple(node for node in record.tried if node not in retired),
+        tried=record.tried,
         coded=coded,
     )
 

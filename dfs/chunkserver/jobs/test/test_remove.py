@@ -15,7 +15,7 @@ from dfs.chunkserver.test.fakes import content_of, sha256_of
 from dfs.chunkserver.test.world import CLUSTER, DATA, NOW_MS, Cluster, chunk
 from dfs.erasing.rule import Verdict
 from dfs.protocol import messages as m
-from dfs.protocol.errors import Forbidden, ReplicaCorrupt
+from dfs.protocol.errors import Forbidden, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import Removal, RemovalKind, Survivor
 from dfs.protocol.security.keys import Spread
@@ -302,3 +302,41 @@ class ForkTests(OrderCase):
 
 def _fields(ref: ChunkRef) -> tuple[Any, int, Any]:
     return ref.file_id, ref.index, ref.generation
+
+
+class SalvageTests(OrderCase):
+    """The replica that the server holds is of an earlier generation than the committed one."""
+
+    committed = evolve(chunk(1), generation=Generation(chunk(1).generation + 1))
+
+    def assert_salvaged(self) -> None:
+        result = self.order(m.JobKind.SALVAGE, ref=self.committed)
+        self.assertEqual((result.code, result.number), (0, self.number(self.committed)))
+        _, got = self.cluster.get(1, self.committed, 0, len(CONTENT))
+        self.assertEqual(bytes(got.content[: len(CONTENT)]), CONTENT)
+
+    def assert_refused(self, ref: ChunkRef) -> None:
+        self.assertEqual(self.order(m.JobKind.SALVAGE, ref=ref).code, ReplicaNotFound.code)
+        self.assertFalse(self.cluster.holds(1, ref))
+
+    def test_listed(self) -> None:
+        """It is copied under the committed generation, and stays.  The order may be repeated."""
+        self.assert_salvaged()
+        self.assert_salvaged()
+        self.assertTrue(self.cluster.holds(1, chunk(1)))
+
+    def test_quarantined(self) -> None:
+        """It is also found after it was trimmed."""
+        self.order(m.JobKind.TRIM, self.removal())
+        self.assert_salvaged()
+        self.assertEqual(len(self.store.quarantine), 1)
+
+    def test_other_bytes(self) -> None:
+        """An earlier attempt that wrote other bytes is never taken for the chunk."""
+        self.cluster.put(chunk(2), CONTENT[::-1], self.cluster.targets(1), quorum=1)
+        self.assert_refused(evolve(chunk(2), generation=Generation(chunk(2).generation + 1)))
+
+    def test_rotten(self) -> None:
+        """Neither is one whose footer is right and whose bytes have rotted."""
+        self.cluster.world.hosts["chunk-1"].disk.flip_bits(Layout(DATA, CLUSTER).path(chunk(1)), 100)
+        self.assert_refused(self.committed)

@@ -28,7 +28,7 @@ class JobsTests(SynchronousTestCase):
         for kind in JobKind:
             self.jobs.put(7, job(kind, kind), 30.0)
         sent = {each.kind for each in self.jobs.due(7, 10, 0.0, is_forked=True)}
-        self.assertEqual(sent, {JobKind.COPY, JobKind.VERIFY, JobKind.RESTORE, JobKind.RECODE})
+        self.assertEqual(sent, {JobKind.COPY, JobKind.VERIFY, JobKind.RESTORE, JobKind.RECODE, JobKind.SALVAGE})
         self.assertEqual(self.expired, [JobKind.DELETE, JobKind.TRIM])
 
     def test_given_until_taken(self) -> None:

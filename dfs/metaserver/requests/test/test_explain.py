@@ -58,7 +58,7 @@ class ExplainTests(SynchronousTestCase):
 
     def test_none_is_sound(self) -> None:
         """Where no replica is recorded, those that may have damaged bytes of it are named, and no others."""
-        chunk = evolve(copies(), former=(2,))
+        chunk = evolve(copies(), tried=(2,))
         found = self.verdicts(chunk, view(1), view(2), view(3, NodeState.DEAD))
         told = [name for name, verdict in found.items() if "quarantine" in verdict.sentence]
         self.assertEqual((told, next(iter(found))), (["n2"], "n2"))

@@ -3,7 +3,6 @@
 import errno
 
 from attrs import evolve
-from twisted.internet.defer import Deferred
 
 from dfs.client.admin import status
 from dfs.disk.errors import DiskError
@@ -12,14 +11,13 @@ from dfs.metaserver.leader.liveness import Liveness
 from dfs.metaserver.server import MetaServer
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import CHUNK_SIZE, NodeState
-from dfs.runtime.local_cluster import CHUNKS, METADATA
+from dfs.runtime.local_cluster import METADATA
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.network import LIKELY_MEMBER_PORTS
 from dfs.serve.record import RECORD_FILES, encode
-from dfs.simulation.cluster.disk_view import paths, remove_file, write_file
+from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.holdings import record_of
-from dfs.simulation.serve.hunt import SLOW_LENGTH
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.served import STRAY_TIMEOUT
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
@@ -374,23 +372,6 @@ class StoryTests(ServeCase):
         self.store()
         self.finish()
         self.assertEqual(self.hunt.operations["fork"], 1)
-
-    def test_chunk_is_taken_during_its_upload(self):
-        """The upload is acknowledged all the same.  The ledger knows the event, and status shows the file."""
-        nas = self.machine(3)
-        upload = Deferred.fromCoroutine(self.owner.store_slowly(nas, bytes(SLOW_LENGTH), 15.0))
-        self.wait(2.0)
-        nas.kill()
-        with self.owner.ledger.event("all chunks are put back"):
-            for drive in nas.drives.values():
-                for path in paths(drive.files, f"{ROOT}/{CHUNKS}/segments"):
-                    remove_file(drive.files, path)
-        self.owner.ledger.is_whole = False
-        nas.start()
-        self.world.run_until(lambda: upload.called)
-        self.assertTrue(self.successResultOf(upload))
-        self.finish()
-        self.assertEqual(len(self.do(self.owner.problems(ProblemKind.UNREADABLE))), 1)
 
     def test_new_leader_lacks_one_committed_entry(self):
         """Its own first entry makes its log as long as that of the third member, which keeps what it has."""

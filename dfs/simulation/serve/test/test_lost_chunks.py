@@ -1,0 +1,71 @@
+"""Every recorded copy of a chunk is lost."""
+
+from twisted.internet.defer import Deferred
+
+from dfs.chunkserver.reports.commit import CommitBatcher
+from dfs.protocol.errors import Busy
+from dfs.runtime.local_cluster import CHUNKS
+from dfs.simulation.cluster.disk_view import clone, paths, remove_file
+from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.hunt import SLOW_LENGTH
+from dfs.simulation.serve.test.test_recovery import ServeCase
+
+
+class LostChunkTests(ServeCase):
+    def begin_upload(self, nas, seconds):
+        return Deferred.fromCoroutine(self.owner.store_slowly(nas, bytes(SLOW_LENGTH), seconds))
+
+    def outcome(self, upload):
+        self.world.run_until(lambda: upload.called)
+        return self.successResultOf(upload)
+
+    def test_during_the_upload(self):
+        """The upload is not acknowledged, so its writer keeps the original."""
+        nas = self.machine(3)
+        upload = self.begin_upload(nas, 15.0)
+        self.wait(2.0)
+        nas.kill()
+        with self.owner.ledger.event("all chunks are put back"):
+            for drive in nas.drives.values():
+                for path in paths(drive.files, f"{ROOT}/{CHUNKS}/segments"):
+                    remove_file(drive.files, path)
+        self.owner.ledger.is_whole = False
+        nas.start()
+        self.assertFalse(self.outcome(upload))
+        self.assertEqual(self.do(self.owner.names()), ["files/00"])
+        self.finish()
+
+    def test_disks_return_during_the_upload(self):
+        """Then it is acknowledged."""
+        nas = self.machine(1)
+        upload = self.begin_upload(nas, 40.0)
+        self.wait(2.0)
+        self.world.hosts["nasa nasa-1"].pause(30.0)
+        self.wait(20.0)
+        self.assertIs(self.do(self.owner.status()).can_read, False)
+        self.assertTrue(self.outcome(upload))
+        self.finish()
+
+    def test_first_attempt_is_left(self):
+        """All chunk folders go back to when they had only the copies of a write that failed.  The file is readable."""
+        content = bytes(range(256)) * 300
+        commit = CommitBatcher.commit
+        images = []
+
+        async def fail_first(batcher, chunk):
+            if chunk.length == len(content) and not images:
+                images.append(self.owner.take_image())
+                raise Busy("the first attempt fails after its bytes are durable")
+            await commit(batcher, chunk)
+
+        self.patch(CommitBatcher, "commit", fail_first)
+        nas = self.machine(3)
+        self.assertTrue(self.do(self.owner.store(nas, content)))
+        nas.cut_power()
+        for drive, image in images[0].drives.items():
+            drive.files.remove_tree(f"{ROOT}/{CHUNKS}")
+            clone(image, drive.files, f"{ROOT}/{CHUNKS}")
+        nas.start()
+        self.wait()
+        self.assertEqual(self.ask(lambda client: client.read("files/01")), content)
+        self.finish()
