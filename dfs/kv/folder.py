@@ -80,6 +80,13 @@ def read_marker(disk: IDisk, folder: str) -> Marker | None:
     return marker
 
 
+def has_begun_replacement(disk: IDisk, folder: str) -> bool:
+    """Whether the folder has tables of a later generation than the first, finished or not.  Raises DiskError."""
+    first = Marker(AUTO, 1).folder_name
+    names = disk.list_folder(folder) if disk.exists(folder) else ()
+    return any(name.startswith("tables-") and name != first for name in names)
+
+
 def write_marker(disk: IDisk, folder: str, marker: Marker) -> None:
     """Write the store's marker and its copy durably."""
     with failed_sync.marked(disk, folder):

@@ -16,6 +16,7 @@ from dfs.codec.compile import Malformed
 from dfs.codec.record import record
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
+from dfs.kv.folder import has_begun_replacement
 from dfs.metaserver.apply.cluster.lineage import with_run
 from dfs.metaserver.apply.commands import BeginRun
 from dfs.metaserver.apply.machine import MetadataMachine
@@ -41,6 +42,7 @@ class MemberLineage:
     :ivar end: of its log; None if that was not read, or is empty.
     :ivar is_damaged: its log cannot be read, and may have had more.
     :ivar is_removed: its log has the entry that removes it from the members, and shows that entry as committed.
+    :ivar has_snapshot: its log is empty, but it has received a snapshot, or a part of one.
     """
 
     committed: Lineage
@@ -48,6 +50,12 @@ class MemberLineage:
     end: LogEnd | None = None
     is_damaged: bool = False
     is_removed: bool = False
+    has_snapshot: bool = False
+
+    @property
+    def has_entries(self) -> bool:
+        """Whether the member has ever received anything."""
+        return self.logged.index > 0 or self.has_snapshot
 
     def acknowledged(self, served: Lineage) -> Lineage:
         """The part of this member's lineage that a leader with the lineage ``served`` must contain, or else the history
@@ -119,8 +127,8 @@ def read_member(disk: IDisk, folder: str) -> MemberLineage | None:
         if lineage is None and not has_log_or_tables(disk, folder):
             return NOTHING
         with closing(open_log(disk, f"{folder}/raft")) as log:
-            if not log.last_index:  # either a new member has received nothing, or the log was cut
-                return MemberLineage(lineage, lineage, is_damaged=bool(lineage.index)) if lineage else None
+            if not log.last_index:
+                return _without_log(disk, folder, lineage) if lineage else None
             committed = logged = lineage or Lineage()
             if log.base.index > logged.index:
                 return None
@@ -135,6 +143,12 @@ def read_member(disk: IDisk, folder: str) -> MemberLineage | None:
         return MemberLineage(lineage, lineage, is_damaged=True) if lineage else None
     except (RaftError, DiskError, NotUnderstood):
         return None
+
+
+def _without_log(disk: IDisk, folder: str, lineage: Lineage) -> MemberLineage:
+    """Describe a member whose log is empty.  Either it is new, or the log was cut.  Raises DiskError."""
+    has_snapshot = has_begun_replacement(disk, f"{folder}/tables")
+    return MemberLineage(lineage, lineage, is_damaged=bool(lineage.index), has_snapshot=has_snapshot)
 
 
 def _after(lineage: Lineage, entry: Entry) -> Lineage:

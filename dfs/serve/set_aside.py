@@ -67,8 +67,7 @@ def standing_of(member: MemberLineage | None, served: LineageReport) -> Standing
     # A damaged log may have had more.  The end of a sound one may be committed, if the other members were put back.
     if member.is_damaged or not contains(served.lineage, member.logged):
         return Standing.DOUBTFUL
-    has_no_entries = not member.logged.index
-    return Standing.REMOVED if member.is_removed or has_no_entries else Standing.SUPERSEDED
+    return Standing.REMOVED if member.is_removed or not member.has_entries else Standing.SUPERSEDED
 
 
 def kept_folders(machine: Machine, served: LineageReport) -> list[KeptFolder]:
@@ -107,7 +106,7 @@ def folder_proof(member: MemberLineage | None, served: LineageReport) -> MemberF
     Pure.
     """
     return MemberFolder(
-        has_entries=member is None or member.logged.index > 0,
+        has_entries=member is None or member.has_entries,
         has_applied_removal=member is not None and member.is_removed,
         logged=_logged(member),
         served=served.lineage,

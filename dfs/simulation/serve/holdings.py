@@ -14,6 +14,8 @@ from attrs import define, field
 from dfs.chunkserver.files import footer, segment_format
 from dfs.chunkserver.files.segment_format import ASIDE, BODY, PAGE, REPLICA, RecordLocation
 from dfs.chunkserver.files.segment_writer import number_of
+from dfs.kv.errors import StoreCorrupt
+from dfs.kv.folder import MARKER, decode_marker
 from dfs.metaserver.damaged_tables import DAMAGED
 from dfs.protocol.redundancy import chunk_of, data_of
 from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA
@@ -150,11 +152,29 @@ def _read_segment(number: int, content: bytearray, found: Holdings) -> None:
         offset = offset + PAGE if head is None else head.end
 
 
+def _files_in_force(store: Folder | Inode | None) -> Iterator[tuple[str, Inode]]:
+    """Yield the files of a store without its other generations, such as a snapshot that is only partly received.
+    Nothing can open those, so they keep no entry safe.
+    """
+    if not isinstance(store, Folder):
+        return
+    in_force = ""
+    if isinstance(marker := store.entries.get(MARKER), Inode):
+        with suppress(StoreCorrupt):
+            in_force = decode_marker(bytes(marker.content), MARKER).folder_name
+
+    for name, place in store.entries.items():
+        if isinstance(place, Inode):
+            yield name, place
+        elif not (in_force and name.startswith("tables-") and name != in_force):
+            yield from _files_below(place)
+
+
 def _read_member(folder: Folder, changes: Sequence[Change], found: Holdings) -> None:
     """Add to ``found`` the changes that a member's folder holds in its tables or its log.  Tables that are marked as
     damaged hold nothing.
     """
-    tables = list(_files_below(folder.entries.get("tables")))
+    tables = list(_files_in_force(folder.entries.get("tables")))
     if all(name != DAMAGED for name, _ in tables):
         for _, inode in tables:
             found.applied.update(each for each in changes if inode.contains(each.operation))

@@ -69,6 +69,17 @@ class LedgerTests(CheckCase):
             self.hunt.violations, ["dfs erased, on nasa drive 1, the last entry of the upload of files/00"]
         )
 
+    def test_tables_that_are_not_in_force(self):
+        """Only the generation that the marker names can be opened, so no other keeps an entry safe."""
+        nas = self.machine(1)
+        self.assertEqual(self.erase(nas, ONE, f"{METADATA}/raft"), [])
+        files, store = nas.drives[ONE].files, f"{ROOT}/{METADATA}/tables"
+        files.rename(f"{store}/tables-000001", f"{store}/tables-000002")
+        self.owner.ledger.audit()
+        self.assertEqual(
+            self.hunt.violations, ["dfs erased, on nasa drive 1, the last entry of the upload of files/00"]
+        )
+
     def test_discard(self):
         """It may take the entry of a change that is served or was given up, and of no other."""
         nas = self.machine(1)

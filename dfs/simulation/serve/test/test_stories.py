@@ -356,6 +356,20 @@ class StoryTests(ServeCase):
         self.wait()
         self.finish()
 
+    def test_member_that_received_part_of_a_snapshot(self):
+        """It has not applied its removal, so its folder stays.  Status lists it as old metadata."""
+        nas = self.machine(2)
+        self.boot(nas, TWO)
+        self.recover(nas)
+        nas.mount(ONE)
+        files = nas.drives[ONE].files
+        self.world.run_until(lambda: files.tree.find(f"{ROOT}/{METADATA}/tables/tables-000002"))
+        nas.kill()
+        files.rename(f"{ROOT}/{METADATA}", f"{ROOT}/{SET_ASIDE}.2")
+        nas.start()
+        self.wait()
+        self.assertIn(f"{ONE}/{SET_ASIDE}.2", self.superseded(nas))
+
     def test_former_leader_is_elected_by_a_restored_member(self):
         """It was cut off meanwhile.  What only the third machine has is kept, and no file id is issued twice."""
         former, restored, third = (self.machine(1) for _ in range(3))
