@@ -31,6 +31,10 @@ from dfs.serve.volumes import goes_with_container
 
 KEPT = "holds old metadata that dfs has set aside. It may have changes that the cluster lacks"
 KEPT_CLONE = "Do not erase it yet: it may hold the only copy of some files"
+TRY_CLONE = (
+    "dfs has not compared the two. If files are missing or cannot be read, keep both, "
+    "and follow `dfs manual something-is-wrong a-disk-and-its-clone`"
+)
 
 
 def report(
@@ -123,8 +127,12 @@ def _unused_folders(machine: Machine, kept: Collection[KeptFolder]) -> Iterator[
         if seen is None or trouble is None or (seen.record and seen.record.is_retired) or machine.is_unplugged(disk):
             continue
         is_kept = seen.path in kept_clones
-        how_to_inspect = ", which `dfs serve --read-only` shows" if is_kept and seen.has_metadata else ""
-        yield _folder(seen.path, _why_unused(seen.path, trouble, is_kept) + how_to_inspect)
+        message = _why_unused(seen.path, trouble, is_kept)
+        if is_kept and seen.has_metadata:
+            message += ", which `dfs serve --read-only` shows"
+        if trouble.cause is Cause.CLONE:  # either may have pieces that the other lacks, even without a fork
+            message += f". {TRY_CLONE}"
+        yield _folder(seen.path, message)
 
 
 def _why_unused(path: str, trouble: Trouble, is_kept: bool) -> str:

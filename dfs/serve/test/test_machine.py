@@ -400,7 +400,8 @@ class MachineTests(MachineCase):
             clone.lineages = {METADATA: MemberLineage(SERVED.lineage, SERVED.lineage)} if has_member else {}
             kept = set_aside.kept_folders(machine, evolve(SERVED, forks=forks))
             (unused,) = labels.report(machine, kept=kept).unused
-            self.assertEqual(unused.sentence.endswith("it may hold the only copy of some files"), bool(forks))
+            self.assertEqual("it may hold the only copy of some files" in unused.sentence, bool(forks))
+            self.assertIn("If files are missing or cannot be read, keep both", unused.sentence)
 
     def test_address_is_no_longer_avoided(self):
         """Its servers were started without that address, so they are started again."""

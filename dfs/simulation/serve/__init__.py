@@ -15,6 +15,7 @@
     images     events that bring an older state back
     mix        what a seed draws before it begins
     rest       the owner follows the advice until the cluster is at rest
+    clones     the owner tries a clone, and unplugs it
     decisions  counts the reasons for which the product erases or chooses
     hunt       runs the steps of a seed, and checks the end
 """

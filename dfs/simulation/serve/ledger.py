@@ -44,6 +44,7 @@ class Ledger:
     :ivar taken: for a file's id, the event after which the drives could not give one of its chunks any more.  Its
         upload may have been under way then.
     :ivar given_up: for a change, the command by which the owner chose a state without it.
+    :ivar downloaded: the files that only an unused clone held, and that the owner has read from it.
     """
 
     def __init__(
@@ -55,6 +56,7 @@ class Ledger:
         self.thinned: dict[Change, str] = {}
         self.taken: dict[int, str] = {}
         self.given_up: dict[Change, str] = {}
+        self.downloaded: set[str] = set()
         self.violations: list[str] = []
         self._world = world
         self._drives = drives
@@ -132,6 +134,8 @@ class Ledger:
                     self._report(f"dfs {how} a last piece of {file.name}")
 
     def _may_go(self, file: StoredFile) -> bool:
+        if file.name in self.downloaded:
+            return True
         if file.kept_until is None or self._world.clock.now < file.kept_until:
             return False
         if file.is_deleted_in_fork:

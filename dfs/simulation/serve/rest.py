@@ -14,7 +14,7 @@ from dfs.client.health import Health
 from dfs.protocol.messages import NodeInfo, ProblemKind
 from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk
-from dfs.serve.labels import KEPT_CLONE
+from dfs.simulation.serve.clones import remove_clones, unused_clones
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
@@ -126,24 +126,14 @@ class Rest:
                 return
 
     async def _unplug_clones(self) -> None:
-        """Unplug the cloned drives that are not in use.  Data that only a clone holds may go with it only if status has
-        warned of that.
-        """
-        owner = self._owner
-        await owner.sleep(DEAD_AFTER)
+        """Have the owner remove the clones of one machine, if they stay unused."""
+        await self._owner.sleep(DEAD_AFTER)
         if await self._unrest() is not Unrest.CLONES:
             return
-        for machine in owner.machines:
-            if paths := _unused_clones(machine):
-                machine.kill()
-                for path in sorted(paths, key=lambda path: self._warns_of(machine, path)):
-                    owner.ledger.audit()
-                    owner.world.note(f"unplug the clone {machine.name}:{path}")
-                    machine.detach(path)
-                    if self._warns_of(machine, path):
-                        owner.ledger.excuse("the owner has unplugged a clone against the warning of status")
-                owner.ledger.audit()
-                machine.start()
+        for machine, health in self._health.items():
+            if health is not None and unused_clones(machine):
+                await remove_clones(self._owner, machine, health)
+                return
 
     # ---- looking
 
@@ -154,12 +144,6 @@ class Rest:
             for machine, health in self._health.items()
             if health is not None and any(problem.kind is kind for problem in health.problems)
         ]
-
-    def _warns_of(self, machine: ServedMachine, path: str) -> bool:
-        """Whether the machine's latest status said that the clone at this path may have files of its own."""
-        health = self._health.get(machine)
-        problems = health.problems if health else ()
-        return any(each.subject.endswith(f":{path}") and KEPT_CLONE in each.sentence for each in problems)
 
     async def _unrest(self) -> Unrest | str:
         """Poll all machines, and return why the cluster is not at rest, or "" if it is."""
@@ -177,7 +161,7 @@ class Rest:
             return Unrest.NO_LEADER
         if any(machine.state and machine.state.namesakes() for machine in owner.machines):
             return "a disk is not served, because another one has its name"
-        if any(map(_unused_clones, owner.machines)):
+        if any(map(unused_clones, owner.machines)):
             return Unrest.CLONES
         if self._showing(ProblemKind.UNKNOWN_REPLICAS) and owner.ledger.is_whole:
             return "replicas are unknown, although no drive was put back"
@@ -281,10 +265,6 @@ def _advised(health: Health, *argv: str) -> list[str]:
     """Return the further arguments of each command that status advises and that begins with ``argv``."""
     commands = [command for problem in health.problems for step in problem.advice for command in step.commands]
     return [name for command in commands if command[: len(argv)] == argv for name in command[len(argv) :]]
-
-
-def _unused_clones(machine: ServedMachine) -> list[str]:
-    return [clone.path for clone in machine.state.unused_clones()] if machine.state else []
 
 
 def _failed_disks(machine: ServedMachine) -> list[str]:

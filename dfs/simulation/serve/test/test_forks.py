@@ -15,6 +15,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import ProblemKind
 from dfs.raft.storage.log_format import SECTOR
 from dfs.runtime.local_cluster import METADATA
+from dfs.serve import labels
 from dfs.serve.branch_search import SEARCH_INTERVAL
 from dfs.serve.contents import SET_ASIDE
 from dfs.simulation.cluster.disk_view import clone, paths, peek, remove_file, write_file
@@ -644,6 +645,35 @@ class CopyTests(ForkCase):
         self.boot(nas, ONE, TWO, THREE)
         (problem,) = self.do(self.owner.health()).problems
         self.assertRegex(problem.sentence, "^/mnt/3 is a clone .* may hold the only copy of some files")
+
+    def with_only_copy_on_the_original(self):
+        """An old clone of a data disk is served, and its original has the only copy of files/02.  No fork shows."""
+        nas, other = self.machine(1, has_ssd=True), self.machine(1)
+        image = self.owner.take_image().drives[nas.drives[ONE]]
+        other.cut_power()
+        self.wait()
+        self.store()
+        nas.cut_power()
+        nas.drives[nas.plug()].put_back(image)
+        self.owner.ledger.is_whole = False
+        other.start()
+        self.boot(nas, TWO, THREE)
+        nas.mount(ONE)
+        self.wait()
+        self.assertEqual((self.do(self.owner.health()).can_read, self.forks()), (False, []))
+
+    def test_original_has_the_only_copy(self):
+        """The steps that status names bring the file back."""
+        self.with_only_copy_on_the_original()
+        self.finish()
+        self.assertEqual(self.ask(lambda client: client.read("files/02")), b"content")
+
+    def test_original_is_unplugged_without_advice(self):
+        """If status does not name those steps, the simulator reports the loss."""
+        self.patch(labels, "TRY_CLONE", "It is not needed")
+        self.with_only_copy_on_the_original()
+        self.do(self.hunt.finish())
+        self.assertIn("dfs erased, on nasa drive 1, a last piece of files/02", self.hunt.violations)
 
     def test_recovery_of_a_copy(self):
         """The machine's memory of it says nothing about the original.  Beside it, the copy is a fork (S86)."""
