@@ -25,7 +25,7 @@ from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.serve import decisions, events, images
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import Event
-from dfs.simulation.serve.holdings import is_shut_out
+from dfs.simulation.serve.holdings import gives_file, is_shut_out
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.mix import Mix, draw_mix
@@ -146,6 +146,8 @@ class Hunt:
         with suppress(DFSError):
             await event(self.owner, dice.pick(self.owner.machines), dice)
         self.owner.served.review()
+        for machine in self.owner.machines:
+            self.owner.served.note_clones(machine)
 
     async def _work(self, machine: ServedMachine, dice: Dice, delete_chance: float = 0.25) -> None:
         """Do a client's work of one step: mostly an upload, and perhaps another change."""
@@ -185,7 +187,11 @@ class Hunt:
             await owner.inspect_machines()
             for stand_in in list(owner.stand_ins):
                 owner.dismiss(stand_in)
-        await Rest(owner, self.operations, lambda: bool(self._ended_early)).reach(other_branch, work)
+        rest = Rest(owner, self.operations, lambda: bool(self._ended_early))
+        await rest.reach(other_branch, work)
+        if await self._has_unlisted_pieces():
+            await owner.await_inventories()
+            await rest.reach(False, None)
 
         async with owner.client() as client:
             state = await owner.served_state(client)
@@ -198,6 +204,19 @@ class Hunt:
         self._check_disks()
         if not await owner.store(owner.machines[0], b"last"):
             self._violations.append("the cluster is at rest, but takes no upload")
+
+    async def _has_unlisted_pieces(self) -> bool:
+        """Whether an event has left nothing of an upload but its pieces, and it is not listed.  If a lost branch wrote
+        those to a chunk server of this one, only the next inventory shows them.  Raises DFSError.
+        """
+        ledger = self.owner.ledger
+        pieces = ledger.holdings(self.owner.data_drives()).replicas
+        whole = [each for each in ledger.lost_uploads() if each.file and gives_file(pieces, each.file)]
+        if not whole:
+            return False
+        async with self.owner.client() as client:
+            state = await self.owner.served_state(client)
+        return not all(each.is_shown_by(state) for each in whole)
 
     def _mend(self) -> None:
         owner = self.owner

@@ -46,6 +46,7 @@ async def drives_are_put_back(owner: Owner, machine: ServedMachine, dice: Dice) 
     machine_weight = 3.0 if len(owner.machines) > 1 else 0.0
     chosen = dice.weighted([(all_drives, 1.0), (of_machine, machine_weight), (some, 2.0)])
 
+    is_sole_history = owner.ledger.is_whole and len(owner.machines) == 1
     for each in owner.machines:
         if dice.chance(0.2):
             each.cut_power()
@@ -56,6 +57,20 @@ async def drives_are_put_back(owner: Owner, machine: ServedMachine, dice: Dice) 
         for path in [path for path in each.drives if path not in own and dice.chance(0.3)]:
             each.system.mounts.pop(path, None)
         each.start()
+    if is_sole_history and dice.chance(0.3):
+        await _check_start(owner, machine)
+
+
+async def _check_start(owner: Owner, machine: ServedMachine) -> None:
+    """Check that a lone machine that has just started serves no fewer changes than its memory has noted.  Raises
+    DFSError if it serves nothing.
+    """
+    await owner.sleep(0.1)  # in which it reads the note
+    noted = machine.state.last_served.position.changes if machine.state else 0
+    async with owner.client(machine) as client:
+        await client.operator.nodes()  # only a leader answers this
+        served = (await client.monitor.lineage()).lineage.changes
+    assert served >= noted, f"{machine.name} serves an older state than it remembers"
 
 
 async def image_is_plugged(owner: Owner, machine: ServedMachine, dice: Dice) -> None:

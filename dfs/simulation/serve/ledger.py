@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from itertools import product
 
 from dfs.protocol.audit_lines import Line
 from dfs.protocol.redundancy import chunk_of
@@ -44,6 +45,7 @@ class Ledger:
     :ivar taken: for a file's id, the event after which the drives could not give one of its chunks any more.  Its
         upload may have been under way then.
     :ivar given_up: for a change, the command by which the owner chose a state without it.
+    :ivar unfinished_again: the uploads that a rollback has returned to the moment before their commit.
     :ivar downloaded: the files that only an unused clone held, and that the owner has read from it.
     """
 
@@ -56,6 +58,7 @@ class Ledger:
         self.thinned: dict[Change, str] = {}
         self.taken: dict[int, str] = {}
         self.given_up: dict[Change, str] = {}
+        self.unfinished_again: set[Change] = set()
         self.downloaded: set[str] = set()
         self.violations: list[str] = []
         self._world = world
@@ -63,6 +66,7 @@ class Ledger:
         self._is_in_open_fork = is_in_open_fork
         self._reader = DriveReader()
         self._held: dict[Drive, Holdings] = {}
+        self._rolled_back: set[tuple[Drive, Change]] = set()  # a drive, and a change that its image is older than
         self._is_audit_due = False
         self._discardable: dict[tuple[Drive, Change], str] = {}  # with the event that may take that entry
 
@@ -190,6 +194,27 @@ class Ledger:
             if not gives_chunk(left, file_id, chunk_of(index)):
                 self.taken[file_id] = event
 
+    def note_rollback(self, drives: Iterable[Drive], acknowledged: int) -> None:
+        """Note that these drives went back to when so many changes were acknowledged.
+
+        If that has happened to every drive with a piece or an entry of an upload, nothing shows that it was finished.
+        """
+        later = self.changes[acknowledged:]
+        self._rolled_back.update(product(drives, later))
+        for change in self.lost_uploads():
+            assert change.file is not None
+            holders = [drive for drive, held in self._held.items() if change.file.file_id in dict(held.pieces)]
+            if holders and all((drive, change) in self._rolled_back for drive in holders):
+                self.unfinished_again.add(change)
+
+    def lost_changes(self) -> list[Change]:
+        """The changes whose entry an event has taken, and that no drive held when they were last read."""
+        entries = together(self._held.values()).entries
+        return [change for change in self.thinned if change not in entries]
+
+    def lost_uploads(self) -> list[Change]:
+        return [change for change in self.lost_changes() if change.kind is Kind.UPLOAD]
+
     def end_trash(self) -> None:
         """Allow deleted files to be erased from now on, because full drives have ended the trash early."""
         for file in self.files.values():
@@ -278,7 +303,8 @@ class Ledger:
 
     def _may_be_missing(self, change: Change, state: ServedState, held: Holdings) -> bool:
         if change.kind is Kind.UPLOAD and change.file is not None:  # whichever state is chosen gets the other's files
-            return self._has_lost_its_bytes(change.file, held)
+            is_unfinished = change in self.unfinished_again and change not in held.entries
+            return is_unfinished or self._has_lost_its_bytes(change.file, held)
         if change.kind is Kind.RENAME and not state.lists(change.subject):
             return True  # the check of its upload tells
         return change in self.given_up or (change in self.thinned and change not in held.applied)

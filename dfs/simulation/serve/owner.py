@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, nullcontext, suppress
 from functools import partial
 from posixpath import dirname
@@ -33,7 +33,7 @@ from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.changes import RENAMED, Change, Kind, ServedState, StoredFile
 from dfs.simulation.serve.drives import ROOT, Drive
 from dfs.simulation.serve.holdings import record_of
-from dfs.simulation.serve.launcher import Lifetimes
+from dfs.simulation.serve.launcher import DEAD_AFTER, Lifetimes
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.majority import has_majority
@@ -61,10 +61,14 @@ ADVICE_TO_ERASE = re.compile(r"(/mnt/\d+)\b.*\berase (it|that folder)")
 
 @frozen
 class Image:
-    """A snapshot of drives, and of what their machines remember outside them."""
+    """A snapshot of drives, and of what their machines remember outside them.
+
+    :ivar acknowledged: how many changes were, when it was taken.
+    """
 
     drives: Mapping[Drive, SimulatedDisk]
     memories: Mapping[ServedMachine, Mapping[str, str]]
+    acknowledged: int
 
 
 @frozen
@@ -401,8 +405,7 @@ class Owner:
         if base:
             self.served.forget_all()
             ledger.end_forks()
-        drives = [drive for each in self.all_machines for drive in each.usable_drives()]
-        offered = ledger.holdings(drives).entries if base else set()
+        offered = self._changes_on_offer() if base else set()
         is_needless = was_whole and not base and has_majority(machine.sound_drives())
 
         machine.start(recover=True, base=base)
@@ -417,6 +420,17 @@ class Owner:
                 epochs = [each.state.config.epoch for each in self.all_machines if each.state is not None]
                 self.served.note_choice(machine.state.config.epoch, epochs)
             await self._give_up(machine, offered, f"--from {base} on {machine.name}")
+        elif machine.state is not None:
+            self.served.note_recovery(machine, machine.state.config.epoch)
+
+    def _changes_on_offer(self) -> set[Change]:
+        """The changes that a choice of a branch may give up: those on the usable drives, and those on no drive at all.
+        Positions may still show the latter.  A change on a drive that is away is not among them.
+        """
+        ledger = self.ledger
+        usable = ledger.holdings(drive for each in self.all_machines for drive in each.usable_drives())
+        shelved = ledger.holdings(each.drive for each in self.shelf)
+        return usable.entries | (set(ledger.lost_changes()) - shelved.entries)
 
     async def _give_up(self, machine: ServedMachine, offered: set[Change], command: str) -> None:
         """Record in the ledger that this command gave up those of the ``offered`` changes that the chosen state
@@ -496,15 +510,24 @@ class Owner:
         settings = Settings(state.key, state.addresses, addresses, False, True, CLIENT_TIMEOUT)
         await Rebuild(self._host.runtime, settings, lambda finding: None).run()
 
+    async def await_inventories(self) -> None:
+        """Skip the hours until each chunk server's next routine inventory, and wait for those."""
+        self.world.note("the routine inventories fall due")
+        for member in (member for machine in self.machines for member in machine.launcher.members()):
+            if member._leadership is not None:
+                member._leadership.leader.inventories.due_by(0.0)
+        await self.sleep(DEAD_AFTER)
+
     # ---- the past
 
     def take_image(self) -> Image:
         self.world.note("an image is taken")
         drives = {drive: drive.image() for _, _, drive in self.drives() if record_of(drive)}
-        self.images.append(Image(drives, {machine: dict(machine.system.memory) for machine in self.machines}))
+        memories = {machine: dict(machine.system.memory) for machine in self.machines}
+        self.images.append(Image(drives, memories, len(self.ledger.changes)))
         return self.images[-1]
 
-    def put_back(self, image: Image, machine: ServedMachine, paths: Iterable[str], with_memory: bool) -> None:
+    def put_back(self, image: Image, machine: ServedMachine, paths: Sequence[str], with_memory: bool) -> None:
         """Roll the drives at these paths back to an image, and with ``with_memory`` also what the machine remembers.
         The machine is off afterwards.
         """
@@ -514,6 +537,7 @@ class Owner:
             for path in paths:
                 machine.drives[path].put_back(image.drives[machine.drives[path]])
                 machine.mount(path)
+        self.ledger.note_rollback((machine.drives[path] for path in paths), image.acknowledged)
         if with_memory:
             self.reinstall(machine)
             machine.system.memory.update(image.memories.get(machine, {}))

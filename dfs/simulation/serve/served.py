@@ -2,8 +2,10 @@
 holds.
 
 It may leave its branch in two cases.  The owner has chosen another with `--recover --from`.  Or an event has taken the
-change from members, and these have elected a leader without it; that shows in an epoch that has stayed the same.  A
-plain `--recover`, here or elsewhere, is no such case.
+change from members, or has left only an older clone of their drive, and these have elected a leader without it; that
+shows in an epoch that has stayed the same.  A plain `--recover`, here or elsewhere, is no such case, unless it takes
+the machine back to changes that it had served earlier.  It has served both branches then, and no state has the changes
+of both.
 
 Until somebody types `--recover` or brings the past back, the rule is stricter: every served state has every
 acknowledged change.  So dfs never forks the history by itself.
@@ -17,10 +19,11 @@ Nor does a machine go round in circles: between two events it changes its branch
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable
 
 from dfs.simulation.serve.changes import Change, Kind, ServedState
+from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
 
@@ -34,6 +37,10 @@ class ServedCheck:
         self._ledger = ledger
         self._served: dict[ServedMachine, dict[Change, int]] = {}  # with the epoch in which each was last served
         self._choices: set[tuple[int, int]] = set()  # an epoch, and the one that the owner has chosen over it
+        self._shown: defaultdict[ServedMachine, set[Change]] = defaultdict(set)  # by its latest state, held or not
+        self._left_behind: defaultdict[ServedMachine, set[Change]] = defaultdict(set)  # only by its earlier states
+        self._recoveries: set[tuple[ServedMachine, int]] = set()  # with the epoch that a plain `--recover` has begun
+        self._missing_on_clones: set[Change] = set()
         self._switches: Counter[ServedMachine] = Counter()  # since the last event
 
     def observe(self, machine: ServedMachine, state: ServedState, changes: list[Change]) -> None:
@@ -46,12 +53,19 @@ class ServedCheck:
                 self._report(machine, f"serves a state without {change}, although no past was brought back")
 
         held = self._ledger.holdings(machine.usable_drives()).applied
+        shown = {change for change in changes if _is_proven(change, state)}
+        regained = self._left_behind[machine] & shown
+        has_returned = bool(regained) and (machine, state.epoch) in self._recoveries
         for change, epoch in self._served.get(machine, {}).items():
-            is_outvoted = change in self._ledger.thinned and epoch == state.epoch
+            is_forgotten = change in self._ledger.thinned or change in self._missing_on_clones
+            is_outvoted = is_forgotten and epoch == state.epoch
             is_given_up = change in self._ledger.given_up or (epoch, state.epoch) in self._choices
-            if change in held and not change.is_shown_by(state) and not (is_outvoted or is_given_up):
+            if change in held and not change.is_shown_by(state) and not (is_outvoted or is_given_up or has_returned):
                 self._report(machine, f"serves a state without {change}, which it has served and still holds")
-        self._served[machine] = {each: state.epoch for each in changes if each in held and _is_proven(each, state)}
+
+        self._left_behind[machine] = (self._left_behind[machine] | self._shown[machine]) - shown
+        self._shown[machine] = shown
+        self._served[machine] = {each: state.epoch for each in changes if each in held and each in shown}
 
     def note_switch(self, machine: ServedMachine) -> None:
         """Check that a machine which has just followed another branch does not do so again and again."""
@@ -63,6 +77,14 @@ class ServedCheck:
         violation = f"{machine.name} {deed}"
         machine.host.world.note(f"VIOLATION {violation}")
         self.violations.append(violation)
+
+    def note_clones(self, machine: ServedMachine) -> None:
+        """Record the changes that a member here has forgotten, because its drive is away and an older clone is not."""
+        usable = machine.usable_drives()
+        names = {drive: record.name for drive in machine.drives.values() if (record := record_of(drive))}
+        for away in (drive for drive in names if drive not in usable):
+            if clones := [drive for drive in usable if names.get(drive) == names[away]]:
+                self._missing_on_clones |= self._ledger.holdings([away]).entries - self._ledger.holdings(clones).entries
 
     def review(self) -> None:
         """Start anew after an event.  Forget the served changes that a machine's usable drives lack at the moment,
@@ -82,6 +104,10 @@ class ServedCheck:
         learn of the choice.
         """
         self._choices = {(other, chosen) for other in others if other != chosen}
+
+    def note_recovery(self, machine: ServedMachine, epoch: int) -> None:
+        """Record that a plain `--recover` on this machine has begun an epoch."""
+        self._recoveries.add((machine, epoch))
 
     def forget_all(self) -> None:
         """Forget what all machines have served, because the owner has chosen a branch, or has had files added that may

@@ -4,6 +4,8 @@ from collections import Counter
 
 from attrs import evolve
 
+from dfs.chunkserver.store.fork_evidence import SAVE_INTERVAL
+from dfs.client.upload.upload import Upload
 from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.database import Database
 from dfs.runtime.local_cluster import CHUNKS, METADATA
@@ -13,10 +15,11 @@ from dfs.serve.record import KEY_FILES
 from dfs.simulation.serve import decisions
 from dfs.simulation.serve.changes import ServedState
 from dfs.simulation.serve.drives import ROOT
-from dfs.simulation.serve.holdings import RECOVERY_DRAFT
+from dfs.simulation.serve.holdings import RECOVERY_DRAFT, record_of
+from dfs.simulation.serve.hunt import SLOW_LENGTH
 from dfs.simulation.serve.mix import SHORT_LIFETIMES
 from dfs.simulation.serve.rest import Rest
-from dfs.simulation.serve.served import MAX_SWITCHES
+from dfs.simulation.serve.served import MAX_SWITCHES, ServedCheck
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
 
@@ -150,8 +153,51 @@ class LedgerTests(CheckCase):
         ledger = self.owner.ledger
         self.assertEqual(ledger.taken, {ledger.files["files/01"].file_id: "drives of nasa are put back"})
 
+    def image_before_a_commit(self, nas):
+        """Store files/01, and return an image that has all its chunks but not its commit."""
+        commit = Upload.commit
+
+        def take_image_and_commit(upload, *arguments):
+            self.owner.take_image()
+            return commit(upload, *arguments)
+
+        self.patch(Upload, "commit", take_image_and_commit)
+        self.assertTrue(self.do(self.owner.store_slowly(nas, bytes(SLOW_LENGTH), 1.0)))
+        self.wait(2 * SAVE_INTERVAL)
+        return self.owner.images[-1]
+
+    def test_upload_is_unfinished_again(self):
+        """It may be missing once every drive has gone back to before its commit, and not sooner."""
+        nas = self.machine(2)
+        image = self.image_before_a_commit(nas)
+        self.owner.put_back(image, nas, [ONE], with_memory=True)
+        self.assertEqual(self.owner.ledger.unfinished_again, set())
+        self.owner.put_back(image, nas, [TWO], with_memory=True)
+        self.finish()
+        self.assertNotIn("files/01", self.do(self.owner.names()))
+
+    def test_data_disk_knows_of_the_commit(self):
+        """Then the upload must be served, although no drive has its entry."""
+        nas = self.machine(4)
+        image = self.image_before_a_commit(nas)
+        with_member = [path for path, drive in nas.drives.items() if record_of(drive).member]
+        self.owner.put_back(image, nas, with_member, with_memory=True)
+        self.assertEqual((len(self.owner.ledger.lost_uploads()), self.owner.ledger.unfinished_again), (1, set()))
+        self.finish()
+
 
 class OwnerTests(CheckCase):
+    def test_lost_change_is_given_up(self):
+        """The owner's choice also holds against a change that no drive has just then.  A plain recovery is none."""
+        nas = self.machine(1)
+        image = self.owner.take_image()
+        self.do(self.owner.add_user(nas))
+        self.owner.put_back(image, nas, [ONE], with_memory=True)
+        self.recover(nas)
+        self.assertEqual(self.owner.ledger.given_up, {})
+        self.do(self.owner.recover(nas, f"{ONE}/{METADATA}"))
+        self.assertEqual(list(map(str, self.owner.ledger.given_up)), ["the key of user0"])
+
     def test_needless_recovery(self):
         """A recovery must be refused while a majority of the members is there, also if one of those has no tables."""
         nas = self.machine(3)
@@ -172,6 +218,37 @@ class ServedTests(CheckCase):
         self.owner.served.observe(nas, older, [])
         (violation,) = self.hunt.violations
         self.assertIn("serves a state without the upload of files/00", violation)
+
+    def test_recovery_returns_to_an_earlier_branch(self):
+        """Only a recovery on this machine may leave a change out, and only for one that it had served earlier."""
+        nas = self.machine(1)
+        self.store()
+        ledger = self.owner.ledger
+        ledger.is_whole = False
+        ledger.thinned[ledger.changes[0]] = "the other members are put back"
+        for recovered_epoch, last, violations in (7, ("files/00",), 0), (8, ("files/00",), 1), (7, (), 1):
+            served = ServedCheck(ledger)
+            served.note_recovery(nas, recovered_epoch)
+            for names, epoch in (("files/00",), 0), (("files/01",), 0), (last, 7):
+                served.observe(nas, ServedState(names, {}, epoch), ledger.changes)
+            self.assertEqual(len(served.violations), violations)
+
+    def test_older_clone_stands_in(self):
+        """That is like a rollback, but only while the original is away."""
+        nas = self.machine(2)
+        image = self.owner.take_image().drives[nas.drives[ONE]]
+        self.store()
+        nas.kill()
+        nas.drives[nas.plug()].put_back(image)
+        nas.mount(THREE)
+        self.owner.ledger.is_whole = False
+        for violations in 1, 0:
+            served = ServedCheck(self.owner.ledger)
+            served.note_clones(nas)
+            for names in ("files/00", "files/01"), ("files/00",):
+                served.observe(nas, ServedState(names, {}, 0), self.owner.ledger.changes)
+            self.assertEqual(len(served.violations), violations)
+            nas.pull(ONE)
 
     def test_machine_goes_round_in_circles(self):
         """Only the switches since the last event count."""
