@@ -211,8 +211,8 @@ class Planner:
             self._scan_again = True
 
     def recheck_unplaceable(self) -> None:
-        """Read the lost and unplaceable chunks again soon, because a client waits for one of them."""
-        self._unplaceable.wake(has_returned=False)
+        """Read the lost and unplaceable chunks again soon, because an inventory has shown further replicas."""
+        self._unplaceable.wake(has_returned=True)
 
     def result(
         self, job: int, succeeded: bool, now: float, is_recorded: bool = False, is_unreachable: bool = False
@@ -507,9 +507,9 @@ class Planner:
         """Whether some chunk cannot be repaired until a node has more free space."""
         return any(held.reason == NO_FREE_SPACE for held in self._unplaceable.held.values())
 
-    def has_lost_chunk(self, file_id: int) -> bool:
-        """Whether a chunk of this file had no live copy when it was last read.  Only chunks in memory are known."""
-        return file_id in self._unplaceable.lost_by_file
+    def may_have_lost_chunks(self) -> bool:
+        """Whether some chunk had no live copy when it was last read, or a scan may yet find one."""
+        return self._scans.is_counting() or any(tally.lost for tally in self._unplaceable.tallies())
 
     def work(self) -> Work:
         """How many chunks wait, and for what."""

@@ -65,14 +65,18 @@ class Salvage:
         node.ordered |= {job: (chunk, now + ORDER_TIMEOUT) for job, chunk in orders}
         return orders
 
-    def ended(self, number: int, job: int, is_refused: bool) -> None:
-        """Note a node's answer.  ``is_refused`` means that it has no such replica."""
+    def ended(self, number: int, job: int, is_refused: bool) -> ChunkCopies | None:
+        """Note a node's answer, and return its chunk if that is known.
+
+        :param is_refused: the node has no such replica.
+        """
         node = self._nodes.get(number)
         if node is None or job not in node.ordered:
-            return
+            return None
         chunk, _ = node.ordered.pop(job)
         if is_refused:
             node.refused.add(_key(chunk))
+        return chunk
 
     def restarted(self, number: int) -> None:
         """Ask a node's new process again.  It has forgotten its orders, and its folder may hold other replicas."""

@@ -12,7 +12,7 @@ no other scans are made.  Pure, for one leadership.
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict
+from collections import OrderedDict
 from collections.abc import Container, Iterator
 from itertools import islice
 
@@ -57,14 +57,12 @@ class Unplaceable:
     :param limit: chunks that are held.
     :ivar held: in the order in which they are examined.
     :ivar tally: their sums.
-    :ivar lost_by_file: how many of them have no live copy, by file id.
     """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
         self.held: OrderedDict[Key, Held] = OrderedDict()
         self.tally = Tally()
-        self.lost_by_file: Counter[int] = Counter()
         self._sums: dict[int, Sum] = {}
         self._counting: dict[int, Sum] = {}  # of scans that have not ended yet
         self._reported: set[Key] = set()
@@ -95,8 +93,6 @@ class Unplaceable:
         if len(self.held) < self._limit:
             self.held[key] = Held(chunk, live, reason, self._round)
             self.tally.count(chunk, live)
-            if not live:
-                self.lost_by_file[chunk.file_id] += 1
         else:
             self._count(chunk, live, home, met_by)
 
@@ -121,16 +117,9 @@ class Unplaceable:
     def drop(self, key: Key) -> bool:
         """Remove a chunk.  Returns whether it was held."""
         held = self.held.pop(key, None)
-        if held is None:
-            return False
-
-        self.tally.count(held.chunk, held.live, -1)
-        if not held.live:
-            file_id = held.chunk.file_id
-            self.lost_by_file[file_id] -= 1
-            if not self.lost_by_file[file_id]:
-                del self.lost_by_file[file_id]
-        return True
+        if held is not None:
+            self.tally.count(held.chunk, held.live, -1)
+        return held is not None
 
     def forgive(self, key: Key) -> None:
         """Forget that a chunk was reported, because it needs no repair any more.  Idempotent."""

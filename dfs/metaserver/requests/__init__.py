@@ -8,6 +8,7 @@
     reserved.py         the same for files with reserved ids, which take one log entry
     short_circuit.py    the short circuits to chunk servers in this process, for clients on this machine
     full_disks.py       the errors for full disks; space_use.py: what holds the space
+    lost_chunks.py      no upload is acknowledged after one of its chunks was lost
     files.py            readers: find, list, open
     folders.py          folders: remove, rename, usage, quota, expiry
     history.py          the past: moments, snapshots, versions, locks, the feed

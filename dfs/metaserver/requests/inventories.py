@@ -146,6 +146,9 @@ class InventoryRequests:
             if after is None:
                 break
 
+        if added:  # a chunk that has all its copies again is not announced by the tables
+            leader.repair_planner.recheck_unplaceable()
+
         # If the node has restarted meanwhile, this turn is over, and the page counts for no other.
         turn.heard = self._services.seconds()
         if page.after == FIRST_PLACE and turn.covered == FIRST_PLACE:

@@ -103,7 +103,10 @@ async def _salvaged(leader: Leader, node: int, result: JobResult) -> None:
         leader.check()
         leader.repair_planner.short(result.file_id, result.index)  # it is no longer lost, even if one copy is enough
         leader.wake(PeriodicJob.REPAIR)
-    leader.salvage.ended(node, result.job, is_refused=result.code == ReplicaNotFound.code)
+
+    chunk = leader.salvage.ended(node, result.job, is_refused=result.code == ReplicaNotFound.code)
+    if chunk is not None and result.code == 0:
+        leader.activity.add(EventKind.RESTORED, node, chunk.length, "salvaged from a write that was repeated")
 
 
 async def _record_copies(leader: Leader, results: Sequence[JobResult]) -> bool:

@@ -12,7 +12,7 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import filled
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.requests import full_disks
+from dfs.metaserver.requests import full_disks, lost_chunks
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import multipart, schema
 from dfs.metaserver.tables.visible import within
@@ -43,6 +43,11 @@ class MultipartRequests:
         return await self._propose(commands.CopyPart, request, m.Part)
 
     async def complete(self, request: m.CompleteMultipart) -> m.Completion:
+        leader = self._leading()
+        if lost_chunks.are_possible(leader):
+            parts = await self._database.read(lost_chunks.uploaded_parts, request)
+            if await lost_chunks.is_any_in(leader, parts):
+                raise lost_chunks.refusal(request.name)
         return await self._propose(commands.CompleteMultipart, request, m.Completion)
 
     async def abort(self, request: m.AbortMultipart) -> m.Done:

@@ -1,14 +1,20 @@
 """Every recorded copy of a chunk is lost."""
 
+from io import BytesIO
+
 from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.reports.commit import CommitBatcher
-from dfs.protocol.errors import Busy
+from dfs.client.upload.upload import Upload
+from dfs.metaserver.healing.unplaceable import Unplaceable
+from dfs.protocol.errors import Busy, Unavailable
+from dfs.protocol.values import MIN_CHUNK_SIZE
 from dfs.runtime.local_cluster import CHUNKS
-from dfs.simulation.cluster.disk_view import clone, paths, remove_file
+from dfs.simulation.cluster.disk_view import clone, paths, remove_file, write_file
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.hunt import SLOW_LENGTH
-from dfs.simulation.serve.test.test_recovery import ServeCase
+from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.test.test_recovery import TWO, ServeCase
 
 
 class LostChunkTests(ServeCase):
@@ -69,3 +75,56 @@ class LostChunkTests(ServeCase):
         self.wait()
         self.assertEqual(self.ask(lambda client: client.read("files/01")), content)
         self.finish()
+
+
+class DeadDiskTests(ServeCase):
+    """Chunks have one copy, and one of the disks dies during their upload."""
+
+    content = bytes(range(256)) * (12 * MIN_CHUNK_SIZE // 256)
+
+    def setUp(self):
+        super().setUp()
+        build = Unplaceable.__init__
+        self.patch(Unplaceable, "__init__", lambda chunks, limit: build(chunks, 0))  # as beside very many lost chunks
+        self.nas = self.machine(2)
+        write_file(self.world.hosts["owner"].disk, "/files/big", self.content)
+
+    def test_resume(self):
+        """The same command starts anew, and the refused upload ends."""
+
+        def upload(client):
+            return client.upload("/files/big", "big", replication=1, chunk_size=MIN_CHUNK_SIZE)
+
+        commit = Upload.commit
+
+        async def kill_disk_and_commit(*arguments):
+            patch.restore()
+            self.nas.pull(TWO)
+            await self.owner.sleep(3 * DEAD_AFTER)
+            await commit(*arguments)
+
+        patch = self.patch(Upload, "commit", kill_disk_and_commit)
+        self.assertRaisesRegex(Unavailable, "a part of 'big' was lost", self.ask, upload)
+        self.assertEqual(self.ask(upload).resumed, 0)
+        self.assertEqual(self.ask(lambda client: client.read("big")), self.content)
+        (member,) = self.nas.launcher.members()
+        self.assertEqual(member._machine.head.uploads, 0)
+
+    def test_multipart(self):
+        """It is not completed until the disk is back."""
+        upload = self.ask(lambda client: client.multipart.begin("big", replication=1))
+        parts = [
+            self.ask(lambda client, n=n: client.multipart.upload_part(upload, n, BytesIO(b"part")))
+            for n in range(1, 13)
+        ]
+
+        def complete(client):
+            return client.multipart.complete(upload, parts)
+
+        self.nas.pull(TWO)
+        self.wait()
+        self.assertRaisesRegex(Unavailable, "a part of 'big' was lost", self.ask, complete)
+        self.nas.mount(TWO)
+        self.wait()
+        self.ask(complete)
+        self.assertEqual(self.ask(lambda client: client.read("big")), b"part" * 12)
