@@ -1,4 +1,6 @@
-"""What the simulated owner does about a disk that is there twice: the steps of the manual's "A disk and its clone"."""
+"""What the simulated owner does about a disk that is there twice.  Of the two ways in the manual's "A disk and its
+clone" it takes the one that works on several machines.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +10,7 @@ from contextlib import suppress
 from dfs.client.errors import DFSError
 from dfs.client.health import Health
 from dfs.serve.labels import KEPT_CLONE, TRY_CLONE
+from dfs.simulation.serve.changes import StoredFile
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import Owner
@@ -23,24 +26,24 @@ def unused_clones(machine: ServedMachine) -> list[str]:
 async def remove_clones(owner: Owner, machine: ServedMachine, health: Health) -> None:
     """Unplug the machine's unused clones.  If files cannot be read, try each of them first, as status says.
 
-    What only a clone holds may go with it only if status has warned that it is of another branch.
+    What only a clone holds may go with it only if it was downloaded, or status has warned of another branch.
     """
     messages = {path: _message_about(machine, path, health) for path in unused_clones(machine)}
+    downloaded: set[StoredFile] = set()
     if health.can_read is False:
         readable = await _readable(owner, machine)
         for path, message in messages.items():
             if TRY_CLONE in message and (served := SERVED_FOLDER.search(message)):
                 left_out = [served[1], *sorted(messages.keys() - {path})]
-                owner.ledger.downloaded |= await _download_without(owner, machine, left_out) - readable
+                downloaded |= await _download_without(owner, machine, left_out) - readable
 
     machine.kill()
     for path in sorted(messages, key=lambda path: KEPT_CLONE in messages[path]):
-        owner.ledger.audit()
         owner.world.note(f"unplug the clone {machine.name}:{path}")
-        machine.detach(path)
-        if KEPT_CLONE in messages[path]:
-            owner.ledger.excuse("the owner has unplugged a clone against the warning of status")
-    owner.ledger.audit()
+        with owner.ledger.unplugging(downloaded):
+            machine.detach(path)
+            if KEPT_CLONE in messages[path]:
+                owner.ledger.excuse("the owner has unplugged a clone against the warning of status")
     machine.start()
 
 
@@ -48,8 +51,8 @@ def _message_about(machine: ServedMachine, path: str, health: Health) -> str:
     return " ".join(each.sentence for each in health.problems if each.subject == f"{machine.host.ip}:{path}")
 
 
-async def _download_without(owner: Owner, machine: ServedMachine, left_out: list[str]) -> set[str]:
-    """Serve without these folders for a while, and return the names of the files that can be read then."""
+async def _download_without(owner: Owner, machine: ServedMachine, left_out: list[str]) -> set[StoredFile]:
+    """Serve without these folders for a while, and return the files that can be read then."""
     owner.world.note(f"the owner tries a clone on {machine.name}, without {left_out}")
     machine.kill()
     for path in left_out:
@@ -64,11 +67,11 @@ async def _download_without(owner: Owner, machine: ServedMachine, left_out: list
     return readable
 
 
-async def _readable(owner: Owner, machine: ServedMachine) -> set[str]:
-    """The names of the uploads whose right bytes can be read on this machine."""
+async def _readable(owner: Owner, machine: ServedMachine) -> set[StoredFile]:
+    """The files whose right bytes can be read on this machine."""
     found: dict[str, bytes | Exception] = {}
     with suppress(DFSError):
         async with owner.client(machine) as client:
             found = await owner.read_all(client)
     files = owner.ledger.files.values()
-    return {file.name for file in files for name, got in found.items() if file.name in name and got == file.content}
+    return {file for file in files for name, got in found.items() if file.name in name and got == file.content}

@@ -4,7 +4,8 @@ counted or fails.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from weakref import WeakKeyDictionary
@@ -17,6 +18,7 @@ from dfs.chunkserver.files.segment_writer import number_of
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.folder import MARKER, decode_marker
 from dfs.metaserver.damaged_tables import DAMAGED
+from dfs.protocol.lineage import LINEAGE_CODEC
 from dfs.protocol.redundancy import chunk_of, data_of
 from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA
 from dfs.serve.record import KEY_FILES, DiskRecord, decode
@@ -80,6 +82,12 @@ def record_of(drive: Drive) -> DiskRecord | None:
         with suppress(ValueError):
             return _decode_record(peek(drive.files, f"{ROOT}/{name}") or b"")
     return None
+
+
+def noted_changes(memory: Mapping[str, str]) -> int:
+    """How many changes the state had that a machine's memory has noted last; 0 if it has noted none."""
+    latest = (json.loads(note)[0] for note in memory.values())
+    return max((LINEAGE_CODEC.decode(bytes.fromhex(position)).changes for _, position, *_ in latest), default=0)
 
 
 def is_shut_out(drive: Drive) -> bool:

@@ -6,7 +6,7 @@ from attrs import frozen
 
 from dfs.simulation.serve.drives import Drive
 from dfs.simulation.serve.events import HEALING, MAX_DRIVES, YEAR, sound_health
-from dfs.simulation.serve.holdings import record_of
+from dfs.simulation.serve.holdings import noted_changes, record_of
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import Image, Owner
 from dfs.simulation.world.dice import Dice
@@ -65,8 +65,8 @@ async def _check_start(owner: Owner, machine: ServedMachine) -> None:
     """Check that a lone machine that has just started serves no fewer changes than its memory has noted.  Raises
     DFSError if it serves nothing.
     """
-    await owner.sleep(0.1)  # in which it reads the note
-    noted = machine.state.last_served.position.changes if machine.state else 0
+    noted = noted_changes(machine.system.memory)
+    await owner.sleep(0.1)  # in which it finds its disks
     async with owner.client(machine) as client:
         await client.operator.nodes()  # only a leader answers this
         served = (await client.monitor.lineage()).lineage.changes

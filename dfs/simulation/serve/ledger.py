@@ -16,7 +16,7 @@ The product itself may let three things go:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import product
 
@@ -46,7 +46,6 @@ class Ledger:
         upload may have been under way then.
     :ivar given_up: for a change, the command by which the owner chose a state without it.
     :ivar unfinished_again: the uploads that a rollback has returned to the moment before their commit.
-    :ivar downloaded: the files that only an unused clone held, and that the owner has read from it.
     """
 
     def __init__(
@@ -59,13 +58,13 @@ class Ledger:
         self.taken: dict[int, str] = {}
         self.given_up: dict[Change, str] = {}
         self.unfinished_again: set[Change] = set()
-        self.downloaded: set[str] = set()
         self.violations: list[str] = []
         self._world = world
         self._drives = drives
         self._is_in_open_fork = is_in_open_fork
         self._reader = DriveReader()
         self._held: dict[Drive, Holdings] = {}
+        self._downloaded: Collection[StoredFile] = ()
         self._rolled_back: set[tuple[Drive, Change]] = set()  # a drive, and a change that its image is older than
         self._is_audit_due = False
         self._discardable: dict[tuple[Drive, Change], str] = {}  # with the event that may take that entry
@@ -134,12 +133,12 @@ class Ledger:
             for file in self.files.values():
                 chunks = {chunk_of(index) for file_id, index in gone if file_id == file.file_id}
                 is_needed = not all(gives_chunk(left.pieces, file.file_id, chunk) for chunk in chunks)
-                if is_needed and not self._may_go(file):
+                if is_needed and file in self._downloaded:
+                    self.taken[file.file_id] = "the owner has downloaded it from a clone, and unplugged that"
+                elif is_needed and not self._may_go(file):
                     self._report(f"dfs {how} a last piece of {file.name}")
 
     def _may_go(self, file: StoredFile) -> bool:
-        if file.name in self.downloaded:
-            return True
         if file.kept_until is None or self._world.clock.now < file.kept_until:
             return False
         if file.is_deleted_in_fork:
@@ -180,6 +179,17 @@ class Ledger:
         finally:
             self._discardable = {}
 
+    @contextmanager
+    def unplugging(self, downloaded: Collection[StoredFile]) -> Iterator[None]:
+        """Allow a clone that leaves in this block to take only the files that the owner has downloaded from it."""
+        self.audit()
+        self._downloaded = downloaded
+        try:
+            yield
+            self.audit()
+        finally:
+            self._downloaded = ()
+
     def excuse(self, event: str) -> None:
         """Blame this event, and not the product, for whatever has gone since the drives were last read."""
         before = self._held
@@ -194,13 +204,17 @@ class Ledger:
             if not gives_chunk(left, file_id, chunk_of(index)):
                 self.taken[file_id] = event
 
-    def note_rollback(self, drives: Iterable[Drive], acknowledged: int) -> None:
+    def note_rollback(self, drives: Iterable[Drive], acknowledged: int, is_remembered: bool) -> None:
         """Note that these drives went back to when so many changes were acknowledged.
 
         If that has happened to every drive with a piece or an entry of an upload, nothing shows that it was finished.
+
+        :param is_remembered: the memory of a machine has noted further changes since then.
         """
         later = self.changes[acknowledged:]
         self._rolled_back.update(product(drives, later))
+        if is_remembered:
+            return
         for change in self.lost_uploads():
             assert change.file is not None
             holders = [drive for drive, held in self._held.items() if change.file.file_id in dict(held.pieces)]

@@ -32,7 +32,7 @@ from dfs.serve.record import DiskRecord
 from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.changes import RENAMED, Change, Kind, ServedState, StoredFile
 from dfs.simulation.serve.drives import ROOT, Drive
-from dfs.simulation.serve.holdings import record_of
+from dfs.simulation.serve.holdings import noted_changes, record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER, Lifetimes
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
@@ -537,10 +537,13 @@ class Owner:
             for path in paths:
                 machine.drives[path].put_back(image.drives[machine.drives[path]])
                 machine.mount(path)
-        self.ledger.note_rollback((machine.drives[path] for path in paths), image.acknowledged)
         if with_memory:
             self.reinstall(machine)
             machine.system.memory.update(image.memories.get(machine, {}))
+
+        noted = max(map(noted_changes, image.memories.values()), default=0)
+        is_remembered = any(noted_changes(each.system.memory) > noted for each in self.machines)
+        self.ledger.note_rollback((machine.drives[path] for path in paths), image.acknowledged, is_remembered)
         self.ledger.is_whole = False
         self.may_need_recovery = True
 

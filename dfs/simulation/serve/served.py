@@ -21,8 +21,10 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
+from itertools import permutations
 
 from dfs.simulation.serve.changes import Change, Kind, ServedState
+from dfs.simulation.serve.drives import Drive
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
@@ -37,10 +39,9 @@ class ServedCheck:
         self._ledger = ledger
         self._served: dict[ServedMachine, dict[Change, int]] = {}  # with the epoch in which each was last served
         self._choices: set[tuple[int, int]] = set()  # an epoch, and the one that the owner has chosen over it
-        self._shown: defaultdict[ServedMachine, set[Change]] = defaultdict(set)  # by its latest state, held or not
-        self._left_behind: defaultdict[ServedMachine, set[Change]] = defaultdict(set)  # only by its earlier states
+        self._shown: defaultdict[ServedMachine, list[set[Change]]] = defaultdict(list)  # by each of its states
         self._recoveries: set[tuple[ServedMachine, int]] = set()  # with the epoch that a plain `--recover` has begun
-        self._missing_on_clones: set[Change] = set()
+        self._stand_ins: set[tuple[ServedMachine, Drive, Drive]] = set()  # with an original and its clone
         self._switches: Counter[ServedMachine] = Counter()  # since the last event
 
     def observe(self, machine: ServedMachine, state: ServedState, changes: list[Change]) -> None:
@@ -54,18 +55,21 @@ class ServedCheck:
 
         held = self._ledger.holdings(machine.usable_drives()).applied
         shown = {change for change in changes if _is_proven(change, state)}
-        regained = self._left_behind[machine] & shown
-        has_returned = bool(regained) and (machine, state.epoch) in self._recoveries
+        forgotten = self._ledger.thinned.keys() | self._missing_on_clones()
+        has_returned = (machine, state.epoch) in self._recoveries and self._is_earlier_branch(machine, shown)
         for change, epoch in self._served.get(machine, {}).items():
-            is_forgotten = change in self._ledger.thinned or change in self._missing_on_clones
-            is_outvoted = is_forgotten and epoch == state.epoch
+            is_outvoted = change in forgotten and epoch == state.epoch
             is_given_up = change in self._ledger.given_up or (epoch, state.epoch) in self._choices
             if change in held and not change.is_shown_by(state) and not (is_outvoted or is_given_up or has_returned):
                 self._report(machine, f"serves a state without {change}, which it has served and still holds")
 
-        self._left_behind[machine] = (self._left_behind[machine] | self._shown[machine]) - shown
-        self._shown[machine] = shown
+        self._shown[machine].append(shown)
         self._served[machine] = {each: state.epoch for each in changes if each in held and each in shown}
+
+    def _is_earlier_branch(self, machine: ServedMachine, shown: set[Change]) -> bool:
+        """Whether these changes include all of a state that the machine has served, and that its latest one lacked."""
+        states = self._shown[machine]
+        return any(earlier <= shown and not earlier <= states[-1] for earlier in states[:-1])
 
     def note_switch(self, machine: ServedMachine) -> None:
         """Check that a machine which has just followed another branch does not do so again and again."""
@@ -79,12 +83,20 @@ class ServedCheck:
         self.violations.append(violation)
 
     def note_clones(self, machine: ServedMachine) -> None:
-        """Record the changes that a member here has forgotten, because its drive is away and an older clone is not."""
+        """Record the clones that may stand in for a drive of this machine, because that one is away."""
         usable = machine.usable_drives()
         names = {drive: record.name for drive in machine.drives.values() if (record := record_of(drive))}
-        for away in (drive for drive in names if drive not in usable):
-            if clones := [drive for drive in usable if names.get(drive) == names[away]]:
-                self._missing_on_clones |= self._ledger.holdings([away]).entries - self._ledger.holdings(clones).entries
+        for away, clone in permutations(names, 2):
+            if names[away] == names[clone] and clone in usable and away not in usable:
+                self._stand_ins.add((machine, away, clone))
+
+    def _missing_on_clones(self) -> set[Change]:
+        """The changes that a clone which has stood in for its original still lacks, while it is plugged in."""
+        missing: set[Change] = set()
+        for machine, original, clone in self._stand_ins:
+            if clone in machine.drives.values():
+                missing |= self._ledger.holdings([original]).entries - self._ledger.holdings([clone]).entries
+        return missing
 
     def review(self) -> None:
         """Start anew after an event.  Forget the served changes that a machine's usable drives lack at the moment,

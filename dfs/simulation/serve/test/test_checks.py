@@ -11,8 +11,9 @@ from dfs.metaserver.database import Database
 from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.serve import recover
 from dfs.serve.branches import Branch
+from dfs.serve.last_served import WRITE_INTERVAL, LastServed
 from dfs.serve.record import KEY_FILES
-from dfs.simulation.serve import decisions
+from dfs.simulation.serve import decisions, images
 from dfs.simulation.serve.changes import ServedState
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.holdings import RECOVERY_DRAFT, record_of
@@ -176,6 +177,18 @@ class LedgerTests(CheckCase):
         self.finish()
         self.assertNotIn("files/01", self.do(self.owner.names()))
 
+    def test_machine_knows_of_the_commit(self):
+        """Then the upload must be served, so a machine that ignores its memory is caught."""
+        self.patch(LastServed, "_read", lambda note: [])
+        nas = self.machine(1)
+        image = self.image_before_a_commit(nas)
+        self.wait(WRITE_INTERVAL)
+        self.owner.put_back(image, nas, [ONE], with_memory=False)
+        nas.start()
+        self.assertRaisesRegex(AssertionError, "older state", self.do, images._check_start(self.owner, nas))
+        self.do(self.hunt.finish())
+        self.assertEqual(self.hunt.violations, ["the upload of files/01 is not served, and no drive holds its entry"])
+
     def test_data_disk_knows_of_the_commit(self):
         """Then the upload must be served, although no drive has its entry."""
         nas = self.machine(4)
@@ -223,18 +236,25 @@ class ServedTests(CheckCase):
         """Only a recovery on this machine may leave a change out, and only for one that it had served earlier."""
         nas = self.machine(1)
         self.store()
+        self.store()
         ledger = self.owner.ledger
         ledger.is_whole = False
-        ledger.thinned[ledger.changes[0]] = "the other members are put back"
-        for recovered_epoch, last, violations in (7, ("files/00",), 0), (8, ("files/00",), 1), (7, (), 1):
+        ledger.thinned[ledger.changes[1]] = "the other members are put back"
+        both, first, second = ledger.files
+        for recovered, last, violations in (
+            (7, (both, first), 0),
+            (8, (both, first), 1),
+            (7, (both,), 1),
+            (7, (first,), 2),
+        ):
             served = ServedCheck(ledger)
-            served.note_recovery(nas, recovered_epoch)
-            for names, epoch in (("files/00",), 0), (("files/01",), 0), (last, 7):
+            served.note_recovery(nas, recovered)
+            for names, epoch in ((both, first), 0), ((both, second), 0), (last, 7):
                 served.observe(nas, ServedState(names, {}, epoch), ledger.changes)
             self.assertEqual(len(served.violations), violations)
 
     def test_older_clone_stands_in(self):
-        """That is like a rollback, but only while the original is away."""
+        """That is like a rollback, but only from when the original is away until the clone has gone."""
         nas = self.machine(2)
         image = self.owner.take_image().drives[nas.drives[ONE]]
         self.store()
@@ -242,13 +262,20 @@ class ServedTests(CheckCase):
         nas.drives[nas.plug()].put_back(image)
         nas.mount(THREE)
         self.owner.ledger.is_whole = False
-        for violations in 1, 0:
-            served = ServedCheck(self.owner.ledger)
+        served = ServedCheck(self.owner.ledger)
+
+        def is_step_back_reported():
+            served.violations.clear()
             served.note_clones(nas)
             for names in ("files/00", "files/01"), ("files/00",):
                 served.observe(nas, ServedState(names, {}, 0), self.owner.ledger.changes)
-            self.assertEqual(len(served.violations), violations)
-            nas.pull(ONE)
+            return bool(served.violations)
+
+        self.assertTrue(is_step_back_reported())
+        nas.pull(ONE)
+        self.assertFalse(is_step_back_reported())
+        nas.detach(THREE)
+        self.assertTrue(is_step_back_reported())
 
     def test_machine_goes_round_in_circles(self):
         """Only the switches since the last event count."""
