@@ -1,12 +1,13 @@
 """Keeps an upload from being acknowledged after one of its chunks was lost.  Its writer may delete the original then.
 
 A chunk is committed long before the end of a large upload, and all its disks may die meanwhile.  The chunks' records
-are read only while the cluster may have lost any chunk, so a healthy cluster pays nothing.
+are read only while the cluster may have lost any chunk, so a healthy cluster pays nothing.  A refused upload stays as
+it is, because the disks may return.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.leader.leader import Leader
@@ -16,35 +17,51 @@ from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import CompleteMultipart
 
 PAGE = 100  # chunks that one query reads
-CHECK_TIMEOUT = 2.0
-"""Seconds after which the remaining chunks are taken as sound.  The writer would not wait much longer for its answer,
-and a huge upload could then never end."""
+MAX_CHECKED = 4096
+"""Of more chunks in one request, about so many are read, evenly spread.  The writer would not wait for all, and dead
+disks rarely take only a few."""
 
 
-def are_possible(leader: Leader) -> bool:
+async def check_upload(leader: Leader, file_id: int) -> None:
+    """Raise Unavailable if this upload has lost a chunk.  One that is committed already passes.  Raises DFSError."""
+    if not _may_have_lost_any(leader):
+        return
+    upload = await leader.services.database.read(queries.upload, file_id)
+    if upload is not None and await _has_lost(leader, file_id, range(0, upload.extent, _stride(upload.extent))):
+        raise Unavailable(
+            f"a part of {quoted(upload.name)} was lost with its disks during the upload",
+            hint="bring those disks back, or upload the file again from its start (`dfs put --no-resume`)",
+        )
+
+
+async def check_parts(leader: Leader, request: CompleteMultipart) -> None:
+    """Raise Unavailable if a part that this request has chosen has lost a chunk.  Raises DFSError."""
+    if not _may_have_lost_any(leader):
+        return
+    parts = await leader.services.database.read(_uploaded_parts, request)
+    stride = _stride(sum(count for _, _, count in parts))
+    for number, file_id, count in parts:
+        if await _has_lost(leader, file_id, range(0, count, stride)):
+            advice = "bring those disks back, or upload the file again"  # in the message, since S3 shows no hint
+            raise Unavailable(f"part {number} of {quoted(request.name)} was lost with its disks: {advice}")
+
+
+def _may_have_lost_any(leader: Leader) -> bool:
     """Whether any chunk may be lost.  After a rebuild all seem to be, until the inventories have come."""
     return leader.repair_planner.may_have_lost_chunks() and leader.has_inventories()
 
 
-def refusal(name: str) -> Unavailable:
-    message = f"a part of {quoted(name)} was lost with its disks during the upload"
-    return Unavailable(message, hint="bring those disks back, or upload the file again")
+def _stride(chunks: int) -> int:
+    return max(1, -(-chunks // MAX_CHECKED))
 
 
-async def is_any_in(leader: Leader, uploads: Iterable[tuple[int, int]]) -> bool:
-    """Whether a committed chunk of these uploads cannot be read from the disks that are not dead.  Raises DFSError.
-
-    :param uploads: each one's file id, and its number of chunks.
-    """
-    services = leader.services
-    end = services.seconds() + CHECK_TIMEOUT
-    living = frozenset(filter(leader.is_alive, services.roster.numbers()))
-    pages = ((file_id, range(count)[at : at + PAGE]) for file_id, count in uploads for at in range(0, count, PAGE))
-    for file_id, indexes in pages:
-        is_lost = await services.database.read_stale(_is_any_lost, file_id, indexes, living)
+async def _has_lost(leader: Leader, file_id: int, indexes: range) -> bool:
+    """Whether one of these chunks is committed, and cannot be read from the disks that are not dead."""
+    for at in range(0, len(indexes), PAGE):
         leader.check()
-        if is_lost or services.seconds() > end:
-            return is_lost
+        living = frozenset(filter(leader.is_alive, leader.services.roster.numbers()))
+        if await leader.services.database.read_stale(_is_any_lost, file_id, indexes[at : at + PAGE], living):
+            return True
     return False
 
 
@@ -60,8 +77,8 @@ def _is_any_lost(store: IKeyValueStore, file_id: int, indexes: range, living: Co
     return False
 
 
-def uploaded_parts(store: IKeyValueStore, request: CompleteMultipart) -> list[tuple[int, int]]:
-    """Return the file id and the number of chunks of each chosen part that is a whole stored file.
+def _uploaded_parts(store: IKeyValueStore, request: CompleteMultipart) -> list[tuple[int, int, int]]:
+    """Return the number, the file id and the count of chunks of each chosen part that is a whole stored file.
 
     There are none once the upload is completed, so that a repeated request gets its answer.
     """
@@ -76,5 +93,5 @@ def uploaded_parts(store: IKeyValueStore, request: CompleteMultipart) -> list[tu
             continue
         file = schema.FILES.get(store, part.content)
         if file is not None and file.size == part.length:
-            found.append((part.content, file.count))
+            found.append((chosen.number, part.content, file.count))
     return found

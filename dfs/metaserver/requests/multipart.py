@@ -43,11 +43,7 @@ class MultipartRequests:
         return await self._propose(commands.CopyPart, request, m.Part)
 
     async def complete(self, request: m.CompleteMultipart) -> m.Completion:
-        leader = self._leading()
-        if lost_chunks.are_possible(leader):
-            parts = await self._database.read(lost_chunks.uploaded_parts, request)
-            if await lost_chunks.is_any_in(leader, parts):
-                raise lost_chunks.refusal(request.name)
+        await lost_chunks.check_parts(self._leading(), request)
         return await self._propose(commands.CompleteMultipart, request, m.Completion)
 
     async def abort(self, request: m.AbortMultipart) -> m.Done:

@@ -90,7 +90,6 @@ class UploadRequests:
     async def resume(self, peer: PeerInfo, request: m.ResumeUpload) -> UploadGranted:
         leader = self._leading()
         if (upload := await self._upload(request.file_id)) is not None:
-            await self._end_if_unreadable(leader, request.file_id, upload)
             upload = await self._with_quorum(leader, request.file_id, upload)
         leader.check()
         count = _wanted(request.count, upload.size, upload.chunk_size) if upload is not None else 0
@@ -155,12 +154,8 @@ class UploadRequests:
 
     async def commit(self, request: m.CommitFile) -> FileInfo:
         leader = self._leading()
-        may_be_unreadable = lost_chunks.are_possible(leader)
-        upload = await self._upload(request.file_id) if leader.is_backing_up or may_be_unreadable else None
-        if upload is not None and may_be_unreadable:
-            if await lost_chunks.is_any_in(leader, [(request.file_id, upload.extent)]):
-                raise lost_chunks.refusal(upload.name)
-
+        await lost_chunks.check_upload(leader, request.file_id)
+        upload = await self._upload(request.file_id) if leader.is_backing_up else None
         is_backup = upload is not None and upload.part == m.BACKUP_PART
         command = filled(commands.CommitFile, request, wall_ms=self._services.wall_ms(), is_backup=is_backup)
         file = await self._database.propose(command, FileInfo)
@@ -237,20 +232,6 @@ class UploadRequests:
         return deleted
 
     # ---- parts of these
-
-    async def _end_if_unreadable(self, leader: Leader, file_id: int, upload: UploadRecord) -> None:
-        """End an upload that has lost a chunk, so that whoever resumes it starts anew.  Raises UploadGone then.
-
-        It stays while too few disks work for a new upload, because they may all come back.
-        """
-        if not lost_chunks.are_possible(leader):
-            return
-        living = sum(map(leader.is_alive, self._services.roster.numbers()))
-        can_start_anew = living >= leader.write_quorum(upload.replication)
-        if can_start_anew and await lost_chunks.is_any_in(leader, [(file_id, upload.extent)]):
-            if not leader.is_forked:  # or else it expires after the fork
-                await self._database.propose(commands.ExpireUpload(file_id, upload.epoch), Changed)
-            raise UploadGone(lost_chunks.refusal(upload.name).message, hint="start it again")
 
     async def _with_quorum(self, leader: Leader, file_id: int, upload: UploadRecord) -> UploadRecord:
         """Lower an upload's write quorum if disks have died since it began, and return its record."""

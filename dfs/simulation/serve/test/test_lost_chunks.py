@@ -7,6 +7,7 @@ from twisted.internet.defer import Deferred
 from dfs.chunkserver.reports.commit import CommitBatcher
 from dfs.client.upload.upload import Upload
 from dfs.metaserver.healing.unplaceable import Unplaceable
+from dfs.metaserver.requests import lost_chunks
 from dfs.protocol.errors import Busy, Unavailable
 from dfs.protocol.values import MIN_CHUNK_SIZE
 from dfs.runtime.local_cluster import CHUNKS
@@ -90,7 +91,7 @@ class DeadDiskTests(ServeCase):
         write_file(self.world.hosts["owner"].disk, "/files/big", self.content)
 
     def test_resume(self):
-        """The same command starts anew, and the refused upload ends."""
+        """The refused upload keeps its chunks, and the same command finishes it once the disk is back."""
 
         def upload(client):
             return client.upload("/files/big", "big", replication=1, chunk_size=MIN_CHUNK_SIZE)
@@ -105,10 +106,13 @@ class DeadDiskTests(ServeCase):
 
         patch = self.patch(Upload, "commit", kill_disk_and_commit)
         self.assertRaisesRegex(Unavailable, "a part of 'big' was lost", self.ask, upload)
-        self.assertEqual(self.ask(upload).resumed, 0)
+        self.patch(lost_chunks, "MAX_CHECKED", 6)  # a sample finds the loss too
+        self.assertRaisesRegex(Unavailable, "a part of 'big' was lost", self.ask, upload)
+
+        self.nas.mount(TWO)
+        self.wait()
+        self.assertEqual(self.ask(upload).resumed, len(self.content))
         self.assertEqual(self.ask(lambda client: client.read("big")), self.content)
-        (member,) = self.nas.launcher.members()
-        self.assertEqual(member._machine.head.uploads, 0)
 
     def test_multipart(self):
         """It is not completed until the disk is back."""
@@ -123,7 +127,7 @@ class DeadDiskTests(ServeCase):
 
         self.nas.pull(TWO)
         self.wait()
-        self.assertRaisesRegex(Unavailable, "a part of 'big' was lost", self.ask, complete)
+        self.assertRaisesRegex(Unavailable, r"part \d+ of 'big' was lost", self.ask, complete)
         self.nas.mount(TWO)
         self.wait()
         self.ask(complete)
