@@ -280,6 +280,10 @@ class ReadOnlyCluster:
                 self.source = self._options.base or member.disk.path
                 return
             self._log(f"the metadata on {member.disk.path} cannot be used: {why}")
+
+        if self._options.base:
+            hint = "give --from a sound `metadata` folder, or leave --from out"
+            raise CommandFailed(f"{self._options.base} holds no metadata that can be served", hint, 3)
         hint = "name a disk with a sound `metadata` folder too; only --recover loads a backup, and it writes"
         raise CommandFailed("none of these disks has metadata that can be served", hint, 3)
 

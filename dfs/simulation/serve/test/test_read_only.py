@@ -83,6 +83,20 @@ class ReadOnlyTests(ServeCase):
             for base in THREE, f"{THREE}/metadata":
                 self.assertEqual([each.path for each in self.disks(nas, *named, base=base)], [THREE])
 
+    def test_from_without_metadata(self):
+        """The refusal names that folder, because the other disks do have metadata."""
+        nas = self.machine(2)
+        nas.kill()
+        nas.host.restart()
+        nas.drives[TWO].files.remove_tree(f"{ROOT}/metadata")
+        options = ServeOptions((ONE, TWO), base=f"{TWO}/metadata")
+        cluster = read_only.ReadOnlyCluster(
+            options, nas.system, nas.launcher, nas.host.runtime, (), nas.messages.append
+        )
+        self.do(cluster.find_disks())
+        with self.assertRaisesRegex(CommandFailed, f"{TWO}/metadata holds no metadata"):
+            self.do(cluster.start_member(SimulatedDisk(), "/copy", nas.launcher))
+
     def test_advice(self):
         """A start without a majority advises it before --recover."""
         nas = self.machine(3)
