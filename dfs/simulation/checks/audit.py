@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Sequence
 
 from dfs.protocol.audit_lines import Line
 
@@ -18,18 +18,20 @@ def deed_of(line: Line) -> Deed:
     return line.get("request", "") if "," in action else action, subjects[0]
 
 
-def compare_audit(lines: Iterable[Line], required: Iterable[Deed], possible: Container[Deed]) -> list[str]:
-    """Return a message for each line that the audit log lacks, has twice, or should not have.  No action may have been
-    tried twice.
+def compare_audit(
+    lines: Iterable[Line], required: Iterable[Deed], possible: Container[Deed], sent: Sequence[Deed] = ()
+) -> list[str]:
+    """Return a message for each line that the audit log lacks, has too often, or should not have.
 
     :param required: each must have its line.
     :param possible: all that may have happened.
+    :param sent: the actions that a client may have asked for more than once, as often as it did.
     """
     logged = Counter(deed_of(line) for line in lines if line.get("outcome") == "ok")
     wrong = [f"the audit log lacks {' of '.join(deed)}" for deed in required if deed not in logged]
     for deed, count in logged.items():
         if deed not in possible:
             wrong.append(f"the audit log has {' of '.join(deed)}, which did not happen")
-        elif count > 1:
+        elif count > max(1, sent.count(deed)):
             wrong.append(f"the audit log has {' of '.join(deed)} {count} times")
     return wrong

@@ -45,6 +45,7 @@ class Ledger:
     :ivar taken: for a file's id, the event after which the drives could not give one of its chunks any more.  Its
         upload may have been under way then.
     :ivar given_up: for a change, the command by which the owner chose a state without it.
+    :ivar revocations: the user of each one that was asked for.  The owner asks again if one seems to have failed.
     :ivar unfinished_again: the uploads that a rollback has returned to the moment before their commit.
     """
 
@@ -57,6 +58,7 @@ class Ledger:
         self.thinned: dict[Change, str] = {}
         self.taken: dict[int, str] = {}
         self.given_up: dict[Change, str] = {}
+        self.revocations: list[str] = []
         self.unfinished_again: set[Change] = set()
         self.violations: list[str] = []
         self._world = world
@@ -295,7 +297,8 @@ class Ledger:
                 possible.add((AUDITED_AS[Kind.DELETE], file.name))
 
         required_deeds = [(AUDITED_AS[each.kind], each.subject) for each in required]
-        for violation in compare_audit(own, required_deeds, possible):
+        sent = [(AUDITED_AS[Kind.REVOCATION], user) for user in self.revocations]
+        for violation in compare_audit(own, required_deeds, possible, sent):
             self._report(violation)
 
     def _check_file(self, name: str, content: bytes | Exception, held: Holdings) -> None:

@@ -334,6 +334,7 @@ class Owner:
         with suppress(DFSError):
             async with self.client(at) as client:
                 if (await client.users.get(name)).keys:
+                    self.ledger.revocations.append(name)
                     await client.users.revoke(name)
                     self._acknowledge(client, Kind.REVOCATION, name)
 

@@ -154,6 +154,17 @@ class LedgerTests(CheckCase):
         ledger = self.owner.ledger
         self.assertEqual(ledger.taken, {ledger.files["files/01"].file_id: "drives of nasa are put back"})
 
+    def test_revocation_is_asked_for_twice(self):
+        """The audit log may have a line for each time, and no more."""
+        nas = self.machine(1)
+        self.do(self.owner.add_user(nas))
+        ledger = self.owner.ledger
+        ledger.revocations += "user0", "user0"
+        line = {"request": "RevokeKeys", "arguments": {"name": "user0"}, "outcome": "ok"}
+        for count, violations in (2, []), (3, ["the audit log has RevokeKeys of user0 3 times"]):
+            ledger.check_audit_log(self.ask(self.owner.served_state), [line] * count, admits_gap=True)
+            self.assertEqual(ledger.violations, violations)
+
     def image_before_a_commit(self, nas):
         """Store files/01, and return an image that has all its chunks but not its commit."""
         commit = Upload.commit
