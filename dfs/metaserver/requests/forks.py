@@ -45,7 +45,8 @@ class ForkRequests:
         machine = services.machine
         members = services.members
         led_ms = int(1000 * (now - leader.began)) if leader is not None and leader.loaded else None
-        report = m.LineageReport(services.config.node, self._raft().term, machine.lineage, led_ms)
+        raft = self._raft()
+        report = m.LineageReport(services.config.node, raft.term, machine.lineage, led_ms)
         if not user.admin:
             return evolve(report, lineage=evolve(report.lineage, tallies=()))
         if not set(request.rivals) <= set(members.values()):
@@ -54,11 +55,20 @@ class ForkRequests:
             report,
             forks=machine.lineage_record.forks,
             overruled=machine.lineage_record.overruled,
-            members=tuple(m.MetaMember(name, address) for name, address in members.items()),
+            members=self._listed_members(raft),
             parted=tuple(services.descent.parted),
             rivals=self._foreign_members[1] if now < self._foreign_members[0] else (),
             level=LEVEL,
         )
+
+    def _listed_members(self, raft: RaftStatus) -> tuple[m.MetaMember, ...]:
+        """List the members as the status does, because `dfs serve` compares the two lists.  A leader still has the
+        address of a removed member, until it has told that one.
+        """
+        addresses = self._services.members
+        configured = {*raft.members, *raft.learners}
+        names = [name for name in addresses if name in configured or raft.role != "leader"]
+        return tuple(m.MetaMember(name, addresses[name]) for name in names)
 
     async def witness(self, request: m.ReportWitness) -> m.Done:
         await self._leading().note_evidence(request.witness)

@@ -19,6 +19,7 @@ from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.owner import FOLLOWS
 from dfs.simulation.serve.served import STRAY_TIMEOUT
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
@@ -151,6 +152,23 @@ class StoryTests(ServeCase):
         self.assertTrue(nas.state.avoided)
         self.assertEqual(self.do(self.owner.inspect_machines()), [recovered])
         self.assertFalse(self.do(self.owner.store(nas, b"must not go to the other branch")))
+        self.finish()
+
+    def test_recovery_at_the_address_of_a_removed_member(self):
+        """The leader still tries to tell that member.  A machine that reaches both goes on as it is."""
+        nas, removed, between = (self.machine(1) for _ in range(3))
+        member = record_of(removed.drives[ONE]).member
+        self.cut_off(removed)
+        self.recover(removed)
+        self.assertTrue(self.do(self.owner.store(removed, b"only there")))
+        self.store()
+        self.ask(lambda client: client.membership.remove(member))
+        self.wait(3.0)
+
+        self.owner.switch.heal()
+        self.owner.switch.cut(nas.name, removed.name)
+        self.wait(2 * DEAD_AFTER)
+        self.assertEqual([line for line in between.log if line.endswith(FOLLOWS)], [])
         self.finish()
 
     def test_disk_is_retired_beside_a_silent_one(self):
