@@ -81,11 +81,7 @@ class Remover:
         self._keys.check(grant, GrantKind.DELETE, job.file_id, job.index, job.generation, self._now_ms())
 
         # Puts in progress must end first, or their bytes would stay for good.
-        puts = Deferred.fromCoroutine(self._wait_for_puts(job.file_id, job.index))
-        try:
-            await deadline(puts, PUT_WAIT_TIMEOUT, self._reactor)
-        except DeadlineExceeded:
-            raise Busy("the chunk is still being written") from None
+        await self.await_puts(job)
 
         store = self._store
         order = Order(Cause.FILE_ENDED, issuer)
@@ -104,6 +100,14 @@ class Remover:
 
         await self._quarantine.garbage(job.file_id, job.index, grant.generation, order, keeps_whole=sets_aside)
         return number
+
+    async def await_puts(self, job: Job) -> None:
+        """Wait a moment for the puts of a job's chunk to end.  Raises Busy if one goes on."""
+        puts = Deferred.fromCoroutine(self._wait_for_puts(job.file_id, job.index))
+        try:
+            await deadline(puts, PUT_WAIT_TIMEOUT, self._reactor)
+        except DeadlineExceeded:
+            raise Busy("the chunk is still being written") from None
 
     async def trim(self, job: Job, issuer: Lineage) -> int:
         """Quarantine or delete the one replica that a signed removal names (see dfs.protocol.messages.removal), and

@@ -104,11 +104,12 @@ class Worker:
         return [_done(job, one.node, one.number) for one in written.replicas if one.node in wanted]
 
     async def _salvage(self, job: Job) -> JobResult:
-        """Make a lost chunk's replica from a stale one.  Most servers have none, so that is not logged as a failure."""
-        held = await salvage(self._store, _ref(job), job.sha256)
-        if held is None:
-            return failed(job, ReplicaNotFound(f"{self._node} has no stale replica with the committed bytes"))
-        return _done(job, self._number(), held.number)
+        """Look for a replica of a lost chunk.  Most servers have none, so that is not logged as a failure."""
+        await self._remover.await_puts(job)  # the leader remembers a refusal
+        number = await salvage(self._store, _ref(job), job.sha256)
+        if number is None:
+            return failed(job, ReplicaNotFound(f"{self._node} has no replica with the committed bytes"))
+        return _done(job, self._number(), number)
 
     async def _probe(self, job: Job) -> JobResult:
         target = job.targets[0]

@@ -48,18 +48,22 @@ async def _copy(store: ChunkStore, reader: ChunkReader, ref: ChunkRef, sha256: b
     return await writing.finish((), length, sha256)
 
 
-async def salvage(store: ChunkStore, ref: ChunkRef, sha256: bytes) -> HeldReplica | None:
-    """Make the replica ``ref`` from one of another generation that has this hash, and read it back.
+async def salvage(store: ChunkStore, ref: ChunkRef, sha256: bytes) -> int | None:
+    """Find the replica ``ref`` with this hash, or make it from one of another generation, and read it back.
 
-    Returns None if no sound one is here.  Raises DFSError.
+    Returns its change number, or None if no sound one is here.  Raises DFSError.
     """
+    if (listed := store.index.get(ref)) is not None:  # its put ended late, and nobody has reported it
+        footer = await store.read_back(ref)
+        return listed.number if footer.sha256 == sha256 else None
+
     for source in _other_generations(store, ref):
         try:
             held = await copy_within_disk(store, source, ref, sha256)
         except (ReplicaCorrupt, ReplicaNotFound, Unreadable):
             continue  # another one may be sound
         await store.read_back(ref)
-        return held
+        return held.number
     return None
 
 

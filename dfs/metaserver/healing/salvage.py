@@ -1,11 +1,12 @@
 """Plans the salvage of lost chunks from stale replicas.  Pure, for one leadership.
 
 Problem: a write that fails is repeated under a new generation, and may leave a whole replica of the old one.  That has
-the committed bytes, but no record.  If every recorded replica is lost, it is the last copy.
+the committed bytes, but no record.  If every recorded replica is lost, it is the last copy.  So is a replica of the
+committed generation whose put ended too late to be reported, until the next inventory.
 
-Design: each node that was tried for a lost chunk is asked for a replica with the committed SHA-256.  It copies that
-under the committed generation, and ordinary repair goes on from there.  Nothing is removed.  Most nodes have none, so
-a refusal is remembered for a while.  Whatever fails otherwise is offered again by the repair planner.
+Design: each node that was tried for a lost chunk is asked for a replica with the committed SHA-256.  It copies a stale
+one under the committed generation, and ordinary repair goes on from there.  Nothing is removed.  Most nodes have none,
+so a refusal is remembered for a while.  Whatever fails otherwise is offered again by the repair planner.
 """
 
 from __future__ import annotations

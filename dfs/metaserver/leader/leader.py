@@ -414,7 +414,8 @@ class Leader:
 
     def _offer_for_salvage(self, chunk: queries.ChunkCopies) -> None:
         for node in chunk.tried:
-            if node in self.services.roster and self.is_alive(node):
+            is_restorable = node in chunk.retired  # the planner asks that node itself
+            if not is_restorable and node in self.services.roster and self.is_alive(node):
                 self.salvage.offer(node, chunk, self.services.seconds())
 
     def _job_expired(self, job: Job) -> None:

@@ -113,8 +113,8 @@ class Job:
     replica that ``removal`` names aside, and delete it when its time in quarantine is over.  RESTORE: serve the replica
     that was trimmed again, from the quarantine or from where it still is, under a new number, if its bytes are those of
     ``sha256``.  RECODE: get the chunk from the sources, compare it with ``sha256``, and write the outputs; without
-    outputs, prove that all sources are sound (dfs.chunkserver.jobs.recode).  SALVAGE: make this replica from one of
-    another generation that has ``sha256``.
+    outputs, prove that all sources are sound (dfs.chunkserver.jobs.recode).  SALVAGE: report this replica, or make it
+    from one of another generation, if that has ``sha256``.
 
     :ivar is_in_doubt: the garbage of a DELETE is of an upload that an earlier leader left unfinished.  A history that
         was lost since may have committed it, so it goes to the quarantine.

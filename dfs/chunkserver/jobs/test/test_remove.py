@@ -325,6 +325,13 @@ class SalvageTests(OrderCase):
         self.assert_salvaged()
         self.assertTrue(self.cluster.holds(1, chunk(1)))
 
+    def test_unreported(self) -> None:
+        """A replica of the committed generation is reported as it is, if it has the committed bytes."""
+        self.committed = chunk(1)
+        self.assert_salvaged()
+        self.cluster.put(chunk(2), CONTENT[::-1], self.cluster.targets(1), quorum=1)
+        self.assertEqual(self.order(m.JobKind.SALVAGE, ref=chunk(2)).code, ReplicaNotFound.code)
+
     def test_quarantined(self) -> None:
         """It is also found after it was trimmed."""
         self.order(m.JobKind.TRIM, self.removal())
