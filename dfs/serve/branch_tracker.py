@@ -210,9 +210,7 @@ class BranchTracker:
         self.have_parted = any(have_parted(*pair) for pair in combinations(members, 2))
         self.foreign_leaders = decision.foreign_leaders
 
-        # A member of another epoch is avoided even before its leader is found.  A silent address stays avoided.
-        of_other_epochs = {at for at, report in reports.items() if not _may_be_of(report, machine.config.epoch)}
-        machine.avoid((machine.avoided - reports.keys()) | of_other_epochs | decision.foreign)
+        machine.avoid(leaders.addresses_to_avoid(decision, reports, machine.avoided, machine.host))
 
         for address, leader in decision.foreign_leaders.items():
             await fork_evidence.report_to_foreign_leader(machine, self._runtime, decision.branch, address, leader)
@@ -235,8 +233,3 @@ class BranchTracker:
                 await machine.remember(machine.config.epoch, served.lineage)
         if at_once:
             await machine.last_served.write()
-
-
-def _may_be_of(report: LineageReport, epoch: int) -> bool:
-    """Whether the reporting member can belong to this epoch.  A new member has no term yet, and so fits any."""
-    return report.term == 0 or epoch_of(report.term) == epoch

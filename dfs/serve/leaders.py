@@ -96,6 +96,25 @@ def decide(seen: Observation) -> Decision:
     )
 
 
+def addresses_to_avoid(
+    decision: Decision, reports: Mapping[str, LineageReport], avoided: frozenset[str], own_host: str
+) -> frozenset[str]:
+    """Return the addresses at which this machine's clients and servers might reach a foreign branch.
+
+    A member of another epoch is avoided even before its leader is found.  Once it has a leader, its machine may start
+    further members at any port.  So all our addresses there are avoided, unless a member of our epoch answers.
+
+    :param avoided: the previous result.  Those addresses stay avoided while they are silent.
+    """
+    epochs = {at: epoch_of(report.term) for at, report in reports.items() if report.term}  # a new member has no term
+    of_other_epochs = {at for at, epoch in epochs.items() if at and epoch != decision.branch.epoch}
+
+    foreign_hosts = {parse_address(at).host for at in of_other_epochs & decision.foreign} - {own_host}
+    unconfirmed = (at for at in decision.branch.members.values() if at not in epochs)
+    beside_foreign = {at for at in unconfirmed if parse_address(at).host in foreign_hosts}
+    return avoided.difference(reports) | decision.foreign | of_other_epochs | beside_foreign
+
+
 def branch_of(leader: LineageReport, reports: Collection[LineageReport] = ()) -> Branch:
     return Branch(
         epoch=epoch_of(leader.term),

@@ -5,7 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.messages import LineageReport, MetaMember
 from dfs.serve.branches import Branch
-from dfs.serve.leaders import Observation, decide
+from dfs.serve.leaders import Observation, addresses_to_avoid, decide
 from dfs.serve.test.histories import COMMON, FURTHER_LEFT, LEFT, RIGHT
 
 MEMBERS = {name: f"{name}:7001" for name in "abc"}
@@ -90,3 +90,29 @@ class DecideTests(SynchronousTestCase):
         """A foreign member names the others of its branch, and any member passes on who has asked it."""
         decision = on_c(LEFT, report("a2", RIGHT, ["a2", "x"], epoch=5), report("b", LEFT, rivals=("y:7001",)))
         self.assertEqual(set(decision.to_ask), {"a:7001", "x:7001", "y:7001"})
+
+
+class AvoidTests(SynchronousTestCase):
+    """Our branch has two members on the host a, which has recovered without a change of ours."""
+
+    def avoided(self, reports, before=(), own_host="c"):
+        local = Branch(0, {"a": "a:7001", "d": "a:7002", "b": "b:7001", "c": "c:7001"}, (LEFT.member(),))
+        decision = decide(Observation(local, (), {"c": LEFT.lineage}, reports))
+        return addresses_to_avoid(decision, reports, frozenset(before), own_host)
+
+    def test_other_port(self):
+        """It is avoided while it is silent or has a new member.  The machine's own host is an exception."""
+        reports = {"a:7001": report("a2", RIGHT, ["a2"], epoch=5, leads=True)}
+        new = {"a:7002": evolve(report("d2", COMMON), term=0)}
+        self.assertEqual(self.avoided(reports), {"a:7001", "a:7002"})
+        self.assertEqual(self.avoided(reports | new), {"a:7001", "a:7002"})
+        self.assertEqual(self.avoided(reports | {"a:7002": report("d", LEFT)}), {"a:7001"})
+        self.assertEqual(self.avoided(reports, own_host="a"), {"a:7001"})
+
+    def test_no_leader_there(self):
+        """That branch cannot add a member."""
+        self.assertEqual(self.avoided({"a:7001": report("a2", RIGHT, ["a2"], epoch=5)}), {"a:7001"})
+
+    def test_our_member_returns(self):
+        """Its address is free again, and a silent one is not."""
+        self.assertEqual(self.avoided({"a:7001": report("a", LEFT)}, ["a:7001", "a:7002"]), {"a:7002"})
