@@ -53,6 +53,7 @@ from dfs.serve.bases import choose_base, first_id_after_backup, first_id_of_bett
 UNFINISHED = "restore.json"
 REQUEST_TIMEOUT = 30.0
 AGAIN = "nothing was deleted; run this command again, without any disk that is broken"
+NOT_FINISHED = "the recovery is not finished"
 
 
 @frozen
@@ -473,15 +474,21 @@ async def finish(
         report = await rebuild.run(progress.known_below, range(*progress.unknown), ending)
         silent = [each for each in report.absent if each in cluster.chunk_servers]
         if silent and not is_of_member:
-            raise CommandFailed(f"the recovery failed: the chunk server at {silent[0]} does not answer", AGAIN)
+            raise _not_finished(f"the chunk server at {silent[0]} does not answer")
         has_apart = bool([info async for info in client.list(f"{LOST}/", limit=1)])
         await target.executor.run(_end_progress, target)
     except DFSError as error:
-        raise CommandFailed(f"the recovery failed: {error.message}", AGAIN) from error
+        raise _not_finished(error.message) from error
     except (DiskError, ValueError) as error:
-        raise CommandFailed(f"the recovery failed: {error}", f"check the disk; {AGAIN}") from error
+        raise _not_finished(str(error)) from error
     absent = [*cluster.shown([*progress.absent, *report.absent]), *cluster.awaiting_rename]
     return _outcome(evolve(progress, lost=cluster.shown(progress.lost)), absent, gone, has_apart)
+
+
+def _not_finished(reason: str) -> CommandFailed:
+    """The error of step 3.  The new member is in place by then, so the owner must not take the recovery for undone."""
+    hint = "nothing was deleted; free space or leave out a broken disk, and the next start of `dfs serve` finishes it"
+    return CommandFailed(f"{NOT_FINISHED}: {reason}", hint)
 
 
 def _when(wall_ms: int) -> str:

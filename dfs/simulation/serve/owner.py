@@ -29,6 +29,7 @@ from dfs.runtime.errors import CommandFailed
 from dfs.runtime.local_cluster import disk_of
 from dfs.serve.outage_report import ANSWERS_AGAIN
 from dfs.serve.record import DiskRecord
+from dfs.serve.restore import NOT_FINISHED
 from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.changes import RENAMED, Change, Kind, ServedState, StoredFile
 from dfs.simulation.serve.drives import ROOT, Drive
@@ -81,6 +82,10 @@ class Shelved:
 
 def _is_outcome(message: str) -> bool:
     return message.startswith(OUTCOMES) or "is made anew from its backup" in message
+
+
+def _member_epochs(machine: ServedMachine) -> set[int]:
+    return {record.member_epoch for record in map(record_of, machine.drives.values()) if record}
 
 
 def _last_operation(client: Client) -> bytes:
@@ -409,12 +414,18 @@ class Owner:
         offered = self._changes_on_offer() if base else set()
         is_needless = was_whole and not base and has_majority(machine.sound_drives())
 
+        former_epochs = _member_epochs(machine)
         machine.start(recover=True, base=base)
         await self.until(lambda: any(map(_is_outcome, machine.log)) or machine.state is None, 120.0)
         if len(machine.refusals) > refusals:
-            ledger.is_whole = was_whole and "the recovery failed" not in machine.refusals[-1]
+            refusal = machine.refusals[-1]
+            ledger.is_whole = was_whole and not refusal.startswith(("the recovery failed", NOT_FINISHED))
             machine.start()
-        elif is_needless:
+            if not refusal.startswith(NOT_FINISHED) or _member_epochs(machine) <= former_epochs:
+                return
+            await self.sleep(SETTLED)  # the command has made its member, and this start finishes it
+
+        if is_needless:
             assert not any(map(_is_outcome, machine.log)), f"{machine.name} recovers beside a majority of the members"
         elif base:
             if machine.state is not None:

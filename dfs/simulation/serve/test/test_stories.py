@@ -12,6 +12,7 @@ from dfs.metaserver.server import MetaServer
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 from dfs.runtime.local_cluster import METADATA
+from dfs.serve import restore
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.network import LIKELY_MEMBER_PORTS
 from dfs.serve.record import RECORD_FILES, encode
@@ -152,6 +153,51 @@ class StoryTests(ServeCase):
         self.assertTrue(nas.state.avoided)
         self.assertEqual(self.do(self.owner.inspect_machines()), [recovered])
         self.assertFalse(self.do(self.owner.store(nas, b"must not go to the other branch")))
+        self.finish()
+
+    def test_recovery_adds_a_member_at_another_address_of_ours(self):
+        """That address is avoided while it is still silent, so no client gets there before the next search."""
+        recovered, nas = self.machine(2), self.machine(1)
+        image = self.owner.take_image()
+        self.do(self.owner.rename(nas, "files/00"))
+        self.cut_off(nas)
+        self.owner.put_back(image, recovered, [ONE, TWO], with_memory=True)
+        recovered.pull(TWO)
+        self.recover(recovered)
+        self.owner.switch.heal()
+        self.wait()
+        there = {at for at in nas.state.config.members.values() if at.startswith(f"{recovered.host.ip}:")}
+        self.assertEqual((len(there), nas.state.avoided), (2, there))
+
+        recovered.mount(TWO)
+        self.world.run_until(lambda: len(recovered.launcher.members()) == 2)
+        self.assertFalse(self.do(self.owner.store(nas, b"must not go to the other branch")))
+        self.finish()
+
+    def test_choice_on_a_full_disk(self):
+        """The choice stands although the command fails.  Its message says so, and a plain start finishes it."""
+        nas, _, lone = (self.machine(1) for _ in range(3))
+        self.cut_off(lone)
+        self.recover(lone)
+        self.assertTrue(self.do(self.owner.store(lone, b"alone")))
+        self.do(self.owner.rename(nas, "files/00"))
+        self.owner.switch.heal()
+        self.wait()
+
+        files = lone.drives[ONE].files
+        install = restore.install
+
+        def install_and_fill(target):
+            install(target)
+            files.fill(watermarks_of(CAPACITY).log)
+
+        self.patch(restore, "install", install_and_fill)
+        self.do(self.owner.recover(lone, f"{ONE}/{SET_ASIDE}"))
+        self.assertRegex(lone.refusals[-1], "the recovery is not finished: .* full")
+        self.assertIn("the rename of files/00", map(str, self.owner.ledger.given_up))
+        files.fill(files.capacity)
+        self.wait(DEAD_AFTER)
+        self.assertIn(f"goes on from the metadata on {ONE}/{SET_ASIDE}", "".join(lone.log))
         self.finish()
 
     def test_recovery_at_the_address_of_a_removed_member(self):
