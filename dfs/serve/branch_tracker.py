@@ -10,7 +10,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from itertools import combinations
 
+from attrs import evolve
+
 from dfs.client.api import Client
+from dfs.client.errors import Unavailable
 from dfs.protocol.lineage import contains, have_parted
 from dfs.protocol.messages import LineageReport
 from dfs.raft.survivor import epoch_of
@@ -121,7 +124,7 @@ class BranchTracker:
         changes = machine.branch_changes
         epoch = machine.config.epoch
         has_our_epoch = status.epoch == epoch
-        claimed = await client.monitor.lineage() if has_our_epoch and status.leader else None
+        claimed = await self._ask_leader(client, status) if has_our_epoch and status.leader else None
 
         self.search.add_addresses(machine.take_former_members())
         self.search.add_addresses(claimed.rivals if claimed else ())
@@ -156,6 +159,16 @@ class BranchTracker:
         if claimed is None:
             return True
         return self.served is not None and status.leader == claimed.node == self.served.node
+
+    async def _ask_leader(self, client: Client, status: ClusterStatus) -> LineageReport:
+        """Return the report of the leader that the status names.  Raises DFSError, but searches first: the status may
+        have found a foreign leader, which this client never reaches.
+        """
+        try:
+            return await client.monitor.lineage()
+        except Unavailable:
+            await self.meet(client, evolve(status, leader=None))
+            raise
 
     async def _ask_again_before_leaving(self, reports: Mapping[str, LineageReport]) -> dict[str, LineageReport] | None:
         """Return these reports with newer ones of our branch, or None if its leader is gone or deposed.

@@ -174,6 +174,34 @@ class StoryTests(ServeCase):
         self.assertFalse(self.do(self.owner.store(nas, b"must not go to the other branch")))
         self.finish()
 
+    def test_foreign_leader_that_only_our_member_lists(self):
+        """Status finds it, but the rounds cannot ask it.  They go on searching, and so learn of the owner's choice."""
+        nas, second, third = (self.machine(1) for _ in range(3))
+        leader = record_of(third.drives[ONE]).member
+        image = self.owner.take_image()
+        self.store()
+        nas.cut_power()
+        record = record_of(nas.drives[ONE])
+        members = {name: address for name, address in record.config.members.items() if name != leader}
+        stale = evolve(record, config=evolve(record.config, members=members))
+        for name in RECORD_FILES:
+            write_file(nas.drives[ONE].files, f"{ROOT}/{name}", encode(stale))
+
+        for machine in second, third:
+            self.owner.put_back(image, machine, [ONE], with_memory=True)
+            machine.start()
+        self.wait(DEAD_AFTER)
+        self.assertTrue(self.do(self.owner.store(second, b"parts the members")))
+        self.ask(lambda client: client.membership.transfer(leader))
+        nas.start()
+        self.wait(DEAD_AFTER)
+        self.assertTrue(nas.state.avoided)
+
+        self.do(self.owner.recover(second, f"{ONE}/{METADATA}"))
+        self.wait()
+        self.assertIn(FOLLOWS, "".join(nas.log))
+        self.finish()
+
     def test_choice_on_a_full_disk(self):
         """The choice stands although the command fails.  Its message says so, and a plain start finishes it."""
         nas, _, lone = (self.machine(1) for _ in range(3))
