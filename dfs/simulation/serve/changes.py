@@ -58,11 +58,13 @@ class ServedState:
 
     :ivar has_key: for each user, whether a key of that user works.
     :ivar epoch: of the leader's term.  It changes with each recovery.
+    :ivar count: of the changes in the leader's lineage.
     """
 
     names: tuple[str, ...]
     has_key: Mapping[str, bool]
     epoch: int
+    count: int = 0
 
     def lists(self, name: str) -> bool:
         """Whether a file of this name is listed, also as a part of a name in lost+found."""

@@ -33,7 +33,7 @@ from dfs.serve.restore import NOT_FINISHED
 from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.changes import RENAMED, Change, Kind, ServedState, StoredFile
 from dfs.simulation.serve.drives import ROOT, Drive
-from dfs.simulation.serve.holdings import noted_changes, record_of
+from dfs.simulation.serve.holdings import committed_changes, noted_changes, record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER, Lifetimes
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
@@ -65,11 +65,13 @@ class Image:
     """A snapshot of drives, and of what their machines remember outside them.
 
     :ivar acknowledged: how many changes were, when it was taken.
+    :ivar count: the most changes in the lineage of a member or of a memory.  A memory may be a minute behind.
     """
 
     drives: Mapping[Drive, SimulatedDisk]
     memories: Mapping[ServedMachine, Mapping[str, str]]
     acknowledged: int
+    count: int
 
 
 @frozen
@@ -215,7 +217,8 @@ class Owner:
         names = tuple([info.name async for info in client.list("")])
         accounts = await client.users.list() if self.users else []
         has_key = {account.user.name: bool(account.keys) for account in accounts}
-        return ServedState(names, has_key, epoch_of((await client.monitor.lineage()).term))
+        report = await client.monitor.lineage()
+        return ServedState(names, has_key, epoch_of(report.term), report.lineage.changes)
 
     async def inspect_machines(self) -> list[ServedMachine]:
         """Check the state that each machine serves.  Returns the machines that serve anything."""
@@ -536,7 +539,8 @@ class Owner:
         self.world.note("an image is taken")
         drives = {drive: drive.image() for _, _, drive in self.drives() if record_of(drive)}
         memories = {machine: dict(machine.system.memory) for machine in self.machines}
-        self.images.append(Image(drives, memories, len(self.ledger.changes)))
+        counts = [*map(committed_changes, drives), *map(noted_changes, memories.values())]
+        self.images.append(Image(drives, memories, len(self.ledger.changes), max(counts, default=0)))
         return self.images[-1]
 
     def put_back(self, image: Image, machine: ServedMachine, paths: Sequence[str], with_memory: bool) -> None:
@@ -553,8 +557,7 @@ class Owner:
             self.reinstall(machine)
             machine.system.memory.update(image.memories.get(machine, {}))
 
-        noted = max(map(noted_changes, image.memories.values()), default=0)
-        is_remembered = any(noted_changes(each.system.memory) > noted for each in self.machines)
+        is_remembered = any(noted_changes(each.system.memory) > image.count for each in self.machines)
         self.ledger.note_rollback((machine.drives[path] for path in paths), image.acknowledged, is_remembered)
         self.ledger.is_whole = False
         self.may_need_recovery = True

@@ -25,7 +25,7 @@ from itertools import permutations
 
 from dfs.simulation.serve.changes import Change, Kind, ServedState
 from dfs.simulation.serve.drives import Drive
-from dfs.simulation.serve.holdings import record_of
+from dfs.simulation.serve.holdings import noted_changes, record_of
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
 
@@ -38,6 +38,7 @@ class ServedCheck:
         self.violations: list[str] = []
         self._ledger = ledger
         self._served: dict[ServedMachine, dict[Change, int]] = {}  # with the epoch in which each was last served
+        self._counts: dict[Change, int] = {}  # of the changes in the first state that showed each
         self._choices: set[tuple[int, int]] = set()  # an epoch, and the one that the owner has chosen over it
         self._shown: defaultdict[ServedMachine, list[set[Change]]] = defaultdict(list)  # by each of its states
         self._recoveries: set[tuple[ServedMachine, int]] = set()  # with the epoch that a plain `--recover` has begun
@@ -64,6 +65,7 @@ class ServedCheck:
                 self._report(machine, f"serves a state without {change}, which it has served and still holds")
 
         self._shown[machine].append(shown)
+        self._counts = dict.fromkeys(shown, state.count) | self._counts
         self._served[machine] = {each: state.epoch for each in changes if each in held and each in shown}
 
     def _is_earlier_branch(self, machine: ServedMachine, shown: set[Change]) -> bool:
@@ -106,6 +108,15 @@ class ServedCheck:
         for machine, served in self._served.items():
             held = self._ledger.holdings(machine.usable_drives()).applied
             self._served[machine] = {change: epoch for change, epoch in served.items() if change in held}
+
+    def note_partial_boot(self, machine: ServedMachine) -> None:
+        """Forget the served changes that neither the mounted drives nor the memory of a booting machine show.  It
+        cannot know of them until a further drive is mounted.
+        """
+        held = self._ledger.holdings(machine.usable_drives()).applied
+        noted = noted_changes(machine.system.memory)
+        served = self._served.get(machine, {})
+        self._served[machine] = {each: served[each] for each in served if each in held or self._counts[each] <= noted}
 
     def forget(self, machine: ServedMachine) -> None:
         """Forget what this machine has served, because an event has erased its own record of that."""

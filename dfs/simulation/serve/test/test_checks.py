@@ -188,6 +188,19 @@ class LedgerTests(CheckCase):
         self.finish()
         self.assertNotIn("files/01", self.do(self.owner.names()))
 
+    def test_memory_has_only_caught_up_with_the_image(self):
+        """It has changed since the image, but has noted nothing that the image's member lacks."""
+        nas = self.machine(1)
+        self.store()
+        self.wait(WRITE_INTERVAL)
+        memory = dict(nas.system.memory)
+        nas.system.memory.clear()
+        image = self.image_before_a_commit(nas)
+        nas.system.memory.update(memory)
+        self.owner.put_back(image, nas, [ONE], with_memory=False)
+        self.finish()
+        self.assertNotIn("files/02", self.do(self.owner.names()))
+
     def test_machine_knows_of_the_commit(self):
         """Then the upload must be served, so a machine that ignores its memory is caught."""
         self.patch(LastServed, "_read", lambda note: [])
@@ -287,6 +300,24 @@ class ServedTests(CheckCase):
         self.assertFalse(is_step_back_reported())
         nas.detach(THREE)
         self.assertTrue(is_step_back_reported())
+
+    def test_boot_without_the_drive(self):
+        """The machine may miss a change only if neither a mounted drive nor its memory shows it."""
+        nas = self.machine(1)
+        self.wait(WRITE_INTERVAL)
+        state = self.ask(self.owner.served_state)
+        nas.cut_power()
+        ledger = self.owner.ledger
+        ledger.is_whole = False
+        for is_mounted, unnoted, violations in (True, 1, 1), (False, 0, 1), (False, 1, 0):
+            served = ServedCheck(ledger)
+            served.observe(nas, evolve(state, count=state.count + unnoted), ledger.changes)
+            if not is_mounted:
+                nas.system.mounts.clear()
+            served.note_partial_boot(nas)
+            nas.mount(ONE)
+            served.observe(nas, evolve(state, names=()), ledger.changes)
+            self.assertEqual(len(served.violations), violations)
 
     def test_machine_goes_round_in_circles(self):
         """Only the switches since the last event count."""
