@@ -11,8 +11,9 @@ Invariants, which the tests search exhaustively:
 
 - a machine leaves a branch that it has served only for one that contains it, for one that the owner has chosen over
   it, or for the one that a majority of its own members has elected;
-- if it then loses that leader, it goes back only for a change that the new branch lacks, or after a restart;
-- two machines never swap their branches, and no choices lead round in a circle.
+- if it then loses that leader, it goes back only for a change that the new branch lacks, after a restart, or to
+  members that wait for it and have every change of the new branch;
+- two machines that see the same never swap their branches, and no choices lead round in a circle.
 """
 
 from __future__ import annotations
@@ -247,6 +248,14 @@ def newly_followed(on_disks: Branch, led: Branch) -> Branch:
     """
     lineages = (*on_disks.lineages, *led.lineages)
     return evolve(on_disks, lineages=lineages, overruled=led.overruled, given_up=led.given_up, is_newly_followed=True)
+
+
+def may_return(followed: Branch, former: Branch) -> bool:
+    """Whether a machine may go back to its former branch, because the newly followed one has lost its leader.
+
+    Two machines that each saw only the other's leader have swapped, and both have stopped the members that those need.
+    """
+    return followed.is_newly_followed and _contains(former, followed) and not _is_chosen_over(followed, former)
 
 
 def _choose_at_start(ours: Branch, theirs: Branch, last_served: int | None) -> Choice:

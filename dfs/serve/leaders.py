@@ -9,7 +9,7 @@ those.  A branch that this machine does not follow is *foreign*.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from attrs import evolve, frozen
 
@@ -18,7 +18,7 @@ from dfs.protocol.lineage import Lineage, have_parted
 from dfs.protocol.messages import LineageReport
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.address import parse_address
-from dfs.serve.branches import Branch, best_branch
+from dfs.serve.branches import Branch, best_branch, may_return
 from dfs.serve.rollback import lacks
 
 
@@ -77,6 +77,8 @@ def decide(seen: Observation) -> Decision:
         others += [branch for branch in seen.other_local if branch.epoch not in led_epochs]
 
     best = best_branch(ours, others, seen.last_epoch)
+    if seen.is_overdue and not leaders:
+        best = next((each for each in _waiting_branches(seen) if may_return(ours, each)), best)
 
     leader = next((leaders[address] for address, branch in led.items() if branch is best), None)
     foreign_leaders = {address: leaders[address] for address, branch in led.items() if branch is not best}
@@ -188,6 +190,18 @@ def _without_leader(seen: Observation, leaders: Collection[LineageReport]) -> Br
         lineages=(*local.lineages, *(MemberLineage(lineage, lineage) for lineage in answering.values())),
         has_majority=(has_answering_majority or has_local_majority) and not seen.is_overdue,
     )
+
+
+def _waiting_branches(seen: Observation) -> Iterator[Branch]:
+    """Yield the other branches on this machine's disks whose members answer elsewhere, with the lineages of those."""
+    for branch in seen.other_local:
+        answering = [
+            MemberLineage(report.lineage, report.lineage)
+            for report in seen.reports.values()
+            if report.node in branch.members and epoch_of(report.term) == branch.epoch
+        ]
+        if answering:
+            yield evolve(branch, lineages=(*branch.lineages, *answering))
 
 
 def _is_new(best: Branch, ours: Branch, seen: Observation, foreign: Collection[str]) -> bool:

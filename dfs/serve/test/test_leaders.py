@@ -116,3 +116,24 @@ class AvoidTests(SynchronousTestCase):
     def test_our_member_returns(self):
         """Its address is free again, and a silent one is not."""
         self.assertEqual(self.avoided({"a:7001": report("a", LEFT)}, ["a:7001", "a:7002"]), {"a:7002"})
+
+
+class ReturnTests(SynchronousTestCase):
+    """The machine has left the branch of a, b and c for a recovery, which has then lost its leader."""
+
+    def returns(self, recovered=LEFT, waiting=LEFT, is_overdue=True, **more):
+        followed = Branch(5, {"b2": "b:7001"}, (recovered.member(),), is_newly_followed=True)
+        former = Branch(0, MEMBERS, (LEFT.member(),))
+        reports = {"a:7001": report("a", waiting)} if waiting else {}
+        return decide(Observation(evolve(followed, **more), (former,), {}, reports, 0, is_overdue=is_overdue)).is_new
+
+    def test_member_waits(self):
+        """It returns if its own member or the waiting one has all changes of the recovery."""
+        self.assertTrue(self.returns())
+        self.assertTrue(self.returns(FURTHER_LEFT, FURTHER_LEFT))
+        self.assertFalse(self.returns(FURTHER_LEFT))
+
+    def test_stays(self):
+        """Nobody waits, the leader may still come, the owner has chosen, or it has served the recovery."""
+        for reason in {"waiting": None}, {"is_overdue": False}, {"overruled": (0,)}, {"is_newly_followed": False}:
+            self.assertFalse(self.returns(**reason), reason)

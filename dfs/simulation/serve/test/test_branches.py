@@ -9,6 +9,7 @@ from dfs.protocol.messages import ProblemKind
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve.branch_search import SEARCH_INTERVAL, BranchSearch
 from dfs.serve.contents import SET_ASIDE
+from dfs.serve.leaders import branch_of
 from dfs.serve.members import VOTERS
 from dfs.simulation.cluster.disk_view import clone
 from dfs.simulation.serve.drives import ROOT
@@ -271,6 +272,23 @@ class LostLeaderTests(BranchCase):
         self.owner.switch.cut(nas.name, spare.name)
         self.do(self.owner.recover(nas, f"{ONE}/{METADATA}"))
         self.follow_and_lose(spare, nas)
+
+    def test_two_machines_swap(self):
+        """Each has seen only the other's leader, and both stop their members.  The one that is waited for returns."""
+        nas, second, recovered = (self.machine(1) for _ in range(3))
+        for machine in nas, second:
+            self.owner.switch.cut(machine.name, recovered.name)
+        self.recover(recovered)
+
+        old, new = (branch_of(each.service._reconciler.branches.served) for each in (nas, recovered))
+        second.service._reconciler.branches._follow(new)
+        recovered.service._reconciler.branches._follow(old)
+        self.owner.switch.cut(nas.name, second.name)  # until the old leader has stepped down
+        self.wait(4.0)
+        self.owner.switch.heal()
+        self.wait()
+        self.assertEqual(self.do(self.owner.inspect_machines()), [nas, second, recovered])
+        self.finish()
 
 
 class StandInTests(BranchCase):
