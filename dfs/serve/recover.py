@@ -46,7 +46,14 @@ async def go_on(
 
     :param base: the real path of --from, or "" for the newest base.
     """
-    outcome = await new_member.finish(machine, servers, runtime, log)  # of a recovery that was interrupted
+    try:
+        outcome = await new_member.finish(machine, servers, runtime, log)  # of a recovery that was interrupted
+    except CommandFailed as failure:
+        if not base:
+            raise
+        reason = f"--from was not used, because an earlier --recover comes first, and {failure.message}"
+        raise CommandFailed(reason, failure.hint) from failure
+
     if base:
         return await owner_choice.choose(machine, servers, runtime, log, base)
     if outcome:

@@ -487,7 +487,10 @@ async def finish(
 
 def _not_finished(reason: str) -> CommandFailed:
     """The error of step 3.  The new member is in place by then, so the owner must not take the recovery for undone."""
-    hint = "nothing was deleted; free space or leave out a broken disk, and the next start of `dfs serve` finishes it"
+    hint = (
+        "nothing was deleted, and the next start of `dfs serve` goes on with it. "
+        "First free space, or leave out a broken disk; if that has the recovered metadata, use --recover again"
+    )
     return CommandFailed(f"{NOT_FINISHED}: {reason}", hint)
 
 

@@ -86,10 +86,6 @@ def _is_outcome(message: str) -> bool:
     return message.startswith(OUTCOMES) or "is made anew from its backup" in message
 
 
-def _member_epochs(machine: ServedMachine) -> set[int]:
-    return {record.member_epoch for record in map(record_of, machine.drives.values()) if record}
-
-
 def _last_operation(client: Client) -> bytes:
     """Return the session and sequence number of the client's latest change, as the bytes that its log entry
     contains."""
@@ -417,14 +413,13 @@ class Owner:
         offered = self._changes_on_offer() if base else set()
         is_needless = was_whole and not base and has_majority(machine.sound_drives())
 
-        former_epochs = _member_epochs(machine)
         machine.start(recover=True, base=base)
         await self.until(lambda: any(map(_is_outcome, machine.log)) or machine.state is None, 120.0)
         if len(machine.refusals) > refusals:
             refusal = machine.refusals[-1]
             ledger.is_whole = was_whole and not refusal.startswith(("the recovery failed", NOT_FINISHED))
             machine.start()
-            if not refusal.startswith(NOT_FINISHED) or _member_epochs(machine) <= former_epochs:
+            if not refusal.startswith(NOT_FINISHED):
                 return
             await self.sleep(SETTLED)  # the command has made its member, and this start finishes it
 

@@ -223,9 +223,12 @@ class StoryTests(ServeCase):
         self.do(self.owner.recover(lone, f"{ONE}/{SET_ASIDE}"))
         self.assertRegex(lone.refusals[-1], "the recovery is not finished: .* full")
         self.assertIn("the rename of files/00", map(str, self.owner.ledger.given_up))
+        self.do(self.owner.recover(lone, f"{ONE}/{SET_ASIDE}.2"))
+        self.assertRegex(lone.refusals[-1], "^--from was not used")
+
         files.fill(files.capacity)
         self.wait(DEAD_AFTER)
-        self.assertIn(f"goes on from the metadata on {ONE}/{SET_ASIDE}", "".join(lone.log))
+        self.assertIn(f"goes on from the metadata on {ONE}/{SET_ASIDE}. ", "".join(lone.log))
         self.finish()
 
     def test_recovery_at_the_address_of_a_removed_member(self):
