@@ -110,13 +110,17 @@ class ServedCheck:
             self._served[machine] = {change: epoch for change, epoch in served.items() if change in held}
 
     def note_partial_boot(self, machine: ServedMachine) -> None:
-        """Forget the served changes that neither the mounted drives nor the memory of a booting machine show.  It
-        cannot know of them until a further drive is mounted.
+        """Forget the served changes that neither the mounted drives nor the memory of a booting machine show, if
+        a mounted drive has a member of another epoch.  That may be served before a further drive is mounted.
         """
         held = self._ledger.holdings(machine.usable_drives()).applied
         noted = noted_changes(machine.system.memory)
-        served = self._served.get(machine, {})
-        self._served[machine] = {each: served[each] for each in served if each in held or self._counts[each] <= noted}
+        epochs = {record.member_epoch for record in map(record_of, machine.usable_drives()) if record and record.member}
+        self._served[machine] = {
+            change: epoch
+            for change, epoch in self._served.get(machine, {}).items()
+            if change in held or self._counts[change] <= noted or epochs <= {epoch}
+        }
 
     def forget(self, machine: ServedMachine) -> None:
         """Forget what this machine has served, because an event has erased its own record of that."""

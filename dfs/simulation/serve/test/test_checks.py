@@ -302,21 +302,22 @@ class ServedTests(CheckCase):
         self.assertTrue(is_step_back_reported())
 
     def test_boot_without_the_drive(self):
-        """The machine may miss a change only if neither a mounted drive nor its memory shows it."""
-        nas = self.machine(1)
+        """It may miss a change only beside another epoch's member, if no mounted drive and no memory shows it."""
+        nas = self.machine(2)
+        image = self.owner.take_image()
+        self.store()
         self.wait(WRITE_INTERVAL)
         state = self.ask(self.owner.served_state)
-        nas.cut_power()
+        self.owner.put_back(image, nas, [TWO], with_memory=False)
         ledger = self.owner.ledger
-        ledger.is_whole = False
-        for is_mounted, unnoted, violations in (True, 1, 1), (False, 0, 1), (False, 1, 0):
+        for mounted, unnoted, epoch, violations in (TWO, 1, 7, 0), (ONE, 1, 7, 1), (TWO, 0, 7, 1), (TWO, 1, 0, 1):
             served = ServedCheck(ledger)
-            served.observe(nas, evolve(state, count=state.count + unnoted), ledger.changes)
-            if not is_mounted:
-                nas.system.mounts.clear()
+            served.observe(nas, evolve(state, epoch=epoch, count=state.count + unnoted), ledger.changes)
+            nas.system.mounts.clear()
+            nas.mount(mounted)
             served.note_partial_boot(nas)
             nas.mount(ONE)
-            served.observe(nas, evolve(state, names=()), ledger.changes)
+            served.observe(nas, evolve(state, epoch=9, names=("files/00",)), ledger.changes)
             self.assertEqual(len(served.violations), violations)
 
     def test_machine_goes_round_in_circles(self):
