@@ -64,6 +64,7 @@ class Trees:
         skip_same: bool = False,
         progress: Observer | None = None,
         replace: bool = False,
+        resume: bool = True,
     ) -> None:
         """Store each local file under its name.  ``told`` is called with the outcome of each, also if it failed.
 
@@ -72,6 +73,7 @@ class Trees:
         :param skip_same: a name that is there with the same bytes is as good as uploaded; with other bytes it
             is replaced, or fails with FileExists, as without.
         :param replace: replace files that are there, each in one step.
+        :param resume: continue the interrupted uploads of these files.
         :raises Unavailable: no progress for the patience given; files that were not reported may be there or not.
         """
         at_once = PARALLEL_FILES if parallel is None else parallel
@@ -80,7 +82,8 @@ class Trees:
         async def options_for(name: str) -> UploadOptions:
             check_name(name)
             copies, spec = await self._requests.context.policies.copies(name, replication)
-            return UploadOptions(name, chunk_size, copies, parallel, True, ANYTHING if replace else NOTHING, spec=spec)
+            replaces = ANYTHING if replace else NOTHING
+            return UploadOptions(name, chunk_size, copies, parallel, resume, replaces, spec=spec)
 
         meter = Meter(self._requests.context.runtime.reactor.seconds, None, progress)
         given = pairs if isinstance(pairs, AsyncIterator) else _one_by_one(pairs)

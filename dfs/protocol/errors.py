@@ -18,6 +18,8 @@ from typing import ClassVar
 from dfs.protocol.levels import LEVEL_5, LEVEL_6
 
 CHECK_MTU = "check the MTU of each interface, VPN and tunnel on the way"
+UPLOAD_ANEW = "bring those disks back, or upload the file again from its start (`dfs put --no-resume`)"
+"""The hint when an upload has lost a chunk.  Clients recognise that refusal by it, so it must not be reworded."""
 
 
 class Advice(enum.Enum):

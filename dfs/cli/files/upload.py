@@ -211,6 +211,7 @@ async def upload_many(
         skip_same=options.skip_same or (options.resume and not options.recursive),
         progress=bar,
         replace=options.force,
+        resume=options.resume,
     )
     await or_how_to_go_on(work)
 

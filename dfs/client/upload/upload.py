@@ -41,7 +41,7 @@ from dfs.client.upload.sources import (
     StreamSource,
 )
 from dfs.client.upload.store_chunk import ChunkUploader, Stored
-from dfs.protocol.errors import ClusterFull, DFSError, StaleEpoch, UploadGone
+from dfs.protocol.errors import UPLOAD_ANEW, ClusterFull, DFSError, StaleEpoch, Unavailable, UploadGone
 from dfs.protocol.messages import CommitFile, CommittedChunk, FileInfo, Lease, RenewLease, UploadGranted
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import MAX_CHUNK_SIZE, file_digest, label_name
@@ -262,7 +262,15 @@ async def upload_path(context: Context, path: str, options: UploadOptions, progr
         except (LocalFileChanged, ClusterFull):  # what is durable is of no use, or would keep the disks full for a day
             await abort_upload(context, start.granted.file_id, start.granted.epoch)
             raise
-        await upload.commit(digest, options)
+
+        try:
+            await upload.commit(digest, options)
+        except Unavailable as error:
+            if error.hint != UPLOAD_ANEW or upload.sent:
+                raise
+            # Each further try would renew the upload and fail too.  It is left to expire, since the disks may return.
+            await folder.forget(start.manifest.key())
+            raise Unavailable(error.message, "the next try uploads the file from its start") from error
         await _remember(folder, start.manifest)
         return _result(context, options.name, start.granted, upload, digest, began)
     finally:

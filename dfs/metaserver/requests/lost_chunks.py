@@ -13,7 +13,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.quoting import quoted
-from dfs.protocol.errors import Unavailable
+from dfs.protocol.errors import UPLOAD_ANEW, Unavailable
 from dfs.protocol.messages import CompleteMultipart
 
 PAGE = 100  # chunks that one query reads
@@ -28,10 +28,7 @@ async def check_upload(leader: Leader, file_id: int) -> None:
         return
     upload = await leader.services.database.read(queries.upload, file_id)
     if upload is not None and await _has_lost(leader, file_id, range(0, upload.extent, _stride(upload.extent))):
-        raise Unavailable(
-            f"a part of {quoted(upload.name)} was lost with its disks during the upload",
-            hint="bring those disks back, or upload the file again from its start (`dfs put --no-resume`)",
-        )
+        raise Unavailable(f"a part of {quoted(upload.name)} was lost with its disks during the upload", UPLOAD_ANEW)
 
 
 async def check_parts(leader: Leader, request: CompleteMultipart) -> None:

@@ -5,6 +5,7 @@ from io import BytesIO
 from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.reports.commit import CommitBatcher
+from dfs.client.many import Pair
 from dfs.client.upload.upload import Upload
 from dfs.metaserver.healing.unplaceable import Unplaceable
 from dfs.metaserver.requests import lost_chunks
@@ -90,12 +91,10 @@ class DeadDiskTests(ServeCase):
         self.nas = self.machine(2)
         write_file(self.world.hosts["owner"].disk, "/files/big", self.content)
 
-    def test_resume(self):
-        """The refused upload keeps its chunks, and the same command finishes it once the disk is back."""
+    def upload(self, client):
+        return client.upload("/files/big", "big", replication=1, chunk_size=MIN_CHUNK_SIZE)
 
-        def upload(client):
-            return client.upload("/files/big", "big", replication=1, chunk_size=MIN_CHUNK_SIZE)
-
+    def lose_disk_during_upload(self):
         commit = Upload.commit
 
         async def kill_disk_and_commit(*arguments):
@@ -105,13 +104,30 @@ class DeadDiskTests(ServeCase):
             await commit(*arguments)
 
         patch = self.patch(Upload, "commit", kill_disk_and_commit)
-        self.assertRaisesRegex(Unavailable, "a part of 'big' was lost", self.ask, upload)
-        self.patch(lost_chunks, "MAX_CHECKED", 6)  # a sample finds the loss too
-        self.assertRaisesRegex(Unavailable, "a part of 'big' was lost", self.ask, upload)
+        self.assertRaisesRegex(Unavailable, "a part of 'big' was lost", self.ask, self.upload)
 
+    def test_resume(self):
+        """The refused upload keeps its chunks, and the same command finishes it once the disk is back."""
+        self.lose_disk_during_upload()
         self.nas.mount(TWO)
         self.wait()
-        self.assertEqual(self.ask(upload).resumed, len(self.content))
+        self.assertEqual(self.ask(self.upload).resumed, len(self.content))
+        self.assertEqual(self.ask(lambda client: client.read("big")), self.content)
+
+    def test_disk_stays_dead(self):
+        """A job that is simply repeated starts anew after the second refusal."""
+        self.lose_disk_during_upload()
+        self.patch(lost_chunks, "MAX_CHECKED", 6)  # a sample finds the loss too
+        self.assertRaisesRegex(Unavailable, "a part of 'big' was lost", self.ask, self.upload)
+        self.assertEqual(self.ask(self.upload).resumed, 0)
+        self.assertEqual(self.ask(lambda client: client.read("big")), self.content)
+
+    def test_tree_without_resume(self):
+        """It starts anew at once."""
+        self.lose_disk_during_upload()
+        pairs = [Pair("/files/big", "big")]
+        options = {"replication": 1, "chunk_size": MIN_CHUNK_SIZE, "resume": False}
+        self.ask(lambda client: client.trees.upload(pairs, lambda *outcome: None, **options))
         self.assertEqual(self.ask(lambda client: client.read("big")), self.content)
 
     def test_multipart(self):
