@@ -214,7 +214,7 @@ class Owner:
         accounts = await client.users.list() if self.users else []
         has_key = {account.user.name: bool(account.keys) for account in accounts}
         report = await client.monitor.lineage()
-        return ServedState(names, has_key, epoch_of(report.term), report.lineage.changes)
+        return ServedState(names, has_key, epoch_of(report.term), report.lineage)
 
     async def inspect_machines(self) -> list[ServedMachine]:
         """Check the state that each machine serves.  Returns the machines that serve anything."""
@@ -406,11 +406,12 @@ class Owner:
         was_whole = ledger.is_whole
         ledger.is_whole = False
         self.served.review()
+        in_forks = self._changes_in_open_forks(machine)
         machine.kill()
         if base:
             self.served.forget_all()
             ledger.end_forks()
-        offered = self._changes_on_offer() if base else set()
+        offered = self._changes_on_offer() | in_forks if base else set()
         is_needless = was_whole and not base and has_majority(machine.sound_drives())
 
         machine.start(recover=True, base=base)
@@ -432,6 +433,14 @@ class Owner:
             await self._give_up(machine, offered, f"--from {base} on {machine.name}")
         elif machine.state is not None:
             self.served.note_recovery(machine, machine.state.config.epoch)
+
+    def _changes_in_open_forks(self, machine: ServedMachine) -> set[Change]:
+        """The changes that this machine's members count among those of an open fork.  Status has told the owner of
+        them, also if their only drive is away.
+        """
+        tables = (member._machine for member in machine.launcher.members())
+        forks = (fork for each in tables if each is not None for fork in each.open_forks)
+        return {change for fork in forks for change in self.served.changes_in(fork.lineage)}
 
     def _changes_on_offer(self) -> set[Change]:
         """The changes that a choice of a branch may give up: those on the usable drives, and those on no drive at all.

@@ -23,6 +23,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from itertools import permutations
 
+from dfs.protocol.lineage import Lineage, contains
 from dfs.simulation.serve.changes import Change, Kind, ServedState
 from dfs.simulation.serve.drives import Drive
 from dfs.simulation.serve.holdings import noted_changes, record_of
@@ -38,7 +39,7 @@ class ServedCheck:
         self.violations: list[str] = []
         self._ledger = ledger
         self._served: dict[ServedMachine, dict[Change, int]] = {}  # with the epoch in which each was last served
-        self._counts: dict[Change, int] = {}  # of the changes in the first state that showed each
+        self._lineages: dict[Change, Lineage] = {}  # of the first state that showed each
         self._choices: set[tuple[int, int]] = set()  # an epoch, and the one that the owner has chosen over it
         self._shown: defaultdict[ServedMachine, list[set[Change]]] = defaultdict(list)  # by each of its states
         self._recoveries: set[tuple[ServedMachine, int]] = set()  # with the epoch that a plain `--recover` has begun
@@ -65,13 +66,17 @@ class ServedCheck:
                 self._report(machine, f"serves a state without {change}, which it has served and still holds")
 
         self._shown[machine].append(shown)
-        self._counts = dict.fromkeys(shown, state.count) | self._counts
+        self._lineages = dict.fromkeys(shown, state.lineage) | self._lineages
         self._served[machine] = {each: state.epoch for each in changes if each in held and each in shown}
 
     def _is_earlier_branch(self, machine: ServedMachine, shown: set[Change]) -> bool:
         """Whether these changes include all of a state that the machine has served, and that its latest one lacked."""
         states = self._shown[machine]
         return any(earlier <= shown and not earlier <= states[-1] for earlier in states[:-1])
+
+    def changes_in(self, lineage: Lineage) -> set[Change]:
+        """The changes that were served in a state which this lineage contains."""
+        return {change for change, first in self._lineages.items() if contains(lineage, first)}
 
     def note_switch(self, machine: ServedMachine) -> None:
         """Check that a machine which has just followed another branch does not do so again and again."""
@@ -119,7 +124,7 @@ class ServedCheck:
         self._served[machine] = {
             change: epoch
             for change, epoch in self._served.get(machine, {}).items()
-            if change in held or self._counts[change] <= noted or epochs <= {epoch}
+            if change in held or self._lineages[change].changes <= noted or epochs <= {epoch}
         }
 
     def forget(self, machine: ServedMachine) -> None:

@@ -235,6 +235,30 @@ class OwnerTests(CheckCase):
         self.do(self.owner.recover(nas, f"{ONE}/{METADATA}"))
         self.assertEqual(list(map(str, self.owner.ledger.given_up)), ["the key of user0"])
 
+    def test_change_on_a_drive_that_is_away(self):
+        """A choice gives it up only if the fork has counted it."""
+        nas, second, lone = (self.machine(1) for _ in range(3))
+
+        def add_user_alone():
+            self.do(self.owner.add_user(lone))
+            self.do(self.owner.inspect_machines())
+
+        def cut():
+            for machine in nas, second:
+                self.owner.switch.cut(machine.name, lone.name)
+
+        cut()
+        self.recover(lone)
+        self.assertTrue(self.do(self.owner.store(nas, b"together")))
+        add_user_alone()
+        self.owner.switch.heal()
+        self.wait()
+        cut()
+        add_user_alone()
+        lone.pull(ONE)
+        self.do(self.owner.recover(nas, f"{ONE}/{METADATA}"))
+        self.assertEqual(list(map(str, self.owner.ledger.given_up)), ["the key of user0"])
+
     def test_needless_recovery(self):
         """A recovery must be refused while a majority of the members is there, also if one of those has no tables."""
         nas = self.machine(3)
@@ -312,7 +336,8 @@ class ServedTests(CheckCase):
         ledger = self.owner.ledger
         for mounted, unnoted, epoch, violations in (TWO, 1, 7, 0), (ONE, 1, 7, 1), (TWO, 0, 7, 1), (TWO, 1, 0, 1):
             served = ServedCheck(ledger)
-            served.observe(nas, evolve(state, epoch=epoch, count=state.count + unnoted), ledger.changes)
+            lineage = evolve(state.lineage, changes=state.lineage.changes + unnoted)
+            served.observe(nas, evolve(state, epoch=epoch, lineage=lineage), ledger.changes)
             nas.system.mounts.clear()
             nas.mount(mounted)
             served.note_partial_boot(nas)
