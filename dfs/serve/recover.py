@@ -178,16 +178,17 @@ async def _make_member(
 
 
 def _may_go_on_elsewhere(machine: Machine, current: list[Survivor], others: list[Status]) -> bool:
-    """Whether the branch of these members may still be served, by voters that are away and may have sound tables.
+    """Whether the branch of these members may still be served, by others that are away and may have sound tables.
 
-    A majority of them needs no help.  One on another machine is enough too, because these disks may be clones.
+    A majority of the voters needs no help.  One member on another machine is enough too, even a learner, because these
+    disks may be clones, and because a recovery can go on from its tables.
     """
     if not current:
         return False
     configuration = current[0].end.configuration
     without_tables = {view.node for view in others if not view.applied}
-    away = set(configuration.voters) - {each.name for each in current} - without_tables
-    return len(away) >= configuration.quorum or not all(map(machine.is_local, away))
+    away = {*configuration.voters, *configuration.learners} - {each.name for each in current} - without_tables
+    return len(away.intersection(configuration.voters)) >= configuration.quorum or not all(map(machine.is_local, away))
 
 
 def _forked(members: list[Survivor]) -> set[str]:

@@ -7,12 +7,13 @@ from attrs import evolve
 from dfs.client.admin import status
 from dfs.disk.errors import DiskError
 from dfs.disk.watermarks import watermarks_of
+from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.leader.liveness import Liveness
 from dfs.metaserver.server import MetaServer
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import restore
+from dfs.serve import reconciler, restore
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.network import LIKELY_MEMBER_PORTS
 from dfs.serve.record import RECORD_FILES, encode
@@ -201,6 +202,32 @@ class StoryTests(ServeCase):
         self.wait()
         self.assertIn(FOLLOWS, "".join(nas.log))
         self.finish()
+
+    def test_only_sound_tables_are_those_of_a_learner(self):
+        """It is cut off when the voter restores the backup.  A fork then opens for the changes that only it has."""
+        nas, learner = self.machine(1), self.machine(1)
+        no_promotion = self.patch(reconciler, "MAX_UNAPPLIED", -1)
+        self.cut_off(learner)
+        self.recover(nas)  # after which the log lacks its first entries
+        self.owner.switch.heal()
+        self.wait()
+
+        self.ask(lambda client: client.backups.make())
+        self.do(self.owner.add_user(nas))
+        self.wait(2.0)
+        self.cut_off(learner)
+        nas.kill()
+        note_damage(nas.drives[ONE].files, f"{ROOT}/{METADATA}")
+        self.patch(restore, "can_replay", lambda *arguments: False)
+        self.recover(nas)
+
+        no_promotion.restore()
+        self.owner.switch.heal()
+        self.wait()
+        self.assertTrue(self.do(self.owner.problems(ProblemKind.FORKED, nas)))
+        self.do(self.owner.recover(learner, f"{ONE}/{METADATA}"))
+        self.finish()
+        self.assertIn("user0", self.ask(self.owner.served_state).has_key)
 
     def test_choice_on_a_full_disk(self):
         """The choice stands although the command fails.  Its message says so, and a plain start finishes it."""
