@@ -7,8 +7,6 @@ from collections.abc import Mapping
 
 from attrs import define, frozen
 
-from dfs.protocol.lineage import Lineage
-
 RENAMED = ".renamed"
 
 
@@ -60,13 +58,11 @@ class ServedState:
 
     :ivar has_key: for each user, whether a key of that user works.
     :ivar epoch: of the leader's term.  It changes with each recovery.
-    :ivar lineage: the leader's, just afterwards.
     """
 
     names: tuple[str, ...]
     has_key: Mapping[str, bool]
     epoch: int
-    lineage: Lineage = Lineage()
 
     def lists(self, name: str) -> bool:
         """Whether a file of this name is listed, also as a part of a name in lost+found."""

@@ -280,10 +280,7 @@ async def machine_boots(owner: Owner, machine: ServedMachine, dice: Dice) -> Non
     for path in dice.shuffled(machine.drives):
         if dice.chance(0.7):
             machine.mount(path)
-            until_next_mount = dice.pick([0.0, 0.0, 1.0, 6.0])
-            if until_next_mount:
-                owner.served.note_partial_boot(machine)
-            await owner.sleep(until_next_mount)
+            await owner.sleep(dice.pick([0.0, 0.0, 1.0, 6.0]))
 
 
 async def owner_follows_advice(owner: Owner, machine: ServedMachine, dice: Dice) -> None:

@@ -18,7 +18,6 @@ from dfs.chunkserver.files.segment_writer import number_of
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.folder import MARKER, decode_marker
 from dfs.metaserver.damaged_tables import DAMAGED
-from dfs.metaserver.lineage_file import read_member
 from dfs.protocol.lineage import LINEAGE_CODEC
 from dfs.protocol.redundancy import chunk_of, data_of
 from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA
@@ -89,12 +88,6 @@ def noted_changes(memory: Mapping[str, str]) -> int:
     """How many changes the state had that a machine's memory has noted last; 0 if it has noted none."""
     latest = (json.loads(note)[0] for note in memory.values())
     return max((LINEAGE_CODEC.decode(bytes.fromhex(position)).changes for _, position, *_ in latest), default=0)
-
-
-def committed_changes(drive: Drive) -> int:
-    """How many changes the member on this drive knows to be committed; 0 without a member."""
-    member = read_member(drive.image(), f"{ROOT}/{METADATA}")  # on a copy, because opening a log may write
-    return member.committed.changes if member else 0
 
 
 def is_shut_out(drive: Drive) -> bool:

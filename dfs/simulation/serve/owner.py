@@ -33,7 +33,7 @@ from dfs.serve.restore import NOT_FINISHED
 from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.changes import RENAMED, Change, Kind, ServedState, StoredFile
 from dfs.simulation.serve.drives import ROOT, Drive
-from dfs.simulation.serve.holdings import committed_changes, noted_changes, record_of
+from dfs.simulation.serve.holdings import noted_changes, record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER, Lifetimes
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
@@ -65,13 +65,11 @@ class Image:
     """A snapshot of drives, and of what their machines remember outside them.
 
     :ivar acknowledged: how many changes were, when it was taken.
-    :ivar count: the most changes in the lineage of a member or of a memory.  A memory may be a minute behind.
     """
 
     drives: Mapping[Drive, SimulatedDisk]
     memories: Mapping[ServedMachine, Mapping[str, str]]
     acknowledged: int
-    count: int
 
 
 @frozen
@@ -213,8 +211,7 @@ class Owner:
         names = tuple([info.name async for info in client.list("")])
         accounts = await client.users.list() if self.users else []
         has_key = {account.user.name: bool(account.keys) for account in accounts}
-        report = await client.monitor.lineage()
-        return ServedState(names, has_key, epoch_of(report.term), report.lineage)
+        return ServedState(names, has_key, epoch_of((await client.monitor.lineage()).term))
 
     async def inspect_machines(self) -> list[ServedMachine]:
         """Check the state that each machine serves.  Returns the machines that serve anything."""
@@ -406,12 +403,11 @@ class Owner:
         was_whole = ledger.is_whole
         ledger.is_whole = False
         self.served.review()
-        in_forks = self._changes_in_open_forks(machine)
         machine.kill()
         if base:
             self.served.forget_all()
             ledger.end_forks()
-        offered = self._changes_on_offer() | in_forks if base else set()
+        offered = self._changes_on_offer() if base else set()
         is_needless = was_whole and not base and has_majority(machine.sound_drives())
 
         machine.start(recover=True, base=base)
@@ -433,14 +429,6 @@ class Owner:
             await self._give_up(machine, offered, f"--from {base} on {machine.name}")
         elif machine.state is not None:
             self.served.note_recovery(machine, machine.state.config.epoch)
-
-    def _changes_in_open_forks(self, machine: ServedMachine) -> set[Change]:
-        """The changes that this machine's members count among those of an open fork.  Status has told the owner of
-        them, also if their only drive is away.
-        """
-        tables = (member._machine for member in machine.launcher.members())
-        forks = (fork for each in tables if each is not None for fork in each.open_forks)
-        return {change for fork in forks for change in self.served.changes_in(fork.lineage)}
 
     def _changes_on_offer(self) -> set[Change]:
         """The changes that a choice of a branch may give up: those on the usable drives, and those on no drive at all.
@@ -543,8 +531,7 @@ class Owner:
         self.world.note("an image is taken")
         drives = {drive: drive.image() for _, _, drive in self.drives() if record_of(drive)}
         memories = {machine: dict(machine.system.memory) for machine in self.machines}
-        counts = [*map(committed_changes, drives), *map(noted_changes, memories.values())]
-        self.images.append(Image(drives, memories, len(self.ledger.changes), max(counts, default=0)))
+        self.images.append(Image(drives, memories, len(self.ledger.changes)))
         return self.images[-1]
 
     def put_back(self, image: Image, machine: ServedMachine, paths: Sequence[str], with_memory: bool) -> None:
@@ -561,7 +548,8 @@ class Owner:
             self.reinstall(machine)
             machine.system.memory.update(image.memories.get(machine, {}))
 
-        is_remembered = any(noted_changes(each.system.memory) > image.count for each in self.machines)
+        noted = max(map(noted_changes, image.memories.values()), default=0)
+        is_remembered = any(noted_changes(each.system.memory) > noted for each in self.machines)
         self.ledger.note_rollback((machine.drives[path] for path in paths), image.acknowledged, is_remembered)
         self.ledger.is_whole = False
         self.may_need_recovery = True

@@ -23,10 +23,9 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from itertools import permutations
 
-from dfs.protocol.lineage import Lineage, contains
 from dfs.simulation.serve.changes import Change, Kind, ServedState
 from dfs.simulation.serve.drives import Drive
-from dfs.simulation.serve.holdings import noted_changes, record_of
+from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
 
@@ -39,7 +38,6 @@ class ServedCheck:
         self.violations: list[str] = []
         self._ledger = ledger
         self._served: dict[ServedMachine, dict[Change, int]] = {}  # with the epoch in which each was last served
-        self._lineages: dict[Change, Lineage] = {}  # of the first state that showed each
         self._choices: set[tuple[int, int]] = set()  # an epoch, and the one that the owner has chosen over it
         self._shown: defaultdict[ServedMachine, list[set[Change]]] = defaultdict(list)  # by each of its states
         self._recoveries: set[tuple[ServedMachine, int]] = set()  # with the epoch that a plain `--recover` has begun
@@ -66,17 +64,12 @@ class ServedCheck:
                 self._report(machine, f"serves a state without {change}, which it has served and still holds")
 
         self._shown[machine].append(shown)
-        self._lineages = dict.fromkeys(shown, state.lineage) | self._lineages
         self._served[machine] = {each: state.epoch for each in changes if each in held and each in shown}
 
     def _is_earlier_branch(self, machine: ServedMachine, shown: set[Change]) -> bool:
         """Whether these changes include all of a state that the machine has served, and that its latest one lacked."""
         states = self._shown[machine]
         return any(earlier <= shown and not earlier <= states[-1] for earlier in states[:-1])
-
-    def changes_in(self, lineage: Lineage) -> set[Change]:
-        """The changes that were served in a state which this lineage contains."""
-        return {change for change, first in self._lineages.items() if contains(lineage, first)}
 
     def note_switch(self, machine: ServedMachine) -> None:
         """Check that a machine which has just followed another branch does not do so again and again."""
@@ -113,19 +106,6 @@ class ServedCheck:
         for machine, served in self._served.items():
             held = self._ledger.holdings(machine.usable_drives()).applied
             self._served[machine] = {change: epoch for change, epoch in served.items() if change in held}
-
-    def note_partial_boot(self, machine: ServedMachine) -> None:
-        """Forget the served changes that neither the mounted drives nor the memory of a booting machine show, if
-        a mounted drive has a member of another epoch.  That may be served before a further drive is mounted.
-        """
-        held = self._ledger.holdings(machine.usable_drives()).applied
-        noted = noted_changes(machine.system.memory)
-        epochs = {record.member_epoch for record in map(record_of, machine.usable_drives()) if record and record.member}
-        self._served[machine] = {
-            change: epoch
-            for change, epoch in self._served.get(machine, {}).items()
-            if change in held or self._lineages[change].changes <= noted or epochs <= {epoch}
-        }
 
     def forget(self, machine: ServedMachine) -> None:
         """Forget what this machine has served, because an event has erased its own record of that."""

@@ -188,19 +188,6 @@ class LedgerTests(CheckCase):
         self.finish()
         self.assertNotIn("files/01", self.do(self.owner.names()))
 
-    def test_memory_has_only_caught_up_with_the_image(self):
-        """It has changed since the image, but has noted nothing that the image's member lacks."""
-        nas = self.machine(1)
-        self.store()
-        self.wait(WRITE_INTERVAL)
-        memory = dict(nas.system.memory)
-        nas.system.memory.clear()
-        image = self.image_before_a_commit(nas)
-        nas.system.memory.update(memory)
-        self.owner.put_back(image, nas, [ONE], with_memory=False)
-        self.finish()
-        self.assertNotIn("files/02", self.do(self.owner.names()))
-
     def test_machine_knows_of_the_commit(self):
         """Then the upload must be served, so a machine that ignores its memory is caught."""
         self.patch(LastServed, "_read", lambda note: [])
@@ -232,30 +219,6 @@ class OwnerTests(CheckCase):
         self.owner.put_back(image, nas, [ONE], with_memory=True)
         self.recover(nas)
         self.assertEqual(self.owner.ledger.given_up, {})
-        self.do(self.owner.recover(nas, f"{ONE}/{METADATA}"))
-        self.assertEqual(list(map(str, self.owner.ledger.given_up)), ["the key of user0"])
-
-    def test_change_on_a_drive_that_is_away(self):
-        """A choice gives it up only if the fork has counted it."""
-        nas, second, lone = (self.machine(1) for _ in range(3))
-
-        def add_user_alone():
-            self.do(self.owner.add_user(lone))
-            self.do(self.owner.inspect_machines())
-
-        def cut():
-            for machine in nas, second:
-                self.owner.switch.cut(machine.name, lone.name)
-
-        cut()
-        self.recover(lone)
-        self.assertTrue(self.do(self.owner.store(nas, b"together")))
-        add_user_alone()
-        self.owner.switch.heal()
-        self.wait()
-        cut()
-        add_user_alone()
-        lone.pull(ONE)
         self.do(self.owner.recover(nas, f"{ONE}/{METADATA}"))
         self.assertEqual(list(map(str, self.owner.ledger.given_up)), ["the key of user0"])
 
@@ -324,26 +287,6 @@ class ServedTests(CheckCase):
         self.assertFalse(is_step_back_reported())
         nas.detach(THREE)
         self.assertTrue(is_step_back_reported())
-
-    def test_boot_without_the_drive(self):
-        """It may miss a change only beside another epoch's member, if no mounted drive and no memory shows it."""
-        nas = self.machine(2)
-        image = self.owner.take_image()
-        self.store()
-        self.wait(WRITE_INTERVAL)
-        state = self.ask(self.owner.served_state)
-        self.owner.put_back(image, nas, [TWO], with_memory=False)
-        ledger = self.owner.ledger
-        for mounted, unnoted, epoch, violations in (TWO, 1, 7, 0), (ONE, 1, 7, 1), (TWO, 0, 7, 1), (TWO, 1, 0, 1):
-            served = ServedCheck(ledger)
-            lineage = evolve(state.lineage, changes=state.lineage.changes + unnoted)
-            served.observe(nas, evolve(state, epoch=epoch, lineage=lineage), ledger.changes)
-            nas.system.mounts.clear()
-            nas.mount(mounted)
-            served.note_partial_boot(nas)
-            nas.mount(ONE)
-            served.observe(nas, evolve(state, epoch=9, names=("files/00",)), ledger.changes)
-            self.assertEqual(len(served.violations), violations)
 
     def test_machine_goes_round_in_circles(self):
         """Only the switches since the last event count."""
