@@ -82,7 +82,7 @@ class BranchTracker:
     def poll(self) -> bool:
         """Choose among the branches on the disks, and let their members start.  Call it before servers are started.
 
-        Returns False while it waits for logs to be read."""
+        Returns False while it waits for logs to be read, or for disks to be mounted."""
         machine = self._machine
         if not self._starts.read_logs():
             return False
@@ -92,6 +92,8 @@ class BranchTracker:
             best = best_branch(ours, local_branches.others(machine), machine.last_served.epoch)
             if best is not ours:
                 self._follow(best)
+            if self._starts.awaits_mounts(self._now()):
+                return False
         return self._starts.clear(has_leader=self.served is not None)
 
     def may_drop(self, disk: Disk, member: str) -> bool:

@@ -11,6 +11,10 @@ from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
 from dfs.serve.rollback import held_back, is_behind
 from dfs.serve.servers import Servers
+from dfs.serve.stopwatches import Stopwatches
+
+MOUNT_TIMEOUT = 10.0
+"""Seconds for which a start waits for a further disk.  It ends before an outage is logged, with advice to recover."""
 
 
 class MemberStarts:
@@ -23,6 +27,19 @@ class MemberStarts:
         self._servers = servers
         self._started_behind: dict[str, MemberLineage] = {}
         self._to_read: set[str] | None = None
+        self._mounted = Stopwatches()
+
+    def awaits_mounts(self, now: float) -> bool:
+        """Whether the members must wait, because only the disks speak for another epoch than this machine has served
+        last, and some disks are missing.  Those may have changes that the machine's memory had not noted yet.
+        """
+        machine = self._machine
+        present = (disk.path for disk in machine.disks if disk.is_present)
+        mounted_for = self._mounted.read(present, now)
+        if machine.last_served.epoch in (None, machine.config.epoch) or machine.followed is not None:
+            return False
+        is_one_missing = len(mounted_for) < len(machine.disks)
+        return is_one_missing and any(seconds < MOUNT_TIMEOUT for seconds in mounted_for.values())
 
     def read_own_logs(self) -> bool:
         """Stop our members once, and have their logs read before they start again.  Returns whether that is done."""
