@@ -7,7 +7,7 @@ Design: a machine leaves its branch only if that loses nothing, or if the owner 
 on, and each shows the fork.  No clock and no age decides.  A recovery names its branch by a new *epoch*.  Members that
 were put back keep their epoch, so two branches can have the same one.
 
-Invariants, which the tests search exhaustively, except for the return to waiting members:
+Invariants, which the tests search exhaustively:
 
 - a machine leaves a branch that it has served only for one that contains it, for one that the owner has chosen over
   it, or for the one that a majority of its own members has elected;

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.messages import Fork
-from dfs.serve.branches import Branch, Choice, best_branch, choose, newly_followed
+from dfs.serve.branches import Branch, Choice, best_branch, choose, may_return, newly_followed
 from dfs.serve.test.histories import COMMON, FURTHER_LEFT, LEFT, RIGHT, STATES
 
 THREE, OTHER_THREE, ONE = ("a", "b", "c"), ("a", "b", "d"), ("a",)
@@ -117,6 +117,18 @@ class SearchTests(SynchronousTestCase):
                 lost = newly_followed(Branch(theirs.branch.epoch, theirs.branch.members), theirs.branch)
                 left = evolve(ours.branch, has_leader=False)
                 self.assertIs(best_branch(lost, [left], left.epoch), lost, (ours, theirs))
+
+    def test_return_after_a_swap(self):
+        """It takes every change of the lost leader, and a machine that has not served that one."""
+        for ours, theirs, choice in pairs():
+            if choice.follows and theirs.branch.has_leader and theirs.branch.epoch != ours.branch.epoch:
+                lost = newly_followed(Branch(theirs.branch.epoch, theirs.branch.members), theirs.branch)
+                served = evolve(theirs.branch, has_leader=False)
+                for state in STATES:
+                    waiting = branch(state, ours.branch.epoch, condition=MINORITY)
+                    self.assertIs(may_return(lost, waiting), theirs.changes <= state.changes)
+                    self.assertFalse(may_return(served, waiting))
+                    self.assertFalse(may_return(evolve(lost, overruled=[waiting.epoch]), waiting))
 
     def test_no_way_on_to_less(self):
         """Nor does it go on to a third leader that lacks changes of the one that it has lost."""
