@@ -80,6 +80,11 @@ class Lineage:
         return bool(self.runs and self.runs[-1].index)
 
     @property
+    def is_position(self) -> bool:
+        """Whether this names no log entry, like a result of :meth:`position`."""
+        return not self.index
+
+    @property
     def changed_run(self) -> Run | None:
         """The run in which the last change was made, or None if that run is no longer listed."""
         return self.runs[count - 1] if (count := self._until_change) else None

@@ -113,10 +113,9 @@ def _of_our_branch(machine: Machine, ours: Branch, theirs: Branch) -> Fork | Non
     if ours.epoch == theirs.epoch and not ours.has_leader:
         return Fork(furthest.tail(), "")
 
-    # The term names our epoch, by which this machine recognizes the owner's choice.  A position has no term or index.
-    is_of_a_member = furthest.index > 0
+    # The term names our epoch, by which this machine recognizes the owner's choice.  A position has no term.
     furthest = evolve(furthest, term=max(furthest.term, ours.epoch * EPOCH))
     disks = [disk for disk, record in local_branches.our_members(machine) if record.member in ours.members]
-    if disks and is_of_a_member:
+    if disks and not furthest.is_position:
         return _at(machine, disks[0], METADATA, furthest)
     return Fork(furthest.tail(), machine.name, has_member=True)

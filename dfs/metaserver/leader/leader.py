@@ -210,9 +210,12 @@ class Leader:
         """Open a fork if this evidence shows changes that the tables lack.  Raises DFSError."""
         machine = self.services.machine
         evidence = evolve(evidence, lineage=evidence.lineage.tail())
+        forks = machine.lineage_record.forks
         if not self.feature_level.has(TALLY_LEVEL):
             evidence = evidence.without_tallies()
-        forks = machine.lineage_record.forks
+            as_position = evolve(evidence, lineage=evolve(evidence.lineage, index=0))
+            if any(fork.settles(as_position) for fork in forks):
+                return  # older members would take it for settled; it is reported again after their upgrade
         if with_evidence(forks, machine.lineage, evidence) != forks:
             await self.services.database.propose(ReportWitness(evidence), Changed)
             self.check()

@@ -62,9 +62,12 @@ class Fork:
     def settles(self, witness: Fork) -> bool:
         """Whether the owner's choice against this fork also holds for that other evidence.  The positions of one branch
         differ a little from disk to disk, so it holds for all of them that end in a run of this one.
+
+        A choice against a mere position does not hold for a member's state, because the owner could not have kept it.
         """
         if witness.has_member:
-            return self.is_given_up and self.has_member and contains(self.lineage, witness.lineage)
+            was_on_offer = self.has_member and (witness.lineage.is_position or not self.lineage.is_position)
+            return self.is_given_up and was_on_offer and contains(self.lineage, witness.lineage)
         return self.is_given_up and self.covers(witness.lineage)
 
     def covers(self, position: Lineage) -> bool:

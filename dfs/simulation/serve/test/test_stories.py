@@ -8,13 +8,16 @@ from dfs.client.admin import status
 from dfs.disk.errors import DiskError
 from dfs.disk.watermarks import watermarks_of
 from dfs.metaserver.damaged_tables import note_damage
+from dfs.metaserver.leader import leader as leader_module
 from dfs.metaserver.leader.liveness import Liveness
 from dfs.metaserver.server import MetaServer
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve import reconciler, restore
 from dfs.serve.contents import SET_ASIDE
+from dfs.serve.last_served import WRITE_INTERVAL
 from dfs.serve.network import LIKELY_MEMBER_PORTS
 from dfs.serve.record import RECORD_FILES, encode
 from dfs.simulation.cluster.disk_view import write_file
@@ -538,3 +541,72 @@ class StoryTests(ServeCase):
         self.wait()
         self.finish()
         self.assertEqual([each.kind for each in self.do(self.owner.health()).problems], [ProblemKind.TRASH])
+
+
+class AbsentDiskTests(ServeCase):
+    def boot_with_lent_disk(self):
+        """The power cut comes before the machine's memory has noted the last upload."""
+        nas = self.machine(3)
+        nas.cut_power()
+        self.do(self.owner.lend(nas, THREE, content=b"on the laptop"))
+        self.boot(nas, ONE, TWO)
+        memory = dict(nas.system.memory)
+        self.store()
+        nas.cut_power()
+        nas.system.memory.update(memory)
+        nas.system.mounts.clear()
+        nas.mount(THREE)
+        nas.start()
+        return nas
+
+    def test_lent_disk_is_mounted_first(self):
+        """The machine waits for its other disks, and serves what it has served before."""
+        nas = self.boot_with_lent_disk()
+        for path in ONE, TWO:
+            self.wait(6.0)
+            nas.mount(path)
+        self.wait()
+        self.assertEqual(list(self.do(self.owner.names())), ["files/00", "files/02"])
+        self.finish()
+
+    def test_only_the_lent_disk_is_left(self):
+        """The wait for the others ends by itself, before the log advises a recovery."""
+        nas = self.boot_with_lent_disk()
+        self.wait()
+        self.assertEqual(list(self.do(self.owner.names())), ["files/00", "files/01"])
+        self.assertNotIn("--recover", "".join(nas.log))
+
+    def choose_against_a_memory(self):
+        """Returns the machine that is off with the other branch's only current member, and the one that serves."""
+        voter, witness, recovered = (self.machine(1) for _ in range(3))
+        for other in voter, witness:
+            self.owner.switch.cut(recovered.name, other.name)
+        self.recover(recovered)
+        self.assertTrue(self.do(self.owner.store(recovered, b"after the recovery")))
+        image = self.owner.take_image()
+        self.do(self.owner.add_user(voter))
+        self.wait(WRITE_INTERVAL + DEAD_AFTER)
+        voter.cut_power()
+        self.owner.put_back(image, witness, [ONE], with_memory=False)
+        witness.start()
+        self.owner.switch.heal()
+        self.wait()
+        self.assertTrue(self.do(self.owner.choose(False, recovered)))
+        self.wait()
+        self.assertEqual(self.do(self.owner.problems(ProblemKind.FORKED, witness)), [])
+        return voter, recovered
+
+    def test_choice_against_a_memory(self):
+        """The owner could not have kept that branch.  So the fork opens again when its member returns, once all
+        members can record that.
+        """
+        voter, recovered = self.choose_against_a_memory()
+        older_members = self.patch(leader_module, "TALLY_LEVEL", LEVEL + 1)
+        voter.start()
+        self.wait()
+        self.assertEqual(self.do(self.owner.problems(ProblemKind.FORKED, recovered)), [])
+        older_members.restore()
+        self.wait()
+        [fork] = self.do(self.owner.problems(ProblemKind.FORKED, recovered))
+        self.assertIn(f"{ONE}/{SET_ASIDE} on nasa holds changes", fork.message)
+        self.finish()
