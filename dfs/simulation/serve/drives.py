@@ -6,6 +6,7 @@ import errno
 from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import count
+from posixpath import dirname
 from random import Random
 from typing import Any
 
@@ -18,13 +19,16 @@ from dfs.runtime.address import Address
 from dfs.runtime.interfaces import ISerialExecutor, IThreads
 from dfs.runtime.local_cluster import KEY_FILE
 from dfs.serve.mounts import FileSystem, Hardware
-from dfs.serve.system import Folder, LockedFolder
+from dfs.serve.system import MINIO_FOLDER, Folder, LockedFolder
 from dfs.simulation.cluster.disk_view import clone, paths, peek
 from dfs.simulation.world.disk import SimulatedDisk
 from dfs.simulation.world.host import SimulatedHost
 
 ROOT = "/drive"
 """Where a drive's files are on its own SimulatedDisk, wherever it is mounted."""
+
+MINIO_MARK = f"/{MINIO_FOLDER}"
+"""A drive with this folder is one of MinIO, which would take ROOT for a bucket."""
 
 CAPACITY = 1 << 30
 
@@ -173,7 +177,8 @@ class SimulatedSystem:
         if (files := self.mounts.get(path)) is None:
             return Folder(path, FileSystem("/", "system"), (0, 0), self._own, ROOT)
         device = files.stat(ROOT).device
-        return Folder(path, FileSystem(path, str(device)), (device, 2), files, ROOT)
+        minio_drive = dirname(path) if files.tree.find(MINIO_MARK) is not None else ""
+        return Folder(path, FileSystem(path, str(device)), (device, 2), files, ROOT, minio_drive=minio_drive)
 
     def fingerprint(self, path: str, names: Iterable[str]) -> object:
         """Return None, so that the disk is always read in full.  Simulated files have no time of change."""

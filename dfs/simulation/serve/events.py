@@ -16,7 +16,7 @@ from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve.record import KEY_FILES, RECORD_FILES
 from dfs.simulation.cluster.disk_view import peek
-from dfs.simulation.serve.drives import CAPACITY, ROOT, Drive
+from dfs.simulation.serve.drives import CAPACITY, MINIO_MARK, ROOT, Drive
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER, ShortLogConfig
 from dfs.simulation.serve.machines import ServedMachine
@@ -120,9 +120,20 @@ async def disk_leaves_the_shelf(owner: Owner, machine: ServedMachine, dice: Dice
 
 
 async def disk_is_added(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
-    if len(list(owner.drives())) < MAX_DRIVES:
-        machine.plug()
+    """Restart the machine with one more drive.  MinIO may still be on it, and then it must stay unused until it is
+    formatted.
+    """
+    if len(list(owner.drives())) >= MAX_DRIVES:
+        return
+    path = machine.plug()
+    drive = machine.drives[path]
+    if dice.chance(0.3):
+        drive.files.make_folders(MINIO_MARK)
         machine.start()
+        await owner.sleep(DEAD_AFTER)
+        assert record_of(drive) is None, f"{drive.name} is used, although MinIO can erase it"
+        machine.plug(path)
+    machine.start()
 
 
 async def ssd_is_named(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
@@ -217,6 +228,38 @@ async def member_loses_its_tables(owner: Owner, machine: ServedMachine, dice: Di
             _damage_tables(drive, dice)
         owner.may_need_recovery = True
         machine.start()
+
+
+async def power_surges(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """Harm several drives of a machine at once: each may fail, or lose its member's tables.  The owner starts it by
+    hand with `--recover`, and may forget --metadata.
+
+    If this machine was a whole and sound cluster, it must serve again unless the command is refused.
+    """
+    was_sound = len(owner.machines) == 1 and owner.ledger.is_whole and await sound_health(owner) is not None
+    if was_sound:
+        async with owner.client() as client:
+            await client.backups.make()
+
+    machine.cut_power()
+    with owner.ledger.event(f"a power surge hits {machine.name}"):
+        for path in _mounted(machine):
+            drive = machine.drives[path]
+            drive.files.crash_at(None)
+            if dice.chance(0.3):
+                machine.pull(path)
+            elif dice.chance(0.4) and not drive.hangs:
+                _damage_tables(drive, dice)
+    owner.may_need_recovery = True
+    machine.leaves_out = bool(machine.metadata) and dice.chance(0.7)
+    if not machine.usable_drives():
+        return
+
+    refusals = len(machine.refusals)
+    await owner.recover(machine)
+    if was_sound and len(machine.refusals) == refusals:
+        await owner.until(lambda: machine.is_announced, HEALING)
+        assert await owner.health(), f"{machine.name} serves nothing after its recovery"
 
 
 def _damage_tables(drive: Drive, dice: Dice) -> None:

@@ -26,6 +26,7 @@ KINDS: tuple[tuple[tuple[Event, ...], float], ...] = (
     ((events.disk_fills,), 1.0),
     ((events.file_rots,), 0.5),
     ((events.tables_are_lost, events.member_loses_its_tables), 2.0),
+    ((events.power_surges, events.power_surges, events.ssd_is_named, events.disk_returns), 1.5),
     ((events.leadership_moves,), 2.0),
     ((events.process_is_killed,), 1.0),
     ((events.power_is_cut, events.machine_boots), 2.0),

@@ -341,6 +341,8 @@ class Owner:
 
     def _acknowledge(self, client: Client, kind: Kind, subject: str) -> None:
         self.ledger.acknowledge(Change(kind, subject, _last_operation(client), self.ledger.files.get(subject)))
+        for machine in self.all_machines:
+            self.served.note_leaders(machine)
 
     async def _settle(self) -> None:
         """Wait until all members have applied a change.  This is done only in runs that roll drives back, because

@@ -15,6 +15,8 @@ either, until its machine's next round has told them apart.  That may last for S
 itself does not follow that branch.
 
 Nor does a machine go round in circles: between two events it changes its branch at most MAX_SWITCHES times.
+
+Only one process ever leads in a run.  Every comparison of two lineages relies on that.
 """
 
 from __future__ import annotations
@@ -23,6 +25,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from itertools import permutations
 
+from dfs.metaserver.server import MetaServer
 from dfs.simulation.serve.changes import Change, Kind, ServedState
 from dfs.simulation.serve.drives import Drive
 from dfs.simulation.serve.holdings import record_of
@@ -43,6 +46,7 @@ class ServedCheck:
         self._recoveries: set[tuple[ServedMachine, int]] = set()  # with the epoch that a plain `--recover` has begun
         self._stand_ins: set[tuple[ServedMachine, Drive, Drive]] = set()  # with an original and its clone
         self._switches: Counter[ServedMachine] = Counter()  # since the last event
+        self._leaders: dict[int, MetaServer] = {}  # by the id of their run
 
     def observe(self, machine: ServedMachine, state: ServedState, changes: list[Change]) -> None:
         """Check a state that a client of this machine was shown against the changes that the machine has served before.
@@ -76,6 +80,15 @@ class ServedCheck:
         self._switches[machine] += 1
         if self._switches[machine] == MAX_SWITCHES + 1:
             self._report(machine, "keeps switching between branches")
+
+    def note_leaders(self, machine: ServedMachine) -> None:
+        """Check that no member of this machine takes changes in a run in which another process has taken some."""
+        for member in machine.launcher.members():
+            leader = member._leadership.leader if member._leadership else None
+            if leader is not None and leader.loaded and leader.active:
+                run = leader.services.machine.lineage.runs[-1]
+                if self._leaders.setdefault(run.id, member) is not member:
+                    self._report(machine, "leads in the run of another process")
 
     def _report(self, machine: ServedMachine, deed: str) -> None:
         violation = f"{machine.name} {deed}"

@@ -6,6 +6,7 @@ from attrs import evolve
 
 from dfs.chunkserver.store.fork_evidence import SAVE_INTERVAL
 from dfs.client.upload.upload import Upload
+from dfs.metaserver.cluster.descent import Descent
 from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.database import Database
 from dfs.runtime.local_cluster import CHUNKS, METADATA
@@ -287,6 +288,14 @@ class ServedTests(CheckCase):
         self.assertFalse(is_step_back_reported())
         nas.detach(THREE)
         self.assertTrue(is_step_back_reported())
+
+    def test_two_leaders_in_one_run(self):
+        """A leader that begins no run is caught at its first change."""
+        nas = self.machine(1)
+        self.patch(Descent, "owns_last_run", True)
+        self.boot(nas, ONE)
+        self.store()
+        self.assertEqual(self.owner.served.violations, ["nasa leads in the run of another process"])
 
     def test_machine_goes_round_in_circles(self):
         """Only the switches since the last event count."""
