@@ -280,7 +280,7 @@ async def begin(
     if not options.resume:
         await check_free_space_for_file(context, options, source)
         granted = await create(context, options, source.size)  # first: a refused upload loses no manifest
-        await _forget(folder, key)
+        await forget_manifest(folder, key)
         return StartedUpload(None, granted, {}, None)
 
     manifest = await _load(folder, key)
@@ -321,7 +321,7 @@ async def _load(folder: ManifestFolder, key: str) -> Manifest | None:
         return None
 
 
-async def _forget(folder: ManifestFolder, key: str) -> None:
+async def forget_manifest(folder: ManifestFolder, key: str) -> None:
     """Delete the manifest of a former upload.  A failure is only logged: the next run checks the manifest with the
     leader.
     """

@@ -28,6 +28,7 @@ from dfs.client.upload.begin import (
     begin,
     check_free_space,
     create,
+    forget_manifest,
     with_scheme,
 )
 from dfs.client.upload.manifest import Manifest, ManifestFolder
@@ -269,7 +270,7 @@ async def upload_path(context: Context, path: str, options: UploadOptions, progr
             if error.hint != UPLOAD_ANEW or upload.sent:
                 raise
             # Each further try would renew the upload and fail too.  It is left to expire, since the disks may return.
-            await folder.forget(start.manifest.key())
+            await forget_manifest(folder, start.manifest.key())
             raise Unavailable(error.message, "the next try uploads the file from its start") from error
         await _remember(folder, start.manifest)
         return _result(context, options.name, start.granted, upload, digest, began)

@@ -122,6 +122,18 @@ class DeadDiskTests(ServeCase):
         self.assertEqual(self.ask(self.upload).resumed, 0)
         self.assertEqual(self.ask(lambda client: client.read("big")), self.content)
 
+    def test_outage_at_the_commit(self):
+        """Any other refusal keeps the upload, however often it comes."""
+
+        async def refuse(*arguments):
+            raise Unavailable("no leader")
+
+        outage = self.patch(Upload, "commit", refuse)
+        for _ in range(2):
+            self.assertRaisesRegex(Unavailable, "no leader", self.ask, self.upload)
+        outage.restore()
+        self.assertEqual(self.ask(self.upload).resumed, len(self.content))
+
     def test_tree_without_resume(self):
         """It starts anew at once."""
         self.lose_disk_during_upload()
