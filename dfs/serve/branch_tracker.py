@@ -36,11 +36,13 @@ class BranchTracker:
 
     :param dead_after: seconds for which a branch may be without a leader, or wait for further disks.
 
+    :ivar awaits_mounts: no member starts for now, because further disks may be mounted in a moment.
     :ivar have_parted: two of our members cannot go on together, as of the last search.
     :ivar foreign_leaders: their reports by address, as of the last search.
     """
 
     def __init__(self, machine: Machine, servers: Servers, runtime: Runtime, dead_after: float) -> None:
+        self.awaits_mounts = False
         self.have_parted = False
         self.foreign_leaders: Mapping[str, LineageReport] = {}
         self.search = BranchSearch(machine, runtime)
@@ -92,9 +94,9 @@ class BranchTracker:
             best = best_branch(ours, local_branches.others(machine), machine.last_served.epoch)
             if best is not ours:
                 self._follow(best)
-            if self._starts.awaits_mounts(self._now()):
-                return False
-        return self._starts.clear(has_leader=self.served is not None)
+
+        self.awaits_mounts = self.served is None and self._starts.awaits_mounts(self._now())
+        return not self.awaits_mounts and self._starts.clear(has_leader=self.served is not None)
 
     def may_drop(self, disk: Disk, member: str) -> bool:
         """Whether the folder of a member of another branch may be set aside now that our branch has a leader.

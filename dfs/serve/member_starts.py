@@ -13,8 +13,8 @@ from dfs.serve.rollback import held_back, is_behind
 from dfs.serve.servers import Servers
 from dfs.serve.stopwatches import Stopwatches
 
-MOUNT_TIMEOUT = 10.0
-"""Seconds for which a start waits for a further disk.  It ends before an outage is logged, with advice to recover."""
+MOUNT_TIMEOUT = 10.0  # seconds for which a start waits for each further disk
+AWAITS_MOUNTS = "waiting a moment for the missing disks, because the others hold another state than was last served"
 
 
 class MemberStarts:
