@@ -52,6 +52,7 @@ AUDIT_LEVEL = LEVEL_8  # the tables hold the changes of the audit log
 INDEX_LEVEL = LEVEL_8  # a chunk server lists its index, and footers up to a position
 OUTAGE_LEVEL = LEVEL_8  # `dfs serve` reports its outages
 READMISSION_LEVEL = LEVEL_8  # a forgotten folder that registers is taken in again
+REOPEN_LEVEL = LEVEL_8  # a member's state opens a fork again that was given up as a mere position
 SALVAGE_LEVEL = LEVEL_8  # a chunk server makes a lost replica from a stale one
 SUPERSEDED_LEVEL = LEVEL_8  # ReportDisks names superseded folders
 TALLY_LEVEL = LEVEL_8  # the lineage has tallies of its changes

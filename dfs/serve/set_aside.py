@@ -61,7 +61,8 @@ def standing_of(member: MemberLineage | None, served: LineageReport) -> Standing
 
     evidence = Fork(member.acknowledged(served.lineage).tail(), "", has_member=True)
     if not contains(served.lineage, evidence.lineage):
-        is_given_up = any(fork.settles(evidence) for fork in served.forks)
+        # Beside members of the previous release no fork opens again, and then status must name the folder.
+        is_given_up = any(fork.settles(evidence, may_reopen=bool(served.open_forks)) for fork in served.forks)
         return Standing.DOUBTFUL if is_given_up else Standing.FORKED
 
     # A damaged log may have had more.  The end of a sound one may be committed, if the other members were put back.
@@ -129,7 +130,8 @@ async def discard(machine: Machine, path: str, served: LineageReport, runtime: R
     except DeadlineExceeded:
         raise CommandFailed(f"{root} is slow, and {path} may not be erased yet", "see `dfs status` later", 5) from None
     if not verdict.is_allowed:
-        raise CommandFailed(f"{path} is kept, because {verdict.value}", "`dfs status` shows how to choose")
+        hint = "`dfs status` shows how to choose" + ("" if served.open_forks else " once all machines run this release")
+        raise CommandFailed(f"{path} is kept, because {verdict.value}", hint)
     return f"the old metadata in {path} is erased"
 
 

@@ -59,15 +59,17 @@ class Fork:
         """The fork as members below TALLY_LEVEL can store it."""
         return evolve(self, lineage=evolve(self.lineage, tallies=()))
 
-    def settles(self, witness: Fork) -> bool:
+    def settles(self, witness: Fork, may_reopen: bool = True) -> bool:
         """Whether the owner's choice against this fork also holds for that other evidence.  The positions of one branch
         differ a little from disk to disk, so it holds for all of them that end in a run of this one.
 
         A choice against a mere position does not hold for a member's state, because the owner could not have kept it.
+
+        :param may_reopen: False gives the rule below REOPEN_LEVEL, which lacks that exception.
         """
         if witness.has_member:
-            was_on_offer = self.has_member and (witness.lineage.is_position or not self.lineage.is_position)
-            return self.is_given_up and was_on_offer and contains(self.lineage, witness.lineage)
+            reopens = may_reopen and self.lineage.is_position and not witness.lineage.is_position
+            return self.is_given_up and self.has_member and not reopens and contains(self.lineage, witness.lineage)
         return self.is_given_up and self.covers(witness.lineage)
 
     def covers(self, position: Lineage) -> bool:
@@ -80,9 +82,9 @@ Forks = Annotated[tuple[Fork, ...], AtMost(MAX_FORKS)]
 Epochs = Annotated[tuple[U64, ...], AtMost(MAX_FORKS)]
 
 
-def with_evidence(forks: tuple[Fork, ...], served: Lineage, witness: Fork) -> tuple[Fork, ...]:
+def with_evidence(forks: tuple[Fork, ...], served: Lineage, witness: Fork, may_reopen: bool = True) -> tuple[Fork, ...]:
     """The list of forks, updated with a new piece of evidence.  Each branch has one open fork at most."""
-    if contains(served, witness.lineage) or any(fork.settles(witness) for fork in forks):
+    if contains(served, witness.lineage) or any(fork.settles(witness, may_reopen) for fork in forks):
         return forks
     for at, fork in enumerate(forks):
         if not fork.is_given_up and compare(fork.lineage, witness.lineage) is not Order.FORKED:

@@ -232,7 +232,7 @@ async def member_loses_its_tables(owner: Owner, machine: ServedMachine, dice: Di
 
 async def power_surges(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
     """Harm several drives of a machine at once: each may fail, or lose its member's tables.  The owner starts it by
-    hand with `--recover`, and may forget --metadata.
+    hand with `--recover`, and may leave out --metadata from then on.
 
     If this machine was a whole and sound cluster, it must serve again unless the command is refused.
     """

@@ -11,6 +11,7 @@ from dfs.metaserver.apply.commands import BeginRun
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import Head, LineageRecord, Skip
 from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.levels import REOPEN_LEVEL
 from dfs.protocol.lineage import MAX_RUNS, Lineage, Run, contains, without_runs
 from dfs.protocol.messages import EndForks, ReportWitness
 from dfs.protocol.messages.forks import MAX_FORKS, with_evidence, with_fork
@@ -84,7 +85,7 @@ def has_issued(head: Head, record: LineageRecord, file_id: int) -> bool:
 def note_evidence(state: Transaction, command: ReportWitness) -> Changed:
     record = read(state)
     witness = evolve(command.witness, lineage=command.witness.lineage.tail(), is_given_up=False)
-    forks = with_evidence(record.forks, lineage_of(state.head, record.runs), witness)
+    forks = with_evidence(record.forks, lineage_of(state.head, record.runs), witness, state.has_level(REOPEN_LEVEL))
     state.put(schema.LINEAGE, evolve(record, forks=forks))
     return Changed(int(forks != record.forks))
 
@@ -96,10 +97,11 @@ def end_forks(state: Transaction, command: EndForks) -> Changed:
     record = read(state)
     forks = record.forks
     served = lineage_of(state.head, record.runs)
+    may_reopen = state.has_level(REOPEN_LEVEL)
     for each in command.forks:
         ended = evolve(each, lineage=each.lineage.tail(), is_given_up=True)
-        if not contains(served, each.lineage) and not any(fork.settles(each) for fork in forks):
-            forks = with_fork(tuple(fork for fork in forks if not ended.settles(fork)), ended)
+        if not contains(served, each.lineage) and not any(fork.settles(each, may_reopen) for fork in forks):
+            forks = with_fork(tuple(fork for fork in forks if not ended.settles(fork, may_reopen)), ended)
     overruled = record.overruled if command.overruled is None else (*record.overruled, command.overruled)
     state.put(schema.LINEAGE, evolve(record, forks=forks, overruled=overruled[-MAX_FORKS:]))
     return Changed(int(forks != record.forks))

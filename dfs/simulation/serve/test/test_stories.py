@@ -18,6 +18,7 @@ from dfs.runtime.local_cluster import METADATA
 from dfs.serve import reconciler, restore
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.last_served import WRITE_INTERVAL
+from dfs.serve.member_starts import AWAITS_MOUNTS
 from dfs.serve.network import LIKELY_MEMBER_PORTS
 from dfs.serve.record import RECORD_FILES, encode
 from dfs.simulation.cluster.disk_view import write_file
@@ -576,6 +577,21 @@ class AbsentDiskTests(ServeCase):
         self.assertEqual(list(self.do(self.owner.names())), ["files/00", "files/01"])
         self.assertNotIn("--recover", "".join(nas.log))
 
+    def test_slow_mounts(self):
+        """Each further disk prolongs the wait.  The log says so once, and advises no recovery."""
+        nas = self.machine(5)
+        nas.cut_power()
+        self.do(self.owner.lend(nas, THREE))
+        nas.system.mounts.clear()
+        nas.start()
+        for path in THREE, FOUR, "/mnt/5":
+            nas.mount(path)
+            self.wait(8.0)
+        self.assertEqual(nas.launcher.members(), [])
+        self.wait()
+        log = "".join(nas.log)
+        self.assertEqual((self.is_serving(), log.count(AWAITS_MOUNTS), "--recover" in log), (True, 1, False))
+
     def choose_against_a_memory(self):
         """Returns the machine that is off with the other branch's only current member, and the one that serves."""
         voter, witness, recovered = (self.machine(1) for _ in range(3))
@@ -601,10 +617,12 @@ class AbsentDiskTests(ServeCase):
         members can record that.
         """
         voter, recovered = self.choose_against_a_memory()
-        older_members = self.patch(leader_module, "TALLY_LEVEL", LEVEL + 1)
+        older_members = self.patch(leader_module, "REOPEN_LEVEL", LEVEL + 1)
         voter.start()
         self.wait()
         self.assertEqual(self.do(self.owner.problems(ProblemKind.FORKED, recovered)), [])
+        problems = self.do(self.owner.health(recovered)).problems
+        self.assertIn(f"{ONE}/{SET_ASIDE}", "".join(each.message for each in problems))
         older_members.restore()
         self.wait()
         [fork] = self.do(self.owner.problems(ProblemKind.FORKED, recovered))
