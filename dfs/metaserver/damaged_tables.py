@@ -21,10 +21,12 @@ from errno import EIO
 
 from twisted.logger import Logger
 
+from dfs.disk import small_files
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.kv.engines import AUTO
 from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError
+from dfs.kv.folder import MARKER
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.config import MetaConfig, open_tables
 from dfs.metaserver.tables import schema
@@ -67,6 +69,16 @@ def note_damage(disk: IDisk, folder: str, verdict: str = "") -> None:
 
 def is_marked(disk: IDisk, folder: str) -> bool:
     return bool(disk.exists(f"{folder}/tables/{DAMAGED}"))
+
+
+def are_missing(disk: IDisk, folder: str) -> bool:
+    """Whether the tables are gone, or both copies of the file that names them.  No start may have noticed that yet."""
+    return not any(map(disk.exists, small_files.both(f"{folder}/tables/{MARKER}")))
+
+
+def can_be_opened(disk: IDisk, folder: str) -> bool:
+    """Whether a stopped member's tables are there, and are not known to be damaged."""
+    return not is_marked(disk, folder) and not are_missing(disk, folder)
 
 
 def was_damaged(disk: IDisk, folder: str) -> bool:
@@ -192,12 +204,12 @@ def _open_if_sound(config: MetaConfig, disk: IDisk) -> MetadataMachine:
 
 def has_tables(disk: IDisk, folder: str) -> bool:
     """Whether a stopped member has its tables, or can make them from its log.  Raises DiskError, RaftError."""
-    if not was_damaged(disk, folder):
+    if not was_damaged(disk, folder) and not are_missing(disk, folder):
         return True
     lock = disk.lock(f"{folder}/LOCK")  # a start may be reading them
     try:
         base = log_end(disk, f"{folder}/raft").base
-        return not base or (not is_marked(disk, folder) and _applied(disk, folder) >= base)
+        return not base or (can_be_opened(disk, folder) and _applied(disk, folder) >= base)
     finally:
         lock.release()
 

@@ -45,7 +45,7 @@ from dfs.metaserver.apply.table import encode_command
 from dfs.metaserver.cluster.feature_level import UNDERSTOOD
 from dfs.metaserver.cluster.identity import FOUNDING
 from dfs.metaserver.config import OpenTables
-from dfs.metaserver.damaged_tables import is_marked
+from dfs.metaserver.damaged_tables import can_be_opened
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.records import UNENDING_MS, Head, MemberRecord, RebuildRecord, Standing
@@ -131,7 +131,7 @@ def newest_file_id(disk: IDisk, folder: str, open_tables: OpenTables) -> int:
     Raises DiskError, StoreError."""
     with ExitStack() as exits:
         exits.callback(disk.lock(f"{folder}/LOCK").release)
-        if is_marked(disk, folder):
+        if not can_be_opened(disk, folder):
             return 0
         store = exits.enter_context(closing(open_tables(disk, f"{folder}/tables", AUTO))).open()
         newest = store.scan(schema.FILES.letter, prefix_end(schema.FILES.letter), PAGE, reverse=True)
@@ -173,7 +173,7 @@ class RestoredFolder:
         with ExitStack() as exits:
             exits.callback(disk.lock(f"{folder}/LOCK").release)
             log = exits.enter_context(closing(open_log(disk, f"{folder}/raft")))
-            if not is_marked(disk, folder):
+            if can_be_opened(disk, folder):
                 self._copy_tables(disk, f"{folder}/tables")
             mark = self.mark
             if mark.index < log.base.index:

@@ -84,9 +84,10 @@ async def find(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list
 def _inspect(folder: Folder) -> tuple[LogEnd, MemberLineage | None, bool]:
     files = folder.files
     path = f"{folder.root}/{METADATA}"
-    if not was_damaged(files, path):
-        files.stat(f"{path}/tables/STORE")
     lineage = read_member(files, path)
+    has_entries = lineage is not None and lineage.end is not None
+    if not has_entries and not was_damaged(files, path):
+        files.stat(f"{path}/tables/STORE")  # a member that has only begun is no survivor
     return (lineage and lineage.end) or log_end(files, f"{path}/raft"), lineage, has_tables(files, path)
 
 

@@ -550,6 +550,35 @@ class RecoveryTests(ServeCase):
         self.recover(nas)
         self.assertIn("needs no recovery", nas.refusals[0])
 
+    def test_unnoticed_loss_of_tables(self):
+        """That member counts for the majority too, although it has not started since (S82)."""
+        nas = self.damaged()
+        nas.drives[ONE].files.remove_tree(f"{ROOT}/{METADATA}/tables")
+        nas.pull(THREE)
+        self.recover(nas)
+        self.assertIn("needs no recovery", nas.refusals[0])
+        self.assertTrue(self.is_serving())
+
+    def test_unnoticed_loss_of_the_only_tables(self):
+        """The log is replayed onto the backup, so a later rename is kept (S82)."""
+        nas = self.machine(1)
+        files = self.damaged_behind_a_backup(nas)
+        nas.drives[ONE].files.remove_tree(f"{ROOT}/{METADATA}/tables")
+        self.recover(nas)
+        self.assertEqual(self.ask(self.owner.read_all), files)
+
+    def test_survivor_has_only_its_whole_log(self):
+        """The recovery makes the tables from it (S82)."""
+        nas = self.machine(3)
+        self.do(self.owner.rename(nas, "files/00"))
+        self.wait(1.0)
+        nas.kill()
+        for name in "STORE", "STORE.copy":
+            nas.drives[ONE].files.unlink(f"{ROOT}/{METADATA}/tables/{name}")
+        nas.drives = {ONE: nas.drives[ONE]}
+        self.recover(nas)
+        self.assertEqual(self.do(self.owner.names()), ["files/00.renamed"])
+
     def test_survivor_hangs(self):
         """The command ends with an error, and does not wait for ever (S70)."""
         nas = self.machine(3)
