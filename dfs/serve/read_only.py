@@ -20,7 +20,7 @@ from dfs.disk import failed_sync
 from dfs.disk.errors import DiskError, DiskFull, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.disk.overlay import OverlayDisk
-from dfs.metaserver.damaged_tables import are_missing, was_damaged
+from dfs.metaserver.damaged_tables import was_damaged
 from dfs.metaserver.lineage_file import read_member
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.security.logins import Login, admin_login
@@ -105,8 +105,7 @@ def _inspect(disk: NamedDisk) -> Member:
     folder = disk.member_folder
     end = log_end(OverlayDisk(files), f"{folder}/raft")
     member = read_member(OverlayDisk(files), folder)
-    is_sound = not was_damaged(files, folder) and not are_missing(files, folder)
-    return Member(disk, end, is_sound, member.logged if member else None)
+    return Member(disk, end, not was_damaged(files, folder), member.logged if member else None)
 
 
 # ---- the copy

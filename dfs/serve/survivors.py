@@ -85,10 +85,10 @@ def _inspect(folder: Folder) -> tuple[LogEnd, MemberLineage | None, bool]:
     files = folder.files
     path = f"{folder.root}/{METADATA}"
     lineage = read_member(files, path)
-    has_entries = lineage is not None and lineage.end is not None
-    if not has_entries and not was_damaged(files, path):
+    end = (lineage and lineage.end) or log_end(files, f"{path}/raft")
+    if not end.index and not was_damaged(files, path):
         files.stat(f"{path}/tables/STORE")  # a member that has only begun is no survivor
-    return (lineage and lineage.end) or log_end(files, f"{path}/raft"), lineage, has_tables(files, path)
+    return end, lineage, has_tables(files, path)
 
 
 def unusable(errors: Mapping[str, Exception]) -> list[str]:
