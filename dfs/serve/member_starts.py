@@ -9,7 +9,7 @@ from dfs.runtime.local_cluster import METADATA
 from dfs.serve import local_branches
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
-from dfs.serve.rollback import held_back, is_behind
+from dfs.serve.rollback import held_back, is_behind, lacks
 from dfs.serve.servers import Servers
 from dfs.serve.stopwatches import Stopwatches
 
@@ -38,6 +38,11 @@ class MemberStarts:
         mounted_for = self._mounted.read(present, now)
         if machine.last_served.epoch in (None, machine.config.epoch) or machine.followed is not None:
             return False
+
+        lineages = [disk.member_lineage for disk, _ in local_branches.our_members(machine)]
+        if all(each is not None and lacks(each.logged, machine.last_served.position) for each in lineages):
+            return False  # these are held back anyway, and the owner is told why
+
         is_one_missing = len(mounted_for) < len(machine.disks)
         return is_one_missing and any(seconds < MOUNT_TIMEOUT for seconds in mounted_for.values())
 
