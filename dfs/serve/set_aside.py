@@ -130,7 +130,9 @@ async def discard(machine: Machine, path: str, served: LineageReport, runtime: R
     except DeadlineExceeded:
         raise CommandFailed(f"{root} is slow, and {path} may not be erased yet", "see `dfs status` later", 5) from None
     if not verdict.is_allowed:
-        hint = "`dfs status` shows how to choose" + ("" if served.open_forks else "; if not, upgrade all machines first")
+        hint = "`dfs status` shows how to choose"
+        if not served.open_forks:
+            hint += "; if not, upgrade all machines first"
         raise CommandFailed(f"{path} is kept, because {verdict.value}", hint)
     return f"the old metadata in {path} is erased"
 
