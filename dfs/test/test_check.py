@@ -189,8 +189,10 @@ class RunnerTests(TreeCase):
         self.module("bench/lab/test_new.py", b=limit)
         self.ends(self.check("functional", "lab"), 1, "1 passed, 1 failed, 0 skipped")
         self.assertEqual(sorted(self.notes()), ["4", "4", "9"])
-        done = self.check_after("groups.execute = lambda words, log, timeout: print(timeout) or 0", "ruff")
-        self.assertIn("300.0", done.stdout.splitlines())
+
+        # The jobs run in threads, so what they print may be interleaved.  Each fails unless its limit is right.
+        done = self.check_after("groups.execute = lambda words, log, timeout: int(timeout != 300)", "ruff")
+        self.ends(done, 0, "2 passed, 0 failed, 0 skipped")
 
     def test_words(self) -> None:
         """Words choose tests by a part of their names, or one test of a module.  A word that finds none is refused."""
