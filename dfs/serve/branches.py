@@ -219,6 +219,10 @@ def _forks_against(one: Branch, other: Branch) -> list[Fork]:
     """
     missing = other.changes_missing_in(one)
 
+    # A machine that has just left the other branch sees it only on its disks.  They may show a majority that elects
+    # no leader, as when the members are held back.
+    can_show_fork = other.can_serve and not one.is_newly_followed
+
     def is_of_other(fork: Fork) -> bool:
         is_all_given_up = bool(missing) and all(contains(fork.lineage, each) for each in missing)
         if fork.is_left_by_recovery:
@@ -230,7 +234,7 @@ def _forks_against(one: Branch, other: Branch) -> list[Fork]:
             return _is_in_line(fork, missing)
 
         # The owner may have given up a recovery that was made from the other branch.
-        is_recovered_since = other.epoch > epoch and other.can_serve
+        is_recovered_since = other.epoch > epoch and can_show_fork
         return fork.has_member and is_all_given_up and not is_recovered_since
 
     return [fork for fork in one.given_up if is_of_other(fork)]

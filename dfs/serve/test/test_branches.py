@@ -118,6 +118,15 @@ class SearchTests(SynchronousTestCase):
                 left = evolve(ours.branch, has_leader=False)
                 self.assertIs(best_branch(lost, [left], left.epoch), lost, (ours, theirs))
 
+    def test_no_way_back_after_a_choice(self):
+        """Nor if the owner has chosen, and its disks show a majority for members that have never elected a leader."""
+        for ours, state, epoch, condition in product(cases(), STATES, (0, 1, 2), (ELECTING, MINORITY)):
+            theirs = branch(RIGHT.change("kept"), 3, ONE, given_up=(given_up(state, epoch),))
+            if choose(ours.branch, theirs, ours.branch.epoch).follows:
+                lost = newly_followed(Branch(theirs.epoch, theirs.members), theirs)
+                left = evolve(ours.branch, has_leader=False, has_majority=condition is ELECTING)
+                self.assertIs(best_branch(lost, [left], left.epoch), lost, (ours, theirs))
+
     def test_return_after_a_swap(self):
         """It takes every change of the lost leader, and a machine that has not served that one."""
         for ours, theirs, choice in pairs():

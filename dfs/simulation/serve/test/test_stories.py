@@ -592,6 +592,32 @@ class AbsentDiskTests(ServeCase):
         log = "".join(nas.log)
         self.assertEqual((self.is_serving(), log.count(AWAITS_MOUNTS), "--recover" in log), (True, 1, False))
 
+    def test_choice_against_a_member_that_is_held_back(self):
+        """It is a majority on its disk, but lacks what its machine has served.  That machine follows once."""
+        first, second, chosen = (self.machine(1) for _ in range(3))
+        self.lend_while_all_are_off(chosen)
+        for machine in first, second:
+            machine.start()
+        self.wait()
+        self.store()
+        self.wait(1.0)
+        image = self.owner.take_image()
+        self.do(self.owner.add_user(first))
+        self.wait(WRITE_INTERVAL + DEAD_AFTER)
+        self.owner.put_back(image, second, [ONE], with_memory=False)
+        self.lend_while_all_are_off(second)
+        for machine in self.owner.machines:
+            self.boot(machine, ONE)
+        self.assertTrue(self.do(self.owner.choose(False, chosen)))
+        self.wait(60.0)
+        self.assertEqual("".join(second.log).count(FOLLOWS), 1)
+        self.finish()
+
+    def lend_while_all_are_off(self, lender):
+        for machine in self.owner.machines:
+            machine.cut_power()
+        self.do(self.owner.lend(lender, ONE))
+
     def choose_against_a_memory(self):
         """Returns the machine that is off with the other branch's only current member, and the one that serves."""
         voter, witness, recovered = (self.machine(1) for _ in range(3))
