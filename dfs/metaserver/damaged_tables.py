@@ -123,7 +123,7 @@ def open_machine(config: MetaConfig, disk: IDisk) -> MetadataMachine:
             note_damage(disk, folder)
             raise TablesLost(reason)
         return _open_if_sound(config, disk)
-    _log.error("the tables are damaged and are fetched from the other members: {reason}", reason=reason)
+    _log.error("the tables are damaged and are restored from the log or from another member: {reason}", reason=reason)
     _set_aside(disk, folder)
     return _open(config, disk)
 
