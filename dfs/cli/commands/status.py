@@ -49,8 +49,11 @@ def repair(document: dict[str, Any]) -> str:
             return "not begun: a disk has failed, and may still come back"
         if healing is not None and healing["counting"]:
             return "nothing to do as far as known, still counting"
-        is_silent = any(each["state"] == "suspect" for each in servers)
-        return "not begun: a disk is silent, and may still come back" if is_silent else "nothing to do"
+        if any(each["state"] == "suspect" for each in servers):
+            return "not begun: a disk is silent, and may still come back"
+        if healing is not None and (owed := healing["owed_inventories"]):
+            return f"nothing to do as far as known, still counting the data on {count(owed, 'disk')}"
+        return "nothing to do"
 
     parts = [_repair_progress(debt, healing)]
     if debt["single_copy"]:

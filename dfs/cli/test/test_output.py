@@ -362,6 +362,8 @@ class StatusTests(SynchronousTestCase):
         self.assertIn("not begun: a disk is silent", status.repair(with_redundancy(document, found)))
         document["chunk_servers"][0]["state"] = "alive"
         self.assertEqual(status.repair(with_redundancy(document, found)), "nothing to do")
+        owed = with_redundancy(document, evolve(found, owed_inventories=2))
+        self.assertEqual(status.repair(owed), "nothing to do as far as known, still counting the data on 2 disks")
 
     def test_order(self) -> None:
         """Nodes are listed as one counts."""

@@ -51,6 +51,7 @@ from dfs.protocol.messages import (
     EndForks,
     Fork,
     GetLineage,
+    GetRedundancy,
     GetStatus,
     LineageReport,
     ListRecipes,
@@ -60,6 +61,7 @@ from dfs.protocol.messages import (
     Recovered,
     RecoverFile,
     RecoverRecipe,
+    Redundancy,
     Status,
 )
 from dfs.protocol.messages.forks import MAX_FORKS, with_evidence
@@ -75,6 +77,11 @@ PAGE_SIZE = 256
 
 PARALLEL_FILES = 16
 """Files recorded, or recipes read, at the same time."""
+
+INVENTORY_TIMEOUT = 600.0
+"""Seconds for which a rebuild waits until the leader has the inventories of the chunk servers."""
+
+POLL_INTERVAL = 0.5
 
 NO_FORKS = EndForks(())
 
@@ -261,11 +268,25 @@ class Rebuild:
         """Whether the leader has an alarm about replicas that belong to no file.
 
         They may be of a branch of which there is no fork evidence, because servers write their position only now and
-        then.
+        then.  A new leader learns of them from the inventories, so this waits for those.
         """
-        status = await self._ask_leader(metadata, GetStatus())
-        alarms = status.typed_alarms if isinstance(status, Status) else ()
-        return any(alarm.kind == ProblemKind.UNKNOWN_REPLICAS for alarm in alarms)
+        clock = self._runtime.reactor
+        deadline = clock.seconds() + INVENTORY_TIMEOUT
+        while True:
+            repair = await self._ask_leader(metadata, GetRedundancy())  # first, as the last inventory may set the alarm
+            status = await self._ask_leader(metadata, GetStatus())
+            alarms = status.typed_alarms if isinstance(status, Status) else ()
+            if any(alarm.kind == ProblemKind.UNKNOWN_REPLICAS for alarm in alarms):
+                return True
+            if not (isinstance(repair, Redundancy) and repair.owed_inventories):
+                return False
+            if clock.seconds() >= deadline:
+                raise Unavailable(
+                    "the cluster is still counting the data on its disks",
+                    hint="run the command again when `dfs status` no longer says so",
+                )
+            self._progress.report("disks whose data is still being counted", repair.owed_inventories, 0)
+            await pause(clock, POLL_INTERVAL)
 
     async def _close(self, metadata: LeaderCaller) -> None:
         await self._lists.close()

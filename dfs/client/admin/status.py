@@ -292,6 +292,7 @@ def with_redundancy(document: dict[str, Any], found: Redundancy) -> dict[str, An
     debt = {"chunks": found.chunks, "bytes": found.bytes, "single_copy": found.single, "no_copy": found.lost}
     healing = {
         "counting": found.counting,
+        "owed_inventories": found.owed_inventories,
         "moving": found.moving,
         "aside": found.aside,
         "rate": found.rate,

@@ -75,6 +75,9 @@ class Evidence:
                 return _is_healed(health)
             case ProblemKind.METADATA_BACKUP:
                 return health.backups is not None and not health.backups.is_due
+            case ProblemKind.UNKNOWN_REPLICAS:
+                has_inventories = health.healing is not None and not health.healing.owed_inventories
+                return has_inventories and _server_answers(health, problem.subject)
             case ProblemKind.MACHINE:
                 return _machine_answers(health, problem.subject)
             case ProblemKind.GATEWAY:

@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from attrs import evolve
 from twisted.logger import Logger
 
+from dfs.disk.probe import DiskState
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.cluster import events as eventlog
 from dfs.metaserver.apply.cluster.rebuild import last_id
@@ -296,6 +297,14 @@ class Leader:
         """
         alive = filter(self.is_alive, self.services.roster.numbers())
         return self.inventories.is_settled(alive, self.services.seconds())
+
+    def owed_inventories(self) -> int:
+        """Count the nodes that answer, and of which this leader does not know whether they hold unknown replicas."""
+        roster = self.services.roster
+        now = self.services.seconds()
+        heard = (number for number in roster.numbers() if self.liveness.state(number, now) is NodeState.ALIVE)
+        owing = (roster.entry(number) for number in heard if self.inventories.unknown(number) is None)
+        return sum(entry is not None and entry.disk_state is not DiskState.FAILED for entry in owing)
 
     def may_delete(self, number: int) -> bool:
         """Whether a node may delete a replica: it is not dead, its inventory is known, and no fork is open."""

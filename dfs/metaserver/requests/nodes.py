@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from attrs import evolve
+
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.cluster import events as eventlog
@@ -222,7 +224,8 @@ class NodeRequests:
         balance_setting = await leader.events_and_balance.read_stale()
         leader.check()
         paused = self._paused(leader, balance_setting, await leader.head.read_stale())
-        return redundancy(planner.debt(), planner.work(), meter.rate(now), meter.usual, limits, paused)
+        repair = redundancy(planner.debt(), planner.work(), meter.rate(now), meter.usual, limits, paused)
+        return evolve(repair, owed_inventories=leader.owed_inventories())
 
     def _paused(self, leader: Leader, balance_setting: EventsAndBalance, head: Head | None) -> tuple[str, ...]:
         """List the background work that is paused or waiting, with the reasons, for the status."""

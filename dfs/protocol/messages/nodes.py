@@ -218,7 +218,8 @@ class Redundancy:
     copies are on their way.  ``rate`` is B/s now, ``usual`` what it was when last at work (0: not in this leadership),
     ``allowed`` what limits leave all nodes together (0: no limit).  ``limit`` says what holds healing up, "" where
     nothing is short; ``left_ms`` how long it takes, None where nobody can tell; ``paused`` what waits for an operator
-    or for time.  ``obstacle`` is that of the first chunk that is ``aside``.
+    or for time.  ``obstacle`` is that of the first chunk that is ``aside``.  ``owed_inventories`` counts the chunk
+    servers that answer and whose inventory the leader still waits for; it cannot report their unknown replicas yet.
     """
 
     chunks: U64
@@ -235,3 +236,4 @@ class Redundancy:
     left_ms: U64 | None
     paused: Annotated[tuple[MessageText, ...], AtMost(MAX_PAUSED)]
     obstacle: Annotated[RepairObstacle, Since(LEVEL_8)] = RepairObstacle.OTHER
+    owed_inventories: Annotated[U32, Since(LEVEL_8)] = 0

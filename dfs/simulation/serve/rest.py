@@ -177,6 +177,8 @@ class Rest:
 
         if paths := [path for machine in owner.machines for path in _failed_disks(machine)]:
             return f"{paths} are not served again"
+        if any(health and health.healing and health.healing.owed_inventories for health in self._health.values()):
+            return "status is still counting the data on a disk"
         return Unrest.UNKNOWN if self._showing(ProblemKind.UNKNOWN_REPLICAS) else ""
 
     async def _problem_at(self, at: ServedMachine, health: Health) -> Unrest | str:

@@ -99,6 +99,7 @@ class ProblemTests(SynchronousTestCase):
         """A problem that is merely not listed has not ended, with or without a restart of the gateway."""
         single, ended = {"files": [(ONE, (0,))]}, TrashState(cut=TrashCut(TrashCause.DISKS, 1, 1))
         folder, store = Alarm("unused-folder", "a:/new", "odd"), Alarm("metadata-store", "nasa-1.m1", "large")
+        strays = Alarm("unknown-replicas", "nasa-1", "kept")
         off = served("dead", "dead", hosts="aabc", silent=[0, 1])
         for kind, before, *unknown in (
             ("unreadable", served("failed", **single), served("suspect", **single), served("maintenance", **single)),
@@ -111,6 +112,7 @@ class ProblemTests(SynchronousTestCase):
             ("healing", served(chunks=5, aside=5), served(chunks=5, aside=4, lost=1), served("dead", chunks=5)),
             ("unused-folder", served(hosts="aabc", alarms=(folder,)), off),
             ("metadata-store", served(alarms=(store,)), served(silent=[0])),
+            ("unknown-replicas", served(alarms=(strays,)), served(owed_inventories=1), served("maintenance")),
         ):
             for restarts in (False, True):
                 self.problems = Problems()

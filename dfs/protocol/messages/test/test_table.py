@@ -101,12 +101,12 @@ class GoldenTests(SynchronousTestCase):
             self.assertEqual(wire.encode(message).removeprefix(wire.encode(wire.for_level(message, 7))).hex(), added)
 
     def test_events_and_repair_of_level_8(self) -> None:
-        """The wall time of an event, and the obstacle of repair, follow the fields of level 7."""
+        """The wall time of an event, the obstacle of repair and the owed inventories follow the fields of level 7."""
         event = messages.Event(1, 2, 3, messages.EventKind.DEAD, "a", 0, 0, "", wall_ms=5)
         repair = messages.Redundancy(1, 1, 0, 0, 1, False, 0, 0, 0, 0, "", None, ())
         for message, added in (
             (messages.EventPage((event,), 1), "0000000000000005"),
-            (attrs.evolve(repair, obstacle=messages.RepairObstacle.NO_FREE_SPACE), "02"),
+            (attrs.evolve(repair, obstacle=messages.RepairObstacle.NO_FREE_SPACE, owed_inventories=3), "0200000003"),
         ):
             self.assertEqual(wire.encode(message).removeprefix(wire.encode(wire.for_level(message, 7))).hex(), added)
 

@@ -5,6 +5,7 @@ import sys
 from types import SimpleNamespace
 
 from dfs.cli.serve import retire
+from dfs.metaserver.leader.inventories import InventoryTurns
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import Fork, NodeChange, ProblemKind
@@ -127,6 +128,19 @@ class ReturningDiskTests(ReturningCase):
 
         self.do(self.owner.rebuild())
         self.assert_newer_file_outlives(nas, old)
+
+    def test_unknown_replicas_after_an_election(self):
+        """The new leader says that it does not know yet, and a rebuild waits until it does (S85)."""
+        nas, old = self.returned_with_unknown_replicas()
+        held_back = self.patch(InventoryTurns, "ask", lambda *arguments: False)
+        self.boot(nas, *nas.drives)
+        health = self.do(self.owner.health())
+        self.assertEqual(health.healing.owed_inventories, len(health.layout.disks))
+
+        nas.host.runtime.reactor.callLater(30.0, held_back.restore)
+        self.do(self.owner.rebuild())
+        self.assert_newer_file_outlives(nas, old)
+        self.assertEqual(self.do(self.owner.health()).healing.owed_inventories, 0)
 
     def test_unknown_replicas_are_given_up(self):
         """`dfs retire` says what it waits for and ends.  With the flag that it names, the disk goes."""
