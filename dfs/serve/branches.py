@@ -221,7 +221,7 @@ def _forks_against(one: Branch, other: Branch) -> list[Fork]:
 
     # A machine that has just left the other branch sees it only on its disks.  They may show a majority that elects
     # no leader, as when the members are held back.
-    can_show_fork = other.can_serve and not one.is_newly_followed
+    can_show_fork = other.has_leader or (other.has_majority and not one.is_newly_followed)
 
     def is_of_other(fork: Fork) -> bool:
         is_all_given_up = bool(missing) and all(contains(fork.lineage, each) for each in missing)

@@ -39,6 +39,20 @@ class ReadOnlyTests(ServeCase):
         self.assertEqual(log_end(scratch, "/copy/raft").configuration.voters, ("copy",))
         self.assertEqual({path: peek(files, path) for path in paths(files, ROOT)}, before)
 
+    def test_newest_member_has_only_its_log(self):
+        """It is still tried first, because its tables can be made from a whole log."""
+        nas = self.machine(3)
+        nas.pull(ONE)
+        self.wait(5.0)
+        self.store()
+        nas.kill()
+        nas.host.restart()
+        nas.mount(ONE)
+        for name in "STORE", "STORE.copy":
+            nas.drives[TWO].files.unlink(f"{ROOT}/metadata/tables/{name}")
+        members = read_only.newest_first([read_only.inspect(each) for each in self.disks(nas, ONE, TWO)])
+        self.assertEqual([each.disk.path for each in members], [TWO, ONE])
+
     def test_tables_change_meanwhile(self):
         """A file that the running member writes during the copy is copied again."""
         nas = self.machine(1)
