@@ -147,7 +147,8 @@ class Machine(ServeCluster):
         status = self.status()
         voters = {each["address"].split(":")[0] for each in status["meta"] if each["role"] in ("leader", "follower")}
         disks = [each for each in status["chunk_servers"] if each["state"] == "alive"]
-        is_healed = not status["debt"]["chunks"] and not (status.get("healing") or {}).get("counting")
+        healing = status.get("healing") or {}
+        is_healed = not (status["debt"]["chunks"] or healing.get("counting") or healing.get("owed_inventories"))
         return len(voters) == len(status["meta"]) == 3 and len(disks) == 6 and is_healed
 
 

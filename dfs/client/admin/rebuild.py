@@ -282,8 +282,8 @@ class Rebuild:
                 return False
             if clock.seconds() >= deadline:
                 raise Unavailable(
-                    "the cluster is still counting the data on its disks",
-                    hint="run the command again when `dfs status` no longer says so",
+                    f"the cluster is still counting the data on {repair.owed_inventories} of its disks",
+                    "nothing was changed; run the command again later",
                 )
             self._progress.report("disks whose data is still being counted", repair.owed_inventories, 0)
             await pause(clock, POLL_INTERVAL)

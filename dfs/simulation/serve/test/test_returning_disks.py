@@ -5,8 +5,9 @@ import sys
 from types import SimpleNamespace
 
 from dfs.cli.serve import retire
+from dfs.client.admin import rebuild
 from dfs.metaserver.leader.inventories import InventoryTurns
-from dfs.protocol.errors import BadRequest
+from dfs.protocol.errors import BadRequest, Unavailable
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import Fork, NodeChange, ProblemKind
 from dfs.protocol.redundancy import Scheme
@@ -136,6 +137,11 @@ class ReturningDiskTests(ReturningCase):
         self.boot(nas, *nas.drives)
         health = self.do(self.owner.health())
         self.assertEqual(health.healing.owed_inventories, len(health.layout.disks))
+
+        short_wait = self.patch(rebuild, "INVENTORY_TIMEOUT", 2.0)
+        with self.assertRaisesRegex(Unavailable, "still counting"):
+            self.do(self.owner.rebuild())
+        short_wait.restore()
 
         nas.host.runtime.reactor.callLater(30.0, held_back.restore)
         self.do(self.owner.rebuild())
