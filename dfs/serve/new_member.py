@@ -184,7 +184,7 @@ async def _saved(machine: Machine, disk: Disk) -> None:
 
 async def is_unfinished(machine: Machine, disk: Disk, runtime: Runtime) -> bool | None:
     """Whether the member on this disk comes from a restore that is still to be finished.  None if that is not known
-    now, because the disk does not answer or the machine does not follow its member's branch.
+    now, because the disk does not answer, the member is damaged, or the machine does not follow its branch.
     """
     record = disk.record
     if record is None or not disk.is_present or disk.problem:
@@ -196,7 +196,7 @@ async def is_unfinished(machine: Machine, disk: Disk, runtime: Runtime) -> bool 
 
     asking = disk.executor.run(restore.is_unfinished, _member_folder(machine, disk))
     try:
-        answer: bool = await deadline(asking, HANGS_AFTER, runtime.reactor)
+        answer: bool | None = await deadline(asking, HANGS_AFTER, runtime.reactor)
     except (DiskError, DeadlineExceeded):  # its member will not start either, and say why
         return None
     return answer if disk.is_present else None

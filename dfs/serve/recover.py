@@ -46,14 +46,7 @@ async def go_on(
 
     :param base: the real path of --from, or "" for the newest base.
     """
-    try:
-        outcome = await new_member.finish(machine, servers, runtime, log)  # of a recovery that was interrupted
-    except CommandFailed as failure:
-        if not base:
-            raise
-        reason = f"--from was not used, because an earlier --recover comes first, and {failure.message}"
-        raise CommandFailed(reason, failure.hint) from failure
-
+    outcome = await _finish_earlier(machine, servers, runtime, log, base)
     if base:
         return await owner_choice.choose(machine, servers, runtime, log, base)
     if outcome:
@@ -71,6 +64,25 @@ async def go_on(
         return outcome
     servers.restart_others()
     return await new_member.finish(machine, servers, runtime, log)
+
+
+async def _finish_earlier(
+    machine: Machine, servers: Servers, runtime: Runtime, log: Callable[[str], None], base: str
+) -> str:
+    """Finish a recovery that was interrupted, and return its message.  Raises CommandFailed.
+
+    Returns "" if there is none, or if its member does not start.  That member is then judged like any other.
+    """
+    try:
+        return await new_member.finish(machine, servers, runtime, log)
+    except CommandFailed as failure:
+        if all(servers.has_ended(name) and servers.exit_message(name) for name in machine.config.members):
+            log("an earlier recovery cannot be finished, because its metadata server does not start")
+            return ""
+        if not base:
+            raise
+        reason = f"--from was not used, because an earlier --recover comes first, and {failure.message}"
+        raise CommandFailed(reason, failure.hint) from failure
 
 
 async def _read_stopped_members(machine: Machine, servers: Servers, runtime: Runtime) -> None:

@@ -35,7 +35,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.kv.engines import AUTO
 from dfs.kv.errors import StoreCorrupt, StoreError
 from dfs.metaserver.config import open_tables
-from dfs.metaserver.damaged_tables import MAX_REPLAYS, note_replay, recent_replays, take_tables
+from dfs.metaserver.damaged_tables import MAX_REPLAYS, can_be_opened, note_replay, recent_replays, take_tables
 from dfs.metaserver.lineage_file import read_member
 from dfs.metaserver.restored_folder import Choice, Held, Restored, RestoredFolder, newest_file_id
 from dfs.protocol.backup_file import BackupHead, BackupReader, BadBackup, backup_key, read_head
@@ -427,9 +427,14 @@ def install(target: Destination) -> None:
     target.disk.sync_folder(dirname(target.folder))
 
 
-def is_unfinished(target: Destination) -> bool:
-    """Whether the restored member still needs :func:`finish`.  Blocks; raises DiskError."""
-    return bool(target.disk.exists(f"{target.folder}/{UNFINISHED}"))
+def is_unfinished(target: Destination) -> bool | None:
+    """Whether the restored member still needs :func:`finish`.  Blocks; raises DiskError.
+
+    None if it does, but is damaged.  It cannot be finished then, and must not hold up its repair or another recovery.
+    """
+    if not target.disk.exists(f"{target.folder}/{UNFINISHED}"):
+        return False
+    return True if can_be_opened(target.disk, target.folder) else None
 
 
 def _read_progress(target: Destination) -> Progress:

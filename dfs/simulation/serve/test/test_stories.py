@@ -544,6 +544,48 @@ class StoryTests(ServeCase):
         self.assertEqual([each.kind for each in self.do(self.owner.health()).problems], [ProblemKind.TRASH])
 
 
+class UnfinishedRecoveryTests(ServeCase):
+    """The new member is damaged before the newer files are added.  A further `--recover` must not wait for it."""
+
+    def setUp(self):
+        super().setUp()
+        self.nas = self.machine(3)
+        self.wait(1.0)
+        self.boot(self.nas, ONE)
+        self.files = self.nas.drives[ONE].files
+        install = restore.install
+
+        def install_and_fill(target):
+            install(target)
+            self.files.fill(watermarks_of(CAPACITY).log)
+
+        filling = self.patch(restore, "install", install_and_fill)
+        self.do(self.owner.recover(self.nas))
+        self.assertIn("the recovery is not finished", self.nas.refusals[0])
+        self.nas.kill()
+        filling.restore()
+        self.files.fill(self.files.capacity)
+
+    def assert_recovers(self):
+        self.nas.refusals.clear()
+        self.recover(self.nas)
+        self.assertEqual(self.nas.refusals, [])
+        self.assertEqual(self.ask(self.owner.read_all), {"files/00": b"content"})
+
+    def test_damaged_tables(self):
+        note_damage(self.files, f"{ROOT}/{METADATA}", "a page fails its check")
+        self.assert_recovers()
+
+    def test_missing_tables(self):
+        self.files.remove_tree(f"{ROOT}/{METADATA}/tables")
+        self.assert_recovers()
+
+    def test_damaged_log(self):
+        for name in self.files.list_folder(folder := f"{ROOT}/{METADATA}/raft"):
+            write_file(self.files, f"{folder}/{name}", b"rot" * 100)
+        self.assert_recovers()
+
+
 class AbsentDiskTests(ServeCase):
     def boot_with_lent_disk(self):
         """The power cut comes before the machine's memory has noted the last upload."""
