@@ -28,6 +28,8 @@ from dfs.serve.servers import Servers
 
 T = TypeVar("T")
 
+CANNOT_FINISH = "an earlier recovery cannot be finished, because its metadata server does not start"
+
 
 def _sound_disks(machine: Machine) -> list[tuple[Disk, DiskRecord]]:
     return [(disk, record) for disk, record in machine.in_use() if disk.is_present and not disk.problem]
@@ -184,7 +186,7 @@ async def _saved(machine: Machine, disk: Disk) -> None:
 
 async def is_unfinished(machine: Machine, disk: Disk, runtime: Runtime) -> bool | None:
     """Whether the member on this disk comes from a restore that is still to be finished.  None if that is not known
-    now, because the disk does not answer, the member is damaged, or the machine does not follow its branch.
+    now, because the disk does not answer or the machine does not follow its member's branch.
     """
     record = disk.record
     if record is None or not disk.is_present or disk.problem:
@@ -196,10 +198,16 @@ async def is_unfinished(machine: Machine, disk: Disk, runtime: Runtime) -> bool 
 
     asking = disk.executor.run(restore.is_unfinished, _member_folder(machine, disk))
     try:
-        answer: bool | None = await deadline(asking, HANGS_AFTER, runtime.reactor)
+        answer: bool = await deadline(asking, HANGS_AFTER, runtime.reactor)
     except (DiskError, DeadlineExceeded):  # its member will not start either, and say why
         return None
     return answer if disk.is_present else None
+
+
+def fails_to_start(machine: Machine, servers: Servers) -> bool:
+    """Whether the cluster's only member has ended with an error.  Its restore cannot be finished meanwhile."""
+    members = list(machine.config.members)
+    return len(members) == 1 and bool(servers.exit_message(members[0]))
 
 
 async def finish(machine: Machine, servers: Servers, runtime: Runtime, log: Callable[[str], None]) -> str:

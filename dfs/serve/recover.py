@@ -76,8 +76,8 @@ async def _finish_earlier(
     try:
         return await new_member.finish(machine, servers, runtime, log)
     except CommandFailed as failure:
-        if all(servers.has_ended(name) and servers.exit_message(name) for name in machine.config.members):
-            log("an earlier recovery cannot be finished, because its metadata server does not start")
+        if new_member.fails_to_start(machine, servers):
+            log(new_member.CANNOT_FINISH)
             return ""
         if not base:
             raise

@@ -35,7 +35,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.kv.engines import AUTO
 from dfs.kv.errors import StoreCorrupt, StoreError
 from dfs.metaserver.config import open_tables
-from dfs.metaserver.damaged_tables import MAX_REPLAYS, can_be_opened, note_replay, recent_replays, take_tables
+from dfs.metaserver.damaged_tables import MAX_REPLAYS, note_replay, recent_replays, take_tables
 from dfs.metaserver.lineage_file import read_member
 from dfs.metaserver.restored_folder import Choice, Held, Restored, RestoredFolder, newest_file_id
 from dfs.protocol.backup_file import BackupHead, BackupReader, BadBackup, backup_key, read_head
@@ -427,19 +427,20 @@ def install(target: Destination) -> None:
     target.disk.sync_folder(dirname(target.folder))
 
 
-def is_unfinished(target: Destination) -> bool | None:
-    """Whether the restored member still needs :func:`finish`.  Blocks; raises DiskError.
-
-    None if it does, but is damaged.  It cannot be finished then, and must not hold up its repair or another recovery.
-    """
-    if not target.disk.exists(f"{target.folder}/{UNFINISHED}"):
-        return False
-    return True if can_be_opened(target.disk, target.folder) else None
+def is_unfinished(target: Destination) -> bool:
+    """Whether the restored member still needs :func:`finish`.  Blocks; raises DiskError."""
+    return bool(target.disk.exists(f"{target.folder}/{UNFINISHED}"))
 
 
 def _read_progress(target: Destination) -> Progress:
-    with closing(target.disk.open(f"{target.folder}/{UNFINISHED}", writable=False)) as file:
-        return Progress(**json.loads(file.pread(file.size(), 0)))
+    path = f"{target.folder}/{UNFINISHED}"
+    with closing(target.disk.open(path, writable=False)) as file:
+        content = file.pread(file.size(), 0)
+    try:
+        return Progress(**json.loads(content))
+    except (ValueError, TypeError) as error:
+        hint = "delete that file and start again; `dfs status` then says how newer files are added"
+        raise CommandFailed(f"{NOT_FINISHED}: {path} is damaged", hint) from error
 
 
 def _end_progress(target: Destination) -> None:

@@ -576,6 +576,32 @@ class UnfinishedRecoveryTests(ServeCase):
         note_damage(self.files, f"{ROOT}/{METADATA}", "a page fails its check")
         self.assert_recovers()
 
+    def test_plain_start(self):
+        """It stays up, and advises the recovery."""
+        note_damage(self.files, f"{ROOT}/{METADATA}", "a page fails its check")
+        self.nas.refusals.clear()
+        self.nas.start()
+        self.wait(90.0)
+        self.assertEqual(self.nas.refusals, [])
+        self.assertIn("dfs serve --recover /mnt/1", self.nas.messages[-1])
+
+    def test_tables_are_only_in_doubt(self):
+        """They are read again and pass, so the member is kept."""
+        member = record_of(self.nas.drives[ONE]).member
+        note_damage(self.files, f"{ROOT}/{METADATA}")
+        self.assert_recovers()
+        self.assertEqual(record_of(self.nas.drives[ONE]).member, member)
+
+    def test_damaged_progress(self):
+        """The refusal names the file to delete."""
+        write_file(self.files, path := f"{ROOT}/{METADATA}/{restore.UNFINISHED}", b'{"rot": 1}')
+        self.recover(self.nas)
+        self.assertIn(f"{path} is damaged", self.nas.refusals[-1])
+        self.files.unlink(path)
+        self.nas.start()
+        self.wait()
+        self.assertTrue(self.is_serving())
+
     def test_missing_tables(self):
         self.files.remove_tree(f"{ROOT}/{METADATA}/tables")
         self.assert_recovers()
