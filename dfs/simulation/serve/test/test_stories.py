@@ -573,6 +573,7 @@ class UnfinishedRecoveryTests(ServeCase):
         self.assertEqual(self.ask(self.owner.read_all), {"files/00": b"content"})
 
     def test_damaged_tables(self):
+        """The second recovery goes on from another base."""
         note_damage(self.files, f"{ROOT}/{METADATA}", "a page fails its check")
         self.assert_recovers()
 
@@ -603,10 +604,12 @@ class UnfinishedRecoveryTests(ServeCase):
         self.assertTrue(self.is_serving())
 
     def test_missing_tables(self):
+        """No start has noticed the loss before the command."""
         self.files.remove_tree(f"{ROOT}/{METADATA}/tables")
         self.assert_recovers()
 
     def test_damaged_log(self):
+        """The member cannot start without its log either."""
         for name in self.files.list_folder(folder := f"{ROOT}/{METADATA}/raft"):
             write_file(self.files, f"{folder}/{name}", b"rot" * 100)
         self.assert_recovers()
