@@ -545,7 +545,7 @@ class StoryTests(ServeCase):
 
 
 class UnfinishedRecoveryTests(ServeCase):
-    """The new member is damaged before the newer files are added.  A further `--recover` must not wait for it."""
+    """The new member is damaged before the newer files are added.  A further `--recover` must still work."""
 
     def setUp(self):
         super().setUp()
