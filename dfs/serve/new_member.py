@@ -28,8 +28,6 @@ from dfs.serve.servers import Servers
 
 T = TypeVar("T")
 
-CANNOT_FINISH = "an earlier recovery cannot be finished, because its metadata server does not start"
-
 
 def _sound_disks(machine: Machine) -> list[tuple[Disk, DiskRecord]]:
     return [(disk, record) for disk, record in machine.in_use() if disk.is_present and not disk.problem]
@@ -202,12 +200,6 @@ async def is_unfinished(machine: Machine, disk: Disk, runtime: Runtime) -> bool 
     except (DiskError, DeadlineExceeded):  # its member will not start either, and say why
         return None
     return answer if disk.is_present else None
-
-
-def fails_to_start(machine: Machine, servers: Servers) -> bool:
-    """Whether the cluster's only member has ended with an error.  Its restore cannot be finished meanwhile."""
-    members = list(machine.config.members)
-    return len(members) == 1 and bool(servers.exit_message(members[0]))
 
 
 async def finish(machine: Machine, servers: Servers, runtime: Runtime, log: Callable[[str], None]) -> str:

@@ -36,6 +36,10 @@ from dfs.serve.servers import Servers
 from dfs.serve.survivors import POLL_INTERVAL, Survivor
 
 NOT_NEEDED = "nothing was changed; leave out --recover"
+CANNOT_FINISH = "an earlier recovery is not finished, and its metadata server does not answer"
+
+START_TIMEOUT = 30.0
+"""Seconds in which the member of an unfinished recovery should begin to serve."""
 
 
 async def go_on(
@@ -71,18 +75,39 @@ async def _finish_earlier(
 ) -> str:
     """Finish a recovery that was interrupted, and return its message.  Raises CommandFailed.
 
-    Returns "" if there is none, or if its member does not start.  That member is then judged like any other.
+    Returns "" if there is none, or if its member does not serve.  That member is then judged like any other.
     """
+    if not [disk for disk in machine.disks if await new_member.is_unfinished(machine, disk, runtime)]:
+        return ""
+
+    servers.has_members = True
+    if await lone_member_stays_down(machine, runtime, START_TIMEOUT):
+        log(CANNOT_FINISH)
+        return ""
+
     try:
         return await new_member.finish(machine, servers, runtime, log)
     except CommandFailed as failure:
-        if new_member.fails_to_start(machine, servers):
-            log(new_member.CANNOT_FINISH)
-            return ""
         if not base:
             raise
         reason = f"--from was not used, because an earlier --recover comes first, and {failure.message}"
         raise CommandFailed(reason, failure.hint) from failure
+
+
+async def lone_member_stays_down(machine: Machine, runtime: Runtime, seconds: float) -> bool:
+    """Whether the cluster has one member, and that member does not serve within this time.  It is asked at least once.
+
+    The state of its process would not tell, because a member that keeps failing is started again and again.
+    """
+    end = runtime.reactor.seconds() + seconds
+    while len(machine.config.members) == 1:
+        own = [view for view in await _views(machine, runtime) if view.node in machine.config.members]
+        if _serving_leader([view for view in own if epoch_of(view.term) == machine.config.epoch]):
+            break
+        if runtime.reactor.seconds() >= end:
+            return True
+        await pause(runtime.reactor, POLL_INTERVAL)
+    return False
 
 
 async def _read_stopped_members(machine: Machine, servers: Servers, runtime: Runtime) -> None:

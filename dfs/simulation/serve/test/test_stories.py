@@ -14,17 +14,19 @@ from dfs.metaserver.server import MetaServer
 from dfs.protocol.levels import LEVEL
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import CHUNK_SIZE, NodeState
+from dfs.runtime import supervisor
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve import reconciler, restore
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.last_served import WRITE_INTERVAL
+from dfs.serve.launching import Start
 from dfs.serve.member_starts import AWAITS_MOUNTS
 from dfs.serve.network import LIKELY_MEMBER_PORTS
 from dfs.serve.record import RECORD_FILES, encode
 from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.holdings import record_of
-from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.launcher import DEAD_AFTER, SimulatedLauncher
 from dfs.simulation.serve.owner import FOLLOWS
 from dfs.simulation.serve.served import STRAY_TIMEOUT
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
@@ -585,6 +587,27 @@ class UnfinishedRecoveryTests(ServeCase):
         self.wait(90.0)
         self.assertEqual(self.nas.refusals, [])
         self.assertIn("dfs serve --recover /mnt/1", self.nas.messages[-1])
+
+    def test_member_is_always_starting(self):
+        """A member that is slow to fail is started again as soon as it ends, so its process always seems to run."""
+        self.patch(supervisor, "MAX_DELAY", 0.0)
+        self.test_plain_start()
+        self.assert_recovers()
+
+    def test_member_starts_late(self):
+        """The start stays up meanwhile, and then finishes the recovery without a command."""
+        self.nas.refusals.clear()
+        stuck = Start(0, "stuck", "stuck")
+        waiting = self.patch(SimulatedLauncher, "start", lambda *_: stuck)
+        self.nas.start()
+        self.wait(90.0)
+        self.assertFalse(self.is_serving())
+        waiting.restore()
+        stuck.has_ended = True
+        self.wait(60.0)
+        self.assertEqual(self.nas.refusals, [])
+        self.assertIsNone(self.files.tree.find(f"{ROOT}/{METADATA}/{restore.UNFINISHED}"))
+        self.assertEqual(self.ask(self.owner.read_all), {"files/00": b"content"})
 
     def test_tables_are_only_in_doubt(self):
         """They are read again and pass, so the member is kept."""
