@@ -15,7 +15,7 @@ from attrs import evolve
 
 from dfs.client.admin.status import ask_all, leader_of
 from dfs.client.errors import DFSError
-from dfs.disk.errors import NotFound
+from dfs.disk.errors import Locked, NotFound
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, Order, compare, have_parted
 from dfs.protocol.messages import EndForks, LineageReport, Status
@@ -36,7 +36,7 @@ from dfs.serve.servers import Servers
 from dfs.serve.survivors import POLL_INTERVAL, Survivor
 
 NOT_NEEDED = "nothing was changed; leave out --recover"
-CANNOT_FINISH = "an earlier recovery is not finished, and its metadata server does not answer"
+CANNOT_FINISH = "an earlier recovery can be finished only when its metadata server answers"
 
 START_TIMEOUT = 30.0
 """Seconds in which the member of an unfinished recovery should begin to serve."""
@@ -186,6 +186,8 @@ async def _make_member(
     whole = [each for each in current if each.has_tables]
     of_other_branches = [new_member.base_at(each.disk) for each in found if each.has_tables and each not in whole]
     set_aside = _set_aside(machine)
+    if not whole:
+        _refuse_if_locked(errors)
 
     # Most folders that are set aside are of members that were replaced long ago.  Only the machine can vouch for one.
     is_one_current = served.changes and any(each.lineage and not lacks(each.lineage, served) for each in set_aside)
@@ -319,6 +321,14 @@ def _usable_voters(machine: Machine, best: Survivor, current: list[Survivor], ot
 
     present = {each.name for each in current} | {view.node for view in others}
     return (present - barred).intersection(best.end.configuration.voters)
+
+
+def _refuse_if_locked(errors: Mapping[str, Exception]) -> None:
+    """Refuse an older base, by raising CommandFailed, while a member's folder is in use.  That member may be sound."""
+    for path, error in errors.items():
+        if isinstance(error, Locked):
+            hint = f"{NOT_NEEDED}. If that disk is broken, stop `dfs serve` and run this without it"
+            raise CommandFailed(f"the metadata on {path} is still in use, perhaps by a server that is slow", hint, 3)
 
 
 def _refuse_restore(machine: Machine, others: list[Status], errors: Mapping[str, Exception]) -> None:

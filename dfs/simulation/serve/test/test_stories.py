@@ -5,7 +5,7 @@ import errno
 from attrs import evolve
 
 from dfs.client.admin import status
-from dfs.disk.errors import DiskError
+from dfs.disk.errors import DiskError, Locked
 from dfs.disk.watermarks import watermarks_of
 from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.leader import leader as leader_module
@@ -608,6 +608,23 @@ class UnfinishedRecoveryTests(ServeCase):
         self.assertEqual(self.nas.refusals, [])
         self.assertIsNone(self.files.tree.find(f"{ROOT}/{METADATA}/{restore.UNFINISHED}"))
         self.assertEqual(self.ask(self.owner.read_all), {"files/00": b"content"})
+
+    def test_locked_member(self):
+        """It may be sound, so no older base takes its place."""
+        member = record_of(self.nas.drives[ONE]).member
+        lock = type(self.files).lock
+
+        def lock_all_but_the_log(files, path, private=True):
+            if path == f"{ROOT}/{METADATA}/raft/lock":
+                raise Locked(path, "Resource temporarily unavailable", errno.EWOULDBLOCK)
+            return lock(files, path, private)
+
+        locking = self.patch(type(self.files), "lock", lock_all_but_the_log)
+        self.recover(self.nas)
+        locking.restore()
+        self.assertIn("the metadata on /mnt/1 is still in use", self.nas.refusals[-1])
+        self.assert_recovers()
+        self.assertEqual(record_of(self.nas.drives[ONE]).member, member)
 
     def test_tables_are_only_in_doubt(self):
         """They are read again and pass, so the member is kept."""
