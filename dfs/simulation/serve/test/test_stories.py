@@ -162,6 +162,34 @@ class StoryTests(ServeCase):
         self.assertFalse(self.do(self.owner.store(nas, b"must not go to the other branch")))
         self.finish()
 
+    def test_recovery_is_rolled_back_beside_an_older_majority(self):
+        """The machine's former member is outvoted.  A fork names its folder, and the owner gets the rename back."""
+        majority, nas = self.machine(2), self.machine(1)
+        before_rename = self.owner.take_image()
+        self.do(self.owner.rename(nas, "files/00"))
+        renamed = set(self.do(self.owner.names()))
+        self.wait(DEAD_AFTER)
+        self.cut_off(nas)
+        self.owner.put_back(before_rename, majority, [ONE, TWO], with_memory=True)
+        majority.start()
+        self.wait(DEAD_AFTER)
+        self.assertTrue(self.do(self.owner.store(majority, b"parts the members")))
+
+        before_recovery = self.owner.take_image()
+        self.recover(nas)
+        self.assertEqual(nas.refusals, [])
+        self.owner.put_back(before_recovery, nas, [ONE], with_memory=False)
+        nas.start()
+        self.owner.switch.heal()
+        self.wait()
+        self.assertIn("files/00", self.do(self.owner.names()))
+        self.assertEqual(self.kept(nas), [ONE])
+
+        self.assertTrue(self.do(self.owner.choose(other_branch=True)))
+        self.wait()
+        self.assertEqual(set(self.do(self.owner.names())), renamed | {"files/02"})
+        self.finish()
+
     def test_recovery_adds_a_member_at_another_address_of_ours(self):
         """That address is avoided while it is still silent, so no client gets there before the next search."""
         recovered, nas = self.machine(2), self.machine(1)
