@@ -17,7 +17,7 @@ from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, have_parted
 from dfs.protocol.messages import LineageReport
 from dfs.raft.survivor import epoch_of
-from dfs.runtime.address import parse_address
+from dfs.runtime.address import NO_PORT, parse_address
 from dfs.serve.branches import Branch, best_branch, may_return
 from dfs.serve.rollback import lacks
 
@@ -227,7 +227,7 @@ def _has_new_port(leader: LineageReport, seen: Observation) -> bool:
     if leader.node in seen.own_members:
         return False
 
-    own_ports = _ports_of(leader.node, [leader])
+    own_ports = _ports_of(leader.node, [leader]) - {NO_PORT}  # its own machine may avoid it
     if leader.node in seen.local.members:
         known_ports = {parse_address(seen.local.members[leader.node]).port}
     else:  # status asks the addresses that the other members list

@@ -4,6 +4,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.messages import LineageReport, MetaMember
+from dfs.runtime.address import NO_PORT
 from dfs.serve.branches import Branch
 from dfs.serve.leaders import Observation, addresses_to_avoid, decide
 from dfs.serve.test.histories import COMMON, FURTHER_LEFT, LEFT, RIGHT
@@ -75,6 +76,12 @@ class DecideTests(SynchronousTestCase):
             listed = (evolve(each, address=f"{name}:7004") if each.name == name else each for each in leader.members)
             decision = on_c(LEFT, evolve(leader, members=tuple(listed)), follower)
             self.assertEqual((decision.is_new, decision.branch.members[name]), (True, f"{name}:7004"))
+
+    def test_leader_that_its_machine_avoids(self):
+        """It lists itself at a port where nobody answers.  The machine keeps the address that it knows."""
+        leader = report("a", LEFT, leads=True)
+        hidden = evolve(leader, members=(MetaMember("a", f"a:{NO_PORT}"), *leader.members[1:]))
+        self.assertFalse(on_c(LEFT, hidden, report("b", LEFT)).is_new)
 
     def test_unknown_member_at_a_foreign_address(self):
         """Status would ask it, and so show the foreign leader for good.  The machine takes its leader's members."""
