@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter, deque
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 
 from attrs import define, field, frozen
 
@@ -162,6 +162,7 @@ class Servers:
         self._other_starts = 0
         self._shortage = "", 0.0  # and until when
         self._known: tuple[int, set[str]] = 0, set()  # members' addresses that the others of this version can know
+        self._given: set[str] = set()  # the addresses that they were started with
 
     def _log_end(self, message: str) -> None:
         if not (self.is_terse and message in self._logged):
@@ -214,7 +215,8 @@ class Servers:
         self._key_file.put(self._machine.key)
         known_version, known_addresses = self._known
         if known_version != self._others_version or not known_addresses:
-            self._known = self._others_version, {*self._machine.config.members.values()}
+            self._given = {*self._machine.config.members.values()}
+            self._known = self._others_version, self._given
         if self.has_ended(GATEWAY):
             self.ledger.want_none()
 
@@ -240,12 +242,16 @@ class Servers:
             self._running[name].start()
         self._supervisor.keep(each for each in self._running.values() if each.kill_at is None)
 
-    def follow_members(self, answering: Iterable[str]) -> None:
+    def follow_members(self, answering: set[str], is_one_lost: bool) -> None:
         """Restart the chunk servers and the gateway if none of the members that they know answers, since they learn of
         new members only from a known one.  Call it under a leader, with the addresses of the members that answer.
+
+        :param is_one_lost: the leader does not hear a chunk server that runs here.  That server may have missed every
+            change of the members since its start.
         """
         version, known = self._known
-        if known and version == self._others_version and known.isdisjoint(answering):
+        is_cut_off = known.isdisjoint(answering) or (is_one_lost and self._given.isdisjoint(answering))
+        if known and version == self._others_version and is_cut_off:
             self.restart_others()
         self._known = version, {*self._machine.config.members.values()}
 

@@ -4,6 +4,7 @@ import errno
 
 from attrs import evolve
 
+from dfs.chunkserver.reports.members import Reporters
 from dfs.client.admin import status
 from dfs.disk.errors import DiskError, Locked
 from dfs.disk.watermarks import watermarks_of
@@ -189,6 +190,20 @@ class StoryTests(ServeCase):
         self.wait()
         self.assertEqual(set(self.do(self.owner.names())), renamed | {"files/02"})
         self.finish()
+
+    def test_chunk_server_misses_every_new_member(self):
+        """All members move to SSDs, one by one.  Its machine has seen each move, and restarts it with the addresses."""
+        *moving, bystander = (self.machine(1) for _ in range(4))
+        before = set(bystander.state.config.members.values())
+        self.patch(Reporters, "follow", lambda *_: None)
+        for machine in moving:
+            machine.metadata = machine.plug()
+            machine.start()
+            self.wait(DEAD_AFTER)
+        self.wait()
+        self.assertFalse(before.intersection(bystander.state.config.members.values()))
+        nodes = self.ask(lambda client: client.operator.nodes())
+        self.assertEqual([node.state for node in nodes], [NodeState.ALIVE] * 4)
 
     def test_recovery_adds_a_member_at_another_address_of_ours(self):
         """That address is avoided while it is still silent, so no client gets there before the next search."""
