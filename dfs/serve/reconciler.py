@@ -111,7 +111,6 @@ class Reconciler:
         self._hints: Mapping[str, str] = {}  # hosts, by member
         self._pair: Pair | None = None
         self._led_at = self._now()
-        self._has_lost_server = False  # as the latest leader saw it
         self._silent_members = Stopwatches()
         self._living_disks = Stopwatches()
         self._observed_term = 0
@@ -164,7 +163,7 @@ class Reconciler:
         set_aside.discard_removed_members(machine, served)
 
         seen = await self._observe(client, status)
-        self._has_lost_server = _has_lost_server(seen)
+        self._servers.restart_stranded(name for name, node in seen.nodes.items() if node.state is NodeState.DEAD)
         await self._report_disks(client, seen, served)
         plan = make_plan(seen)
         if plan.pair is not None:
@@ -318,8 +317,7 @@ class Reconciler:
         members = machine.with_local_addresses(located.members)
         machine.update_config(members=members, is_founding=machine.config.is_founding and status.leader is None)
         if status.leader:
-            answering = {address for name, address in members.items() if name in status.answering}
-            self._servers.follow_members(answering, self._has_lost_server)
+            self._servers.follow_members(address for name, address in members.items() if name in status.answering)
 
     # ---- without a leader
 
@@ -418,10 +416,3 @@ class Reconciler:
         self._client = None
         if client is not None:
             await client.close()
-
-
-def _has_lost_server(seen: Observation) -> bool:
-    """Whether a chunk server runs here on a sound disk, and the leader takes it for dead."""
-    dead = {name for name, node in seen.nodes.items() if node.state is NodeState.DEAD}
-    running = (disk for disk in seen.disks if disk.is_present and not (disk.has_problem or disk.has_ended))
-    return any(disk.record.name in dead for disk in running)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter, deque
-from collections.abc import Callable, Hashable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 
 from attrs import define, field, frozen
 
@@ -57,6 +57,7 @@ class Wanted:
     """A server that should run. It is restarted when ``version`` changes; other changes wait for its next start.
 
     :ivar peers: of a member, the addresses of all members.  It is told of a change at once.
+    :ivar meta: of a chunk server, the members' addresses in its arguments.
     """
 
     name: str
@@ -65,6 +66,7 @@ class Wanted:
     version: Hashable
     disk: Disk | None = None
     peers: Mapping[str, str] = field(factory=dict)
+    meta: tuple[str, ...] = ()
 
 
 @define
@@ -76,6 +78,7 @@ class Running:
     restarts: Counter[str]
     latest: Start | None = None
     kill_at: float | None = None
+    meta_at_start: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:
@@ -97,6 +100,7 @@ class Running:
 
     def start(self) -> None:
         wanted = self.wanted
+        self.meta_at_start = wanted.meta
         self.restarts[self.name] += self.latest is not None
         requires = os.path.join(wanted.disk.path, DISK_FILE) if wanted.disk else ""
         self.latest = self.launcher.start(wanted.name, wanted.plugin, wanted.arguments, requires)
@@ -162,7 +166,6 @@ class Servers:
         self._other_starts = 0
         self._shortage = "", 0.0  # and until when
         self._known: tuple[int, set[str]] = 0, set()  # members' addresses that the others of this version can know
-        self._given: set[str] = set()  # the addresses that they were started with
 
     def _log_end(self, message: str) -> None:
         if not (self.is_terse and message in self._logged):
@@ -215,8 +218,7 @@ class Servers:
         self._key_file.put(self._machine.key)
         known_version, known_addresses = self._known
         if known_version != self._others_version or not known_addresses:
-            self._given = {*self._machine.config.members.values()}
-            self._known = self._others_version, self._given
+            self._known = self._others_version, {*self._machine.config.members.values()}
         if self.has_ended(GATEWAY):
             self.ledger.want_none()
 
@@ -242,18 +244,25 @@ class Servers:
             self._running[name].start()
         self._supervisor.keep(each for each in self._running.values() if each.kill_at is None)
 
-    def follow_members(self, answering: set[str], is_one_lost: bool) -> None:
+    def follow_members(self, answering: Iterable[str]) -> None:
         """Restart the chunk servers and the gateway if none of the members that they know answers, since they learn of
         new members only from a known one.  Call it under a leader, with the addresses of the members that answer.
-
-        :param is_one_lost: the leader does not hear a chunk server that runs here.  That server may have missed every
-            change of the members since its start.
         """
         version, known = self._known
-        is_cut_off = known.isdisjoint(answering) or (is_one_lost and self._given.isdisjoint(answering))
-        if known and version == self._others_version and is_cut_off:
+        if known and version == self._others_version and known.isdisjoint(answering):
             self.restart_others()
         self._known = version, {*self._machine.config.members.values()}
+
+    def restart_stranded(self, dead: Iterable[str]) -> None:
+        """Restart each of these chunk servers if all members have moved since its start.  It may have missed the moves.
+
+        :param dead: the names of those that the leader does not hear, on any machine.
+        """
+        members = set(self._machine.branch_addresses)
+        for name in dead:
+            running = self._running.get(name)
+            if running and members.isdisjoint(running.meta_at_start):
+                running.stop(self._reactor.seconds())
 
     async def stop(self) -> None:
         """Stop the mirrors and the gateway, then the chunk servers, then the members."""
@@ -304,7 +313,14 @@ class Servers:
         is_plain = disk.contents is not None and disk.contents.is_plain
         arguments += ("--disk-key-file=",) if is_plain else ()  # the others find the disk key in their environment
         version = (disk.path, machine.host, record.port, self._others_version)
-        return Wanted(record.name, "dfs-chunk", (*arguments, f"--meta={','.join(machine.addresses)}"), version, disk)
+        return Wanted(
+            record.name,
+            "dfs-chunk",
+            (*arguments, f"--meta={','.join(machine.addresses)}"),
+            version,
+            disk,
+            meta=self._machine.addresses,
+        )
 
     def _member(self, disk: Disk, record: DiskRecord) -> Wanted:
         machine = self._machine
