@@ -17,7 +17,7 @@ from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, have_parted
 from dfs.protocol.messages import LineageReport
 from dfs.raft.survivor import epoch_of
-from dfs.runtime.address import NO_PORT, parse_address
+from dfs.runtime.address import parse_address
 from dfs.serve.branches import Branch, best_branch, may_return
 from dfs.serve.rollback import lacks
 
@@ -106,6 +106,9 @@ def addresses_to_avoid(
     A member of another epoch is avoided even before its leader is found.  Once it has a leader, its machine may start
     further members at any port.  So all our addresses there are avoided, unless a member of our epoch answers.
 
+    A member that has parted from our leader is avoided if it has a higher term.  Status would take our leader for
+    deposed.
+
     :param avoided: the previous result.  Those addresses stay avoided while they are silent.
     """
     epochs = {at: epoch_of(report.term) for at, report in reports.items() if report.term}  # a new member has no term
@@ -114,7 +117,15 @@ def addresses_to_avoid(
     foreign_hosts = {parse_address(at).host for at in of_other_epochs & decision.foreign} - {own_host}
     unconfirmed = (at for at in decision.branch.members.values() if at not in epochs)
     beside_foreign = {at for at in unconfirmed if parse_address(at).host in foreign_hosts}
-    return avoided.difference(reports) | decision.foreign | of_other_epochs | beside_foreign
+
+    leader = decision.leader
+    outranking = {at for at, report in reports.items() if at and leader and _outranks(report, leader)}
+    return avoided.difference(reports) | decision.foreign | of_other_epochs | beside_foreign | outranking
+
+
+def _outranks(member: LineageReport, leader: LineageReport) -> bool:
+    """Whether a member has a higher term than this leader, from an election in another history."""
+    return member.term > leader.term and have_parted(member.lineage, leader.lineage)
 
 
 def branch_of(leader: LineageReport, reports: Collection[LineageReport] = ()) -> Branch:
@@ -227,7 +238,7 @@ def _has_new_port(leader: LineageReport, seen: Observation) -> bool:
     if leader.node in seen.own_members:
         return False
 
-    own_ports = _ports_of(leader.node, [leader]) - {NO_PORT}  # its own machine may avoid it
+    own_ports = _ports_of(leader.node, [leader])
     if leader.node in seen.local.members:
         known_ports = {parse_address(seen.local.members[leader.node]).port}
     else:  # status asks the addresses that the other members list

@@ -189,11 +189,13 @@ class Machine:
     @property
     def addresses(self) -> tuple[str, ...]:
         """The addresses at which this machine looks for the cluster's metadata members, hints included."""
+        return tuple(dict.fromkeys(map(self.unless_avoided, self._known_addresses())))
+
+    def _known_addresses(self) -> tuple[str, ...]:
         own = [record for _, record in self.in_use() if self.has_current_member(record)]  # the config may be older
         here = (str(Address(self.host, record.member_port)) for record in own)
         hints = (*self.options.hints, *self.peer_members.values())
-        known = (*self.config.members.values(), *here, *hints)
-        return tuple(dict.fromkeys(map(self.unless_avoided, known)))
+        return (*self.config.members.values(), *here, *hints)
 
     @property
     def branch_addresses(self) -> tuple[str, ...]:
@@ -512,8 +514,7 @@ class Machine:
 
     def avoid(self, addresses: Collection[str]) -> None:
         """Set the addresses of foreign members, which this machine's servers must not contact."""
-        known = {*self.config.members.values(), *self.options.hints, *self.peer_members.values()}
-        avoided = frozenset(known.intersection(addresses))
+        avoided = frozenset(addresses).intersection(self._known_addresses())
         if avoided != self.avoided:  # a server that was started without an address may never learn it
             self.branch_changes += 1
         self.avoided = avoided

@@ -327,7 +327,9 @@ class Servers:
         own = str(Address(self._machine.host, record.member_port))
         # One name for each address: the config of a disk that was put back may give a port to a former member too.
         names = {address: name for name, address in machine.config.members.items() if name != record.member}
-        peers = {name: machine.unless_avoided(address) for address, name in {**names, own: record.member}.items()}
+        peers = {name: address for address, name in {**names, own: record.member}.items()}
+        if own not in machine.avoided:  # otherwise it is of the foreign branch itself, which may depend on it
+            peers = {name: machine.unless_avoided(address) for name, address in peers.items()}
         arguments = (
             *self._common(record.member, os.path.join(disk.path, METADATA), record.member_port),
             f"--peers={','.join(f'{name}={address}' for name, address in peers.items())}",

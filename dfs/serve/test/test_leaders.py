@@ -4,7 +4,6 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.messages import LineageReport, MetaMember
-from dfs.runtime.address import NO_PORT
 from dfs.serve.branches import Branch
 from dfs.serve.leaders import Observation, addresses_to_avoid, decide
 from dfs.serve.test.histories import COMMON, FURTHER_LEFT, LEFT, RIGHT
@@ -77,12 +76,6 @@ class DecideTests(SynchronousTestCase):
             decision = on_c(LEFT, evolve(leader, members=tuple(listed)), follower)
             self.assertEqual((decision.is_new, decision.branch.members[name]), (True, f"{name}:7004"))
 
-    def test_leader_that_its_machine_avoids(self):
-        """It lists itself at a port where nobody answers.  The machine keeps the address that it knows."""
-        leader = report("a", LEFT, leads=True)
-        hidden = evolve(leader, members=(MetaMember("a", f"a:{NO_PORT}"), *leader.members[1:]))
-        self.assertFalse(on_c(LEFT, hidden, report("b", LEFT)).is_new)
-
     def test_unknown_member_at_a_foreign_address(self):
         """Status would ask it, and so show the foreign leader for good.  The machine takes its leader's members."""
         leader = report("a", LEFT, "abcd", leads=True)
@@ -119,6 +112,13 @@ class AvoidTests(SynchronousTestCase):
     def test_no_leader_there(self):
         """That branch cannot add a member."""
         self.assertEqual(self.avoided({"a:7001": report("a2", RIGHT, ["a2"], epoch=5)}), {"a:7001"})
+
+    def test_parted_member_with_a_higher_term(self):
+        """It would hide our leader from status.  One that can depose that leader is not avoided."""
+        leader = report("b", LEFT, leads=True)
+        for history, terms_ahead, avoided in (RIGHT, 1, {"a:7001"}), (RIGHT, 0, set()), (LEFT, 1, set()):
+            other = evolve(report("a", history), term=leader.term + terms_ahead)
+            self.assertEqual(self.avoided({"b:7001": leader, "a:7001": other}), avoided)
 
     def test_our_member_returns(self):
         """Its address is free again, and a silent one is not."""

@@ -16,6 +16,7 @@ from dfs.protocol.levels import LEVEL
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 from dfs.runtime import supervisor
+from dfs.runtime.address import NO_PORT
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve import reconciler, restore
 from dfs.serve.contents import SET_ASIDE
@@ -204,6 +205,44 @@ class StoryTests(ServeCase):
         self.assertFalse(before.intersection(bystander.state.config.members.values()))
         nodes = self.ask(lambda client: client.operator.nodes())
         self.assertEqual([node.state for node in nodes], [NodeState.ALIVE] * 4)
+
+    def test_foreign_leader_on_our_own_disk(self):
+        """Its machine follows another branch.  It keeps its clients away from that leader, but not its followers.
+
+        When the machine's own branch has a leader again, the higher term of the other one does not hide it.
+        """
+        off, follower, nas = self.machine(1), self.machine(1), self.machine(2)
+        (returning,) = (path for path, drive in nas.drives.items() if record_of(drive).member)
+        image = self.owner.take_image()
+        self.store()
+        of_first_branch = self.owner.take_image()
+        nas.pull(returning)
+        for machine in off, follower:
+            self.owner.put_back(image, machine, [ONE], with_memory=True)
+            machine.start()
+        self.wait()
+        self.store()
+        self.wait()
+
+        off.cut_power()
+        self.owner.put_back(of_first_branch, follower, [ONE], with_memory=True)
+        self.wait(DEAD_AFTER)
+        nas.mount(returning)
+        follower.start()
+        self.wait()
+        leader = record_of(nas.drives[returning])
+        self.ask(lambda client: client.membership.transfer(leader.member))
+        term = self.ask(lambda client: client.monitor.lineage()).term
+        self.wait()
+        report = self.ask(lambda client: client.monitor.lineage())
+        self.assertEqual((report.node, report.term), (leader.member, term))
+        self.assertFalse([each for each in report.members if each.address.endswith(f":{NO_PORT}")])
+        self.assertEqual(self.do(self.owner.inspect_machines()), [follower])
+
+        off.start()
+        self.wait(DEAD_AFTER)
+        self.assertTrue(all(self.do(self.owner.health(machine)) for machine in (off, nas)))
+        self.finish()
 
     def test_recovery_adds_a_member_at_another_address_of_ours(self):
         """That address is avoided while it is still silent, so no client gets there before the next search."""
