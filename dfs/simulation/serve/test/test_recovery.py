@@ -7,6 +7,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.client.health.outages import NOT_SERVED
 from dfs.client.watch import batches
 from dfs.disk.errors import DiskError
 from dfs.metaserver.config import MetaConfig
@@ -21,6 +22,7 @@ from dfs.runtime.local_cluster import METADATA
 from dfs.serve import reconciler, recover, restore, survivors
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.disk import HANGS_AFTER
+from dfs.serve.launching import Start
 from dfs.serve.service import CALM_INTERVAL
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.cluster.disk_view import write_file
@@ -379,6 +381,37 @@ class RecoveryTests(ServeCase):
 
         self.patch(restore, "is_unfinished", fail_once)
         nas.mount(late)
+        self.assert_restore_is_finished(nas)
+
+    def test_member_dies_while_a_start_finishes_the_restore(self):
+        """The start stays up and reports the outage once.  It adds the newer files when the member is back."""
+        nas = self.without_metadata()
+        late = self.interrupt_restore(nas)
+        finish, stuck = restore.finish, Start(0, "stuck", "stuck")
+        patches = []
+
+        def kill_and_finish(*arguments):
+            self.patch(restore, "finish", finish)
+            patches.append(self.patch(nas.launcher, "start", lambda *_: stuck))
+            (member,) = (node for node in nas.launcher.nodes() if node.program in nas.launcher.members())
+            member.kill()
+            return finish(*arguments)
+
+        self.patch(restore, "finish", kill_and_finish)
+        nas.kill()
+        nas.mount(late)
+        nas.start()
+        self.wait(90.0)
+        self.assertEqual((nas.refusals, nas.log.count(recover.CANNOT_FINISH)), ([], 1))
+        self.assertEqual("".join(nas.log).count(NOT_SERVED), 1)
+        self.assertIsNotNone(nas.system.outage)
+        said = list(nas.log)
+        self.wait()
+        self.assertEqual(nas.log, said)
+
+        patches[0].restore()
+        stuck.has_ended = True
+        self.wait(60.0)
         self.assert_restore_is_finished(nas)
 
     def test_time_of_the_last_change(self):
