@@ -186,8 +186,8 @@ async def _make_member(
     whole = [each for each in current if each.has_tables]
     of_other_branches = [new_member.base_at(each.disk) for each in found if each.has_tables and each not in whole]
     set_aside = _set_aside(machine)
-    if not whole:
-        _refuse_if_locked(errors)
+    _refuse_if_locked(errors)
+    _refuse_if_full(machine, found, errors)
 
     # Most folders that are set aside are of members that were replaced long ago.  Only the machine can vouch for one.
     is_one_current = served.changes and any(each.lineage and not lacks(each.lineage, served) for each in set_aside)
@@ -329,6 +329,17 @@ def _refuse_if_locked(errors: Mapping[str, Exception]) -> None:
         if isinstance(error, Locked):
             hint = f"{NOT_NEEDED}. If that disk is broken, stop `dfs serve` and run this without it"
             raise CommandFailed(f"the metadata on {path} is still in use, perhaps by a server that is slow", hint, 3)
+
+
+def _refuse_if_full(machine: Machine, found: list[Survivor], errors: Mapping[str, Exception]) -> None:
+    """Refuse an older base, by raising CommandFailed, while a member's folder cannot be opened on a full disk."""
+    opened = {each.name for each in found}
+    for disk, record in local_branches.our_members(machine):
+        is_full = disk.is_present and disk.contents is not None and disk.contents.is_full and disk.contents.has_metadata
+        is_lost = isinstance(errors.get(disk.path), NotFound | StorageCorrupt)
+        if is_full and record.member not in opened and not is_lost:
+            hint = f"{NOT_NEEDED}, and free some space there. If you cannot, stop `dfs serve` and run this without it"
+            raise CommandFailed(f"{disk.path} is too full to open its metadata, which may be the newest", hint, 3)
 
 
 def _refuse_restore(machine: Machine, others: list[Status], errors: Mapping[str, Exception]) -> None:

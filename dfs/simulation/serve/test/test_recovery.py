@@ -1,5 +1,6 @@
 """Lost members, recoveries, and disks that return (S69 to S71)."""
 
+import errno
 import re
 from datetime import datetime
 
@@ -9,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.health.outages import NOT_SERVED
 from dfs.client.watch import batches
-from dfs.disk.errors import DiskError
+from dfs.disk.errors import DiskError, Locked
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import ASIDE, note_damage
 from dfs.metaserver.requests import status
@@ -413,6 +414,56 @@ class RecoveryTests(ServeCase):
         stuck.has_ended = True
         self.wait(60.0)
         self.assert_restore_is_finished(nas)
+
+    def newest_member_beside_an_older_one(self):
+        """A stopped machine that has lost its first disk.  Only the second one knows of a rename."""
+        nas = self.machine(3)
+        nas.pull(THREE)
+        self.wait(5.0)
+        self.ask(lambda client: client.rename("files/00", "files/renamed"))
+        self.wait(5.0)
+        nas.kill()
+        nas.detach(ONE)
+        nas.mount(THREE)
+        return nas
+
+    def test_newest_member_is_full(self):
+        """The recovery is refused, because it would lose the rename.  With free space none is needed."""
+        nas = self.newest_member_beside_an_older_one()
+        nas.drives[TWO].files.fill(0)
+        self.recover(nas)
+        self.assertEqual(nas.refusals, ["/mnt/2 is too full to open its metadata, which may be the newest"])
+        nas.drives[TWO].files.fill(CAPACITY)
+        self.wait(60.0)
+        self.assertEqual(self.do(self.owner.names()), ["files/renamed"])
+
+    def test_full_disk_is_left_out(self):
+        """That is the refusal's advice for an owner who cannot free any space."""
+        nas = self.newest_member_beside_an_older_one()
+        nas.drives[TWO].files.fill(0)
+        nas.start(recover=True)
+        self.wait()
+        nas.detach(TWO)
+        self.recover(nas)
+        self.assertEqual((len(nas.refusals), self.do(self.owner.names())), (1, ["files/00"]))
+
+    def test_newest_member_is_locked(self):
+        """An older member does not take its place either."""
+        nas = self.newest_member_beside_an_older_one()
+        files = nas.drives[TWO].files
+        lock = files.lock
+
+        def lock_all_but_the_log(path, private=True):
+            if path == f"{ROOT}/{METADATA}/raft/lock":
+                raise Locked(path, "Resource temporarily unavailable", errno.EWOULDBLOCK)
+            return lock(path, private)
+
+        locking = self.patch(files, "lock", lock_all_but_the_log)
+        self.recover(nas)
+        self.assertEqual(nas.refusals, ["the metadata on /mnt/2 is still in use, perhaps by a server that is slow"])
+        locking.restore()
+        self.wait(60.0)
+        self.assertEqual(self.do(self.owner.names()), ["files/renamed"])
 
     def test_time_of_the_last_change(self):
         """A member that has been away for long does not give the time of its new start (S71)."""
