@@ -99,7 +99,9 @@ async def make(
     first = [base.path for base in bases.current[:1]]
     if not (bases.current or any(record.has_chunks for _, record in disks)):
         raise CommandFailed("none of these disks can be used", "name the disks that are left", 3)
-    if not bases.current:
+    if not bases.current and bases.others:
+        log("looking for the newest metadata among its backups and the folders of former metadata servers")
+    elif not bases.current:
         log("no metadata has survived on these disks; looking for its backup among the stored data")
 
     disk, record = _choose_disk(disks, first, with_log)

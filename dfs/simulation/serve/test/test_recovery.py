@@ -528,6 +528,7 @@ class RecoveryTests(ServeCase):
         self.assertFalse(self.is_serving())
         self.recover(nas)
         self.assertIn(f"goes on from the metadata on /mnt/3/{SET_ASIDE}", "".join(nas.messages))
+        self.assertNotIn("no metadata has survived", "".join(nas.messages))
         self.assertEqual((self.ask(self.owner.read_all), self.kept(nas)), ({"files/00": b"content"}, []))
 
     def test_second_recovery_beside_the_majority(self):
