@@ -20,13 +20,22 @@ from dfs.disk import failed_sync
 from dfs.disk.errors import DiskError, DiskFull, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.disk.overlay import OverlayDisk
-from dfs.metaserver.damaged_tables import was_damaged
+from dfs.kv.engines import AUTO
+from dfs.kv.errors import StoreError
+from dfs.metaserver.apply.machine import MetadataMachine
+from dfs.metaserver.config import open_tables
+from dfs.metaserver.damaged_tables import can_be_opened, was_damaged
 from dfs.metaserver.lineage_file import read_member
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.security.logins import Login, admin_login
 from dfs.protocol.security.ring import Ring
 from dfs.protocol.values import NodeState
+from dfs.raft.config import FEATURE_LEVEL
+from dfs.raft.core.types import HardState
 from dfs.raft.errors import RaftError, StorageCorrupt
+from dfs.raft.membership import Configuration, encode_configuration
+from dfs.raft.storage.identity import Identity
+from dfs.raft.storage.storage import Write, open_storage
 from dfs.raft.survivor import LogEnd, go_on_alone, log_end
 from dfs.runtime.address import Address
 from dfs.runtime.concurrency import pause
@@ -108,15 +117,31 @@ def _inspect(disk: NamedDisk) -> Member:
     return Member(disk, end, not was_damaged(files, folder), member.logged if member else None)
 
 
+def with_only_tables(disks: Sequence[NamedDisk]) -> list[NamedDisk]:
+    """Return the disks whose member has a damaged log beside tables that seem sound, the newest first.  Blocks."""
+    found = []
+    for disk in disks:
+        files = OverlayDisk(disk.folder.files)
+        member = read_member(files, disk.member_folder)
+        with suppress(DiskError):
+            if member and member.is_damaged and member.logged.index and can_be_opened(files, disk.member_folder):
+                found.append((member.logged, disk))
+    return [disk for _, disk in sorted(found, key=lambda each: (each[0].term, each[0].index), reverse=True)]
+
+
 # ---- the copy
 
 
-def copy_member(disk: NamedDisk, scratch: IDisk, target: str, name: str, is_stopping: Callable[[], bool]) -> None:
+def copy_member(
+    disk: NamedDisk, scratch: IDisk, target: str, name: str, is_stopping: Callable[[], bool], has_log: bool = True
+) -> None:
     """Copy a disk's member to ``target``, and make the copy the only voter, under this name.  Blocks.  Raises
-    RaftError, DiskError.
+    RaftError, DiskError, StoreError.
 
     The original may run.  The copy of its tables is what a kill would have left at one moment, because a pass has found
     no file changed.  The log is copied after them, so it has all that they lack.
+
+    :param has_log: False to give the copy a new log, which begins where its tables end.
     """
     files = disk.folder.files
     source = disk.member_folder
@@ -143,6 +168,9 @@ def copy_member(disk: NamedDisk, scratch: IDisk, target: str, name: str, is_stop
                 copied[path] = found[path]
     else:
         raise DiskError(f"{source}/tables", "they are missing, or change faster than they can be copied")
+    if not has_log:
+        _begin_log(scratch, target, name, bytes.fromhex(disk.record.cluster))
+        return
     for left in reversed(range(MAX_TRIES)):
         try:
             scratch.remove_tree(f"{target}/raft")
@@ -153,6 +181,17 @@ def copy_member(disk: NamedDisk, scratch: IDisk, target: str, name: str, is_stop
         except (StorageCorrupt, NotFound):
             if not left or is_stopping():
                 raise
+
+
+def _begin_log(scratch: IDisk, target: str, name: str, cluster: bytes) -> None:
+    with closing(open_tables(scratch, f"{target}/tables", AUTO)) as tables:
+        mark = MetadataMachine(tables, cluster).applied()
+
+    alone = encode_configuration(Configuration((name,), cluster=cluster, level=FEATURE_LEVEL))
+    incarnation = bytes(16)  # no other member ever meets this one
+    with closing(open_storage(scratch, f"{target}/raft", Identity(name, cluster, incarnation, b""))) as log:
+        log.write(Write(HardState(mark.term), mark, reset_configuration=alone))
+    go_on_alone(scratch, f"{target}/raft", name, b"")
 
 
 def _versions(files: IDisk, root: str, folder: str) -> Iterator[tuple[str, tuple[int, float, int]]]:
@@ -275,11 +314,12 @@ class ReadOnlyCluster:
             except (RaftError, DiskError) as error:
                 self._log(f"the metadata on {disk.path} cannot be used: {error}")
         for member in newest_first(members):
-            why = await self._try(member.disk, scratch, f"{folder}/{METADATA}")
-            if not why or self._signals:
-                self.source = self._options.base or member.disk.path
+            if await self._serves(member.disk, scratch, folder, has_log=True):
                 return
-            self._log(f"the metadata on {member.disk.path} cannot be used: {why}")
+        for disk in await self._runtime.threads.run(with_only_tables, self._with_metadata()):
+            if await self._serves(disk, scratch, folder, has_log=False):
+                self._log(f"the log of changes on {disk.path} is damaged, so the latest changes may be missing")
+                return
 
         if self._options.base:
             hint = "give --from a sound `metadata` folder, or leave --from out"
@@ -297,15 +337,26 @@ class ReadOnlyCluster:
                 return [disk if disk.path == base else evolve(disk, folder_name=os.path.basename(base))]
         raise CommandFailed(f"{base} is on none of these disks", "name its disk too", 2)
 
-    async def _try(self, disk: NamedDisk, scratch: IDisk, target: str) -> str:
+    async def _serves(self, disk: NamedDisk, scratch: IDisk, folder: str, has_log: bool) -> bool:
+        """Try this disk's member.  Logs why it cannot be used, and then returns False."""
+        why = await self._try(disk, scratch, f"{folder}/{METADATA}", has_log)
+        if why and not self._signals:
+            self._log(f"the metadata on {disk.path} cannot be used: {why}")
+            return False
+        self.source = self._options.base or disk.path
+        return True
+
+    async def _try(self, disk: NamedDisk, scratch: IDisk, target: str, has_log: bool) -> str:
         """Copy this disk's member and start it.  Returns why that failed, or ""."""
         name = member_name(disk.record.name, disk.record.member_number + 1)
         try:
-            await self._runtime.threads.run(copy_member, disk, scratch, target, name, lambda: bool(self._signals))
+            await self._runtime.threads.run(
+                copy_member, disk, scratch, target, name, lambda: bool(self._signals), has_log
+            )
         except DiskFull as error:
             message = f"there is no space for a copy of the metadata in {target}"
             raise CommandFailed(message, "set TMPDIR to a folder with more") from error
-        except (RaftError, DiskError) as error:
+        except (RaftError, DiskError, StoreError) as error:
             return str(error)
         address = network.free_address(self._host)
         self._meta = str(address)

@@ -1,15 +1,21 @@
 """Which member `dfs serve --read-only` serves, and its copy.  The doors are tried in dfs.test.functional."""
 
+from types import SimpleNamespace
+
 from attrs import evolve
+from twisted.internet.defer import succeed
 
 from dfs.chunkserver.files import identity as identities
+from dfs.metaserver.lineage_file import read_file
 from dfs.raft.survivor import log_end
+from dfs.runtime.address import Address
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.local_cluster import CHUNKS
-from dfs.serve import namesakes, read_only
+from dfs.serve import namesakes, network, read_only
 from dfs.serve import record as records
+from dfs.serve.launching import Start
 from dfs.serve.machine import ServeOptions
-from dfs.simulation.cluster.disk_view import paths, peek
+from dfs.simulation.cluster.disk_view import paths, peek, write_file
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 from dfs.simulation.world.disk import SimulatedDisk
@@ -110,6 +116,31 @@ class ReadOnlyTests(ServeCase):
         self.do(cluster.find_disks())
         with self.assertRaisesRegex(CommandFailed, f"{TWO}/metadata holds no metadata"):
             self.do(cluster.start_member(SimulatedDisk(), "/copy", nas.launcher))
+
+    def test_damaged_log(self):
+        """Status advises the command for such a folder too, so its tables are served alone, with a warning."""
+        nas = self.machine(1)
+        self.wait(5.0)
+        nas.kill()
+        nas.host.restart()
+        files, scratch = nas.drives[ONE].files, SimulatedDisk()
+        for name in files.list_folder(log := f"{ROOT}/metadata/raft"):
+            write_file(files, f"{log}/{name}", b"rot" * 100)
+        before = {path: peek(files, path) for path in paths(files, ROOT)}
+
+        self.patch(network, "free_address", lambda host: Address(host, 7999))
+        self.patch(nas.launcher, "start", lambda name, *_: Start(0, name, name))
+        cluster = read_only.ReadOnlyCluster(
+            ServeOptions((ONE,)), nas.system, nas.launcher, nas.host.runtime, (), nas.messages.append
+        )
+        self.patch(cluster, "_health", lambda: succeed(SimpleNamespace(is_read_only=True, healing=0)))
+        self.do(cluster.find_disks())
+        self.do(cluster.start_member(scratch, "/copy", nas.launcher))
+        self.assertIn("the log of changes on /mnt/1 is damaged", nas.messages[-1])
+        end = log_end(scratch, "/copy/metadata/raft")
+        self.assertGreaterEqual(end.base, read_file(files, f"{ROOT}/metadata").index)
+        self.assertEqual(end.configuration.voters, ("nasa-1.m2",))
+        self.assertEqual({path: peek(files, path) for path in paths(files, ROOT)}, before)
 
     def test_advice(self):
         """A start without a majority advises it before --recover."""
