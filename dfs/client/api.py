@@ -180,6 +180,11 @@ def known_meta(client: Client) -> tuple[str, ...]:
     return client._context.caller.known
 
 
+def move_meta(client: Client, addresses: Iterable[str]) -> None:
+    """Make a client look for the metadata servers at these addresses, in place of those that it was connected with."""
+    client._context.caller.members_moved(addresses)
+
+
 def use_disk_keys(client: Client, keys: DiskKeys | None) -> None:
     """Give a client the keys with which it reads this machine's encrypted disks directly."""
     if client._context.local_files is not None:

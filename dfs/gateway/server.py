@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from twisted.application.service import Service
@@ -114,6 +114,10 @@ class Gateway(Service):
             return
         for observe in self.services.observers:
             observe(exchange)
+
+    def members_moved(self, addresses: Mapping[str, str]) -> None:
+        """Look for the metadata servers at these addresses from now on."""
+        self.services.members_moved(tuple(addresses.values()))
 
     def privilegedStartService(self) -> None:
         """Listen before twistd gives up root, so that port 443 can be had."""

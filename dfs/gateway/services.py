@@ -8,7 +8,7 @@ from attrs import evolve
 from twisted.logger import Logger
 
 from dfs.client import outage_file
-from dfs.client.api import Client, ClientOptions, connect, use_disk_keys
+from dfs.client.api import Client, ClientOptions, connect, move_meta, use_disk_keys
 from dfs.client.health import Health
 from dfs.client.health.assessment import unreachable
 from dfs.client.recipes import close_queues
@@ -95,6 +95,7 @@ class Services:
         self.refusals = Refusals(runtime.reactor, self.client)
         self.observers: list[Callable[[Exchange], None]] = []
         self.listeners = 0
+        self._meta = config.meta
         self._client: Client | None = None
         self.login = config.login
         self._next_check = 0.0
@@ -122,16 +123,24 @@ class Services:
         if self._client is None:
             options = ClientOptions(self.config.patience, login=self.login, upload_memory=self.memory.uploads)
             options = evolve(options, short_circuit=not self.config.is_read_only)
-            client = connect(self.config.meta, runtime=self.runtime, options=options)
+            meta = self._meta
+            client = connect(meta, runtime=self.runtime, options=options)
             use_disk_keys(client, self.config.disk_keys)
             await client.__aenter__()
             if self._client is None:
                 self._client = client
+                if self._meta != meta:  # the members have moved meanwhile
+                    move_meta(client, self._meta)
             else:  # another request was quicker
                 await client.close()
         if self._client.login != self.login:
             self._client.change_login(self.login)
         return self._client
+
+    def members_moved(self, addresses: tuple[str, ...]) -> None:
+        self._meta = addresses
+        if self._client is not None:
+            move_meta(self._client, addresses)
 
     def forget_policies(self) -> None:
         if self._client is not None:

@@ -244,7 +244,7 @@ class MetaServer(Service):
 
     # ---- stop
 
-    def move_peers(self, addresses: Mapping[str, str]) -> None:
+    def members_moved(self, addresses: Mapping[str, str]) -> None:
         """Dial the other members at these addresses from now on."""
         self._transport.members_moved(addresses)
 

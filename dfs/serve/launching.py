@@ -49,8 +49,8 @@ class ILauncher(Protocol):
     def stop(self, start: Start) -> None:
         """Ask the server to stop in order."""
 
-    def move_peers(self, start: Start, addresses: Mapping[str, str]) -> None:
-        """Tell a member where the others are now."""
+    def members_moved(self, start: Start, addresses: Mapping[str, str]) -> None:
+        """Tell a member, a chunk server or a gateway where the members are now, by name."""
 
     def kill_host(self, start: Start) -> None:
         """End the server at once, and those that share its process."""

@@ -198,9 +198,13 @@ class Machine:
         return (*self.config.members.values(), *here, *hints)
 
     @property
+    def branch_members(self) -> dict[str, str]:
+        """The addresses of the members in the config, by name.  Hints are left out: they may lead to another branch."""
+        return {name: self.unless_avoided(address) for name, address in self.config.members.items()}
+
+    @property
     def branch_addresses(self) -> tuple[str, ...]:
-        """The addresses of the members in the config, without the hints, which may lead to another branch."""
-        return tuple(map(self.unless_avoided, self.config.members.values()))
+        return tuple(self.branch_members.values())
 
     def unless_avoided(self, address: str) -> str:
         """Return the address unchanged, unless a foreign member answers there.  Then return one on the same host at

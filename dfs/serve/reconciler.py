@@ -163,7 +163,6 @@ class Reconciler:
         set_aside.discard_removed_members(machine, served)
 
         seen = await self._observe(client, status)
-        self._servers.restart_stranded(name for name, node in seen.nodes.items() if node.state is NodeState.DEAD)
         await self._report_disks(client, seen, served)
         plan = make_plan(seen)
         if plan.pair is not None:
@@ -316,8 +315,6 @@ class Reconciler:
         self._hints = located.hints
         members = machine.with_local_addresses(located.members)
         machine.update_config(members=members, is_founding=machine.config.is_founding and status.leader is None)
-        if status.leader:
-            self._servers.follow_members(address for name, address in members.items() if name in status.answering)
 
     # ---- without a leader
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter, deque
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterator, Mapping
 
 from attrs import define, field, frozen
 
@@ -56,8 +56,8 @@ class GatewayAddresses:
 class Wanted:
     """A server that should run. It is restarted when ``version`` changes; other changes wait for its next start.
 
-    :ivar peers: of a member, the addresses of all members.  It is told of a change at once.
-    :ivar meta: of a chunk server, the members' addresses in its arguments.
+    :ivar members: their addresses, by name.  The server is told of a change at once, because it could not find them
+        if all had moved before it asked one.
     """
 
     name: str
@@ -65,8 +65,7 @@ class Wanted:
     arguments: tuple[str, ...]
     version: Hashable
     disk: Disk | None = None
-    peers: Mapping[str, str] = field(factory=dict)
-    meta: tuple[str, ...] = ()
+    members: Mapping[str, str] = field(factory=dict)
 
 
 @define
@@ -78,7 +77,6 @@ class Running:
     restarts: Counter[str]
     latest: Start | None = None
     kill_at: float | None = None
-    meta_at_start: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:
@@ -100,14 +98,13 @@ class Running:
 
     def start(self) -> None:
         wanted = self.wanted
-        self.meta_at_start = wanted.meta
         self.restarts[self.name] += self.latest is not None
         requires = os.path.join(wanted.disk.path, DISK_FILE) if wanted.disk else ""
         self.latest = self.launcher.start(wanted.name, wanted.plugin, wanted.arguments, requires)
 
     def update(self, wanted: Wanted) -> None:
-        if wanted.peers != self.wanted.peers and self.latest is not None and not self.latest.has_ended:
-            self.launcher.move_peers(self.latest, wanted.peers)
+        if wanted.members != self.wanted.members and self.latest is not None and not self.latest.has_ended:
+            self.launcher.members_moved(self.latest, wanted.members)
         self.wanted = wanted
 
     def stop(self, now: float) -> None:
@@ -165,7 +162,6 @@ class Servers:
         self._running: dict[str, Running] = {}
         self._other_starts = 0
         self._shortage = "", 0.0  # and until when
-        self._known: tuple[int, set[str]] = 0, set()  # members' addresses that the others of this version can know
 
     def _log_end(self, message: str) -> None:
         if not (self.is_terse and message in self._logged):
@@ -216,9 +212,6 @@ class Servers:
         """Start what should run, and stop what should not. Raises LauncherGone."""
         self._launcher.poll()
         self._key_file.put(self._machine.key)
-        known_version, known_addresses = self._known
-        if known_version != self._others_version or not known_addresses:
-            self._known = self._others_version, {*self._machine.config.members.values()}
         if self.has_ended(GATEWAY):
             self.ledger.want_none()
 
@@ -243,26 +236,6 @@ class Servers:
             self._running[name] = Running(self._launcher, wanted[name], self.restarts)
             self._running[name].start()
         self._supervisor.keep(each for each in self._running.values() if each.kill_at is None)
-
-    def follow_members(self, answering: Iterable[str]) -> None:
-        """Restart the chunk servers and the gateway if none of the members that they know answers, since they learn of
-        new members only from a known one.  Call it under a leader, with the addresses of the members that answer.
-        """
-        version, known = self._known
-        if known and version == self._others_version and known.isdisjoint(answering):
-            self.restart_others()
-        self._known = version, {*self._machine.config.members.values()}
-
-    def restart_stranded(self, dead: Iterable[str]) -> None:
-        """Restart each of these chunk servers if all members have moved since its start.  It may have missed the moves.
-
-        :param dead: the names of those that the leader does not hear, on any machine.
-        """
-        members = set(self._machine.branch_addresses)
-        for name in dead:
-            running = self._running.get(name)
-            if running and members.isdisjoint(running.meta_at_start):
-                running.stop(self._reactor.seconds())
 
     async def stop(self) -> None:
         """Stop the mirrors and the gateway, then the chunk servers, then the members."""
@@ -312,15 +285,9 @@ class Servers:
         arguments = self._common(record.name, os.path.join(disk.path, CHUNKS), record.port)
         is_plain = disk.contents is not None and disk.contents.is_plain
         arguments += ("--disk-key-file=",) if is_plain else ()  # the others find the disk key in their environment
+        arguments += (f"--meta={','.join(machine.addresses)}",)
         version = (disk.path, machine.host, record.port, self._others_version)
-        return Wanted(
-            record.name,
-            "dfs-chunk",
-            (*arguments, f"--meta={','.join(machine.addresses)}"),
-            version,
-            disk,
-            meta=self._machine.addresses,
-        )
+        return Wanted(record.name, "dfs-chunk", arguments, version, disk, machine.branch_members)
 
     def _member(self, disk: Disk, record: DiskRecord) -> Wanted:
         machine = self._machine
@@ -347,6 +314,6 @@ class Servers:
             *self.gateway_addresses.arguments,
             *([f"--ledger={self.ledger.text(row)}"] if self.ledger.is_shared else []),
         )
-        if row:
-            return Wanted(f"{FURTHER_GATEWAY}{row + 1}", "dfs-s3", arguments, self.ledger.wanted[row])
-        return Wanted(GATEWAY, "dfs-s3", arguments, (machine.host, self._others_version))
+        name = f"{FURTHER_GATEWAY}{row + 1}" if row else GATEWAY
+        version = self.ledger.wanted[row] if row else (machine.host, self._others_version)
+        return Wanted(name, "dfs-s3", arguments, version, members=machine.branch_members)

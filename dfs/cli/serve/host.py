@@ -7,8 +7,8 @@ Until then it keeps the lock of its folder, and counts as running. The host's ow
 A thread that spins cannot be ended. If a server says that one of its threads ``hangs``, its host stops the others in
 order and then exits. If such a thread holds the interpreter, the kernel ends the host after :data:`FROZEN_AFTER`.
 
-Orders and reports are JSON datagrams. An order starts or stops the server with a number, or tells a member where its
-``peers`` are. A report says that the server ``is_stopping``, or gives the ``words`` with which it has ended and whether
+Orders and reports are JSON datagrams. An order starts or stops the server with a number, or tells it where the
+``members`` are. A report says that the server ``is_stopping``, or gives the ``words`` with which it has ended and whether
 it ``has_failed``. A host that ``is_leaving`` wants no more servers; before it exits, it gives the ``reason`` for the
 end of each that is left. A gateway that has started sends its ``ports`` (:mod:`dfs.cli.serve.ports`).
 """
@@ -135,7 +135,7 @@ class HostedServer:
         self._on_hang = on_hang
         self._files: OpenFiles = set()
         self._service: Any = None
-        self._peers: dict[str, str] = {}
+        self._members: dict[str, str] = {}
 
     async def start(self) -> None:
         """Run a plugin as `twistd --nodaemon` does, without twistd's search for plugins and its files."""
@@ -149,7 +149,7 @@ class HostedServer:
             service = plugin.build(options, runtime, self.fail, self._files)
             service.privilegedStartService()
             self._service = service
-            self.move_peers(self._peers)
+            self.members_moved(self._members)
             service.startService()
         except SystemExit as refusal:
             self.fail(str(refusal.code).removeprefix(f"{self._order['plugin']}: "))
@@ -157,13 +157,13 @@ class HostedServer:
             _log.failure("the start failed")
             self.fail(f"{type(error).__name__}: {error}")
 
-    def move_peers(self, addresses: dict[str, str]) -> None:
-        """Give a metadata member the new addresses of its peers.  A member that has not started yet gets them when it
+    def members_moved(self, addresses: dict[str, str]) -> None:
+        """Give the server the new addresses of the metadata members.  One that has not started yet gets them when it
         does.
         """
-        self._peers = addresses
+        self._members = addresses
         if addresses and self._service:
-            self._service.move_peers(addresses)
+            self._service.members_moved(addresses)
 
     @property
     def listening(self) -> list[int]:
@@ -263,8 +263,8 @@ class Host:
         if "start" in order:
             server = self._servers[order["start"]] = HostedServer(self._loop, order, self._stopped, self._hung)
             server.reactor.callFromThread(lambda: Deferred.fromCoroutine(self._start(server)))
-        elif member := self._servers.get(order.get("member")):
-            member.reactor.callFromThread(member.move_peers, order["peers"])
+        elif told := self._servers.get(order.get("tell")):
+            told.reactor.callFromThread(told.members_moved, order["members"])
         elif (number := order.get("stop")) in self._servers:
             self._report(server=number, is_stopping=True)
             self._servers[number].reactor.callFromThread(self._servers[number].stop, "it was asked to stop")

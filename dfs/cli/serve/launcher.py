@@ -173,8 +173,8 @@ class Launcher:
     def stop(self, start: Start) -> None:
         self._order(self._links[start.host], stop=start.number)
 
-    def move_peers(self, start: Start, addresses: Mapping[str, str]) -> None:
-        self._order(self._links[start.host], member=start.number, peers=addresses)
+    def members_moved(self, start: Start, addresses: Mapping[str, str]) -> None:
+        self._order(self._links[start.host], tell=start.number, members=addresses)
 
     def kill_host(self, start: Start) -> None:
         """Kill the process that hosts this server, because it takes no orders any more.  All its servers end."""

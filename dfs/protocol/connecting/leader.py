@@ -11,7 +11,7 @@ that the caller finds them when those that it was given are gone.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import count
 
 from twisted.internet.defer import CancelledError, Deferred, fail
@@ -61,6 +61,10 @@ _REFUSALS = (Forbidden, WrongCluster, VersionMismatch, BadRequest)
 _LEAVE = (Disconnected, DeadlinePassed, Unavailable)
 
 
+def _is_hidden(address: str) -> bool:
+    return address.endswith(f":{NO_PORT}")
+
+
 class Route:
     """Chooses the address of the metadata server that gets the next request.  Pure.
 
@@ -78,9 +82,17 @@ class Route:
         self._reader_failed = False
 
     @property
+    def given(self) -> tuple[str, ...]:
+        return self._addresses
+
+    @property
     def known(self) -> tuple[str, ...]:
         """The members that were learnt, then the addresses that were given or hinted."""
         return tuple(dict.fromkeys(self._members + self._addresses + self._hinted))
+
+    def replace_given(self, addresses: Iterable[str]) -> None:
+        """Replace the addresses that were given.  A hidden host stays hidden; see :meth:`without_hidden`."""
+        self._addresses = tuple(dict.fromkeys((*addresses, *filter(_is_hidden, self._addresses))))
 
     def next_address(self) -> str:
         """The address to try next: the leader's if it is known, else the next one round-robin."""
@@ -119,7 +131,7 @@ class Route:
         """Drop the unknown addresses on each host that was given with NO_PORT, because another branch answers there.
         A member without a leader may be cut off from that host, and go on naming the address.
         """
-        hosts = {each.rpartition(":")[0] for each in self._addresses if each.endswith(f":{NO_PORT}")}
+        hosts = {each.rpartition(":")[0] for each in self._addresses if _is_hidden(each)}
         return [each for each in members if each in self.known or each.rpartition(":")[0] not in hosts]
 
     def leave(self, address: str) -> None:
@@ -257,7 +269,6 @@ class LeaderCaller:
         self, runtime: Runtime, identity: Identity, addresses: Sequence[str], service: IService | None = None
     ) -> None:
         self._runtime = runtime
-        self._addresses = tuple(addresses)
         self._route = Route(addresses, int(runtime.random.random() * max(1, len(addresses))))
         self._connections = ControlConnections(runtime, identity, service)
         self._search = SuccessorSearch(runtime.reactor, lambda: self.known, self.call_member)
@@ -278,8 +289,8 @@ class LeaderCaller:
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """The addresses that the caller was created with."""
-        return self._addresses
+        """The addresses that the caller was given, at its creation or by :meth:`members_moved`."""
+        return self._route.given
 
     @property
     def known(self) -> tuple[str, ...]:
@@ -299,6 +310,12 @@ class LeaderCaller:
     @identity.setter
     def identity(self, identity: Identity) -> None:
         self._connections.identity = identity
+
+    def members_moved(self, addresses: Iterable[str]) -> None:
+        """Look for the members at these addresses, in place of those that were given.  A caller learns of new members
+        only from one that it knows, so it needs this if all have moved between two of its calls.
+        """
+        self._route.replace_given(addresses)
 
     def reconnect(self) -> None:
         """Make further calls on new connections, and so with the present identity."""
@@ -329,9 +346,9 @@ class LeaderCaller:
         """
         if self._stopped:
             return fail(Disconnected("the connection to the metadata servers was stopped"))
-        if self._fan_out is None and not any(each.startswith(LOOPBACK) for each in self._addresses):
+        if self._fan_out is None and not any(each.startswith(LOOPBACK) for each in self.addresses):
             self._fan_out = self._runtime.reactor.callLater(2 * NEAR_ROUND_TRIP, self._connect_to_all)
-        attempts = Attempts(self._route, self._addresses, self._connections.probes.loses_large)
+        attempts = Attempts(self._route, self.addresses, self._connections.probes.loses_large)
         self._waiting[attempts] = self._runtime.reactor.seconds()
         running = Deferred.fromCoroutine(self._try(attempts, request, timeout, patience, anyone))
         if not running.called:
@@ -407,7 +424,7 @@ class LeaderCaller:
 
     def _connect_to_all(self) -> None:
         """Connect to all members at once if the first connection is still not open, since any of them may lead."""
-        for address in self._addresses if self.is_far is None else ():
+        for address in self.addresses if self.is_far is None else ():
             self._connections.get(address, CONNECT_TIMEOUT).addErrback(_not_learnt)  # type: ignore[unused-awaitable]
 
     def _answered(self, request: object, answer: object, connection: IConnection, address: str) -> None:

@@ -114,9 +114,10 @@ class SimulatedLauncher:
         else:
             start.has_ended = True
 
-    def move_peers(self, start: Start, addresses: Mapping[str, str]) -> None:
-        if isinstance(member := self.running[start.number][1].program, MetaServer):
-            member.move_peers(addresses)
+    def members_moved(self, start: Start, addresses: Mapping[str, str]) -> None:
+        server = self.running[start.number][1].program if start.number in self.running else None
+        if isinstance(server, MetaServer | ChunkServer):
+            server.members_moved(addresses)
 
     def kill_host(self, start: Start) -> None:
         self.running[start.number][1].kill()

@@ -341,6 +341,13 @@ class RouteTests(SynchronousTestCase):
         listed = ["a:7003", "b:7001", "b:7002", "c:7001"]
         self.assertEqual(route.without_hidden(listed), ["a:7003", "b:7002", "c:7001"])
 
+    def test_given_addresses_are_replaced(self) -> None:
+        """The former ones are not tried any more, but a hidden host stays hidden."""
+        route = Route(["a:7001", f"b:{NO_PORT}"], 0)
+        route.replace_given(["c:7001"])
+        self.assertEqual({route.next_address() for _ in range(100)}, {"c:7001", f"b:{NO_PORT}"})
+        self.assertEqual(route.without_hidden(["a:7001", "b:7001"]), ["a:7001"])
+
     def test_redirects_are_bounded(self) -> None:
         """Two nodes that point at one another are not asked without pause."""
         attempts = Attempts(Route(["a:1", "b:1"], 0), ["a:1", "b:1"])

@@ -3,8 +3,8 @@
 import errno
 
 from attrs import evolve
+from twisted.internet.defer import fail
 
-from dfs.chunkserver.reports.members import Reporters
 from dfs.client.admin import status
 from dfs.disk.errors import DiskError, Locked
 from dfs.disk.watermarks import watermarks_of
@@ -12,6 +12,7 @@ from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.leader import leader as leader_module
 from dfs.metaserver.leader.liveness import Liveness
 from dfs.metaserver.server import MetaServer
+from dfs.protocol.errors import Unavailable
 from dfs.protocol.levels import LEVEL
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import CHUNK_SIZE, NodeState
@@ -193,18 +194,23 @@ class StoryTests(ServeCase):
         self.finish()
 
     def test_chunk_server_misses_every_new_member(self):
-        """All members move to SSDs, one by one.  Its machine has seen each move, and restarts it with the addresses."""
+        """All members move to SSDs while it asks nobody.  Its machine tells it where they are, without a restart."""
         *moving, bystander = (self.machine(1) for _ in range(4))
         before = set(bystander.state.config.members.values())
-        self.patch(Reporters, "follow", lambda *_: None)
+        (server,) = (node.program for node in bystander.launcher.nodes())
+        silence = self.patch(server._leader, "call", lambda *_, **__: fail(Unavailable("it asks nobody")))
         for machine in moving:
             machine.metadata = machine.plug()
             machine.start()
             self.wait(DEAD_AFTER)
         self.wait()
         self.assertFalse(before.intersection(bystander.state.config.members.values()))
+
+        silence.restore()
+        self.wait(DEAD_AFTER)
         nodes = self.ask(lambda client: client.operator.nodes())
         self.assertEqual([node.state for node in nodes], [NodeState.ALIVE] * 4)
+        self.assertEqual([node.program for node in bystander.launcher.nodes()], [server])
 
     def test_foreign_leader_on_our_own_disk(self):
         """Its machine follows another branch.  It keeps its clients away from that leader, but not its followers.
