@@ -8,9 +8,9 @@ A thread that spins cannot be ended. If a server says that one of its threads ``
 order and then exits. If such a thread holds the interpreter, the kernel ends the host after :data:`FROZEN_AFTER`.
 
 Orders and reports are JSON datagrams. An order starts or stops the server with a number, or tells it where the
-``members`` are. A report says that the server ``is_stopping``, or gives the ``words`` with which it has ended and whether
-it ``has_failed``. A host that ``is_leaving`` wants no more servers; before it exits, it gives the ``reason`` for the
-end of each that is left. A gateway that has started sends its ``ports`` (:mod:`dfs.cli.serve.ports`).
+``members`` are. A report says that the server ``is_stopping``, or gives the ``words`` with which it has ended and
+whether it ``has_failed``. A host that ``is_leaving`` wants no more servers; before it exits, it gives the ``reason``
+for the end of each that is left. A gateway that has started sends its ``ports`` (:mod:`dfs.cli.serve.ports`).
 """
 
 from __future__ import annotations
