@@ -92,6 +92,12 @@ class ServeCase(SynchronousTestCase):
         machine.start()
         self.wait()
 
+    def cut_off(self, machine):
+        self.owner.switch.heal()
+        for other in self.owner.machines:
+            if other is not machine:
+                self.owner.switch.cut(machine.name, other.name)
+
     def recover(self, machine):
         self.do(self.owner.recover(machine))
         self.wait()

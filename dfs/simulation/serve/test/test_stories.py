@@ -181,10 +181,12 @@ class StoryTests(ServeCase):
         before_recovery = self.owner.take_image()
         self.recover(nas)
         self.assertEqual(nas.refusals, [])
+        self.assertIn(nas, self.do(self.owner.inspect_machines()))
         self.owner.put_back(before_recovery, nas, [ONE], with_memory=False)
         nas.start()
         self.owner.switch.heal()
         self.wait()
+        self.assertIn(nas, self.do(self.owner.inspect_machines()))
         self.assertIn("files/00", self.do(self.owner.names()))
         self.assertEqual(self.kept(nas), [ONE])
 
@@ -614,12 +616,6 @@ class StoryTests(ServeCase):
         self.wait()
         self.assertIn("the other members were put back", "".join(nas.log))
         self.finish()
-
-    def cut_off(self, machine):
-        self.owner.switch.heal()
-        for other in self.owner.machines:
-            if other is not machine:
-                self.owner.switch.cut(machine.name, other.name)
 
     def test_full_disks_end_the_trash(self):
         """Status shows that for a day, and the cluster is at rest all the same."""
