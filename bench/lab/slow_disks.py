@@ -14,17 +14,25 @@ import json
 import os
 from typing import Any
 
+from attrs import evolve
+
 from bench.lab.case import CLIENT, LabCase
 from bench.lab.disks import run
 from bench.lab.network import address
 from bench.lab.spinning import Counts
+from dfs.chunkserver.store import fork_evidence
 from dfs.gateway.notify.test.receiver import Receiver
+from dfs.metaserver.config import MetaConfig
+from dfs.raft import compaction
 from dfs.test.functional.served import Traffic
 from dfs.test.harness import pause
 
 SETTLE = 45.0
 """Seconds after a change within which the servers have written all that follows from it: they code the file, give
 reserved ids back after two leases, and sync their tables."""
+
+LONG_INTERVAL = 43_200
+"""Seconds.  A timer of this length does not fire during a measurement."""
 
 
 class SlowDisksCase(LabCase):
@@ -37,6 +45,39 @@ class SlowDisksCase(LabCase):
         self.until(lambda: len(self.seats()) == 3, "all members", 120)
         self.client = self.s3(f"http://{address(1)}:9000", send_timeout=40)
         self.term = self.status()["term"]
+
+    def boot_without_timers(self) -> None:
+        """Start a cluster in which no periodic work flushes a disk.
+
+        The busier the machine is, the longer a PUT takes, and the more of this would count as its cost:
+
+        | work | flushes of a disk | when |
+        |---|---|---|
+        | the sync of a member's tables and lineage | about 10 | every 10 s |
+        | the save of a chunk server's position | 4 | every 6 s |
+        | the probes of a chunk server and of a member | 1 each | every 5 s |
+        | the commit marker in a member's log | 1 | after 1 s without a commit |
+        | the commit of ext4's journal | 2 | 5 s after a change that nobody has synced |
+
+        Of the servers' timers only the probe has a setting.  Patches reach the others, because the servers are forks
+        of this process.
+        """
+        raft = MetaConfig.raft
+        for owner, name, value in (
+            (MetaConfig, "raft", lambda config: evolve(raft(config), sync_interval=LONG_INTERVAL)),
+            (fork_evidence, "SAVE_INTERVAL", LONG_INTERVAL),
+            (compaction, "IDLE_TIME", LONG_INTERVAL),
+        ):
+            self.patch(owner, name, value)  # type: ignore[no-untyped-call]
+        self.boot(DFS_PROBE_INTERVAL=str(LONG_INTERVAL))
+        for disk in self.spinning:
+            run("mount", "-o", f"remount,commit={LONG_INTERVAL}", disk.path)
+
+        def upload_and_check() -> bool:
+            self.flushes_of_put(2 << 20)
+            return all((disk.path / "chunks/position").exists() for disk in self.spinning)
+
+        self.until(upload_and_check, "the first save of each position, which waits for no timer")
 
     def counts(self) -> list[Counts]:
         return [disk.counts() for disk in self.spinning]
@@ -71,7 +112,11 @@ class SlowDisksCase(LabCase):
         }
 
     def flushes_of_put(self, length: int) -> int:
-        """Return how many flushes one PUT costs on the disk that has the most.  A probe of the disk may add its own."""
+        """Return how many flushes one PUT costs on the disk that has the most.  Call :meth:`boot_without_timers` first.
+
+        Work that is done only once may add a flush or two: the growth of the log, and the log entries of the leader's
+        first sweep and of its check of an earlier file.
+        """
         self.client.create_bucket(Bucket="flushes")
         before = self.counts()
         self.client.put_object(Bucket="flushes", Key=os.urandom(8).hex(), Body=bytes(length))
@@ -106,7 +151,7 @@ def main() -> None:
             case.boot()
             print(json.dumps(case.under_stalls(60 * options.minutes)))
         elif options.what == "flushes":
-            case.boot()
+            case.boot_without_timers()
             for mebibytes in 2, 64:
                 print(f"{mebibytes} MiB: {[case.flushes_of_put(mebibytes << 20) for _ in range(7)]}")
         else:

@@ -15,9 +15,13 @@ class SlowDiskTests(slow_disks.SlowDisksCase):
         self.assertEqual(found, {"failed requests": 0, "elections": 0, "dead disks": 0})
 
     def test_flushes(self) -> None:
-        """A PUT takes few flushes on any disk.  The least of some tries counts, because probes flush too."""
-        self.boot()
-        self.assertLessEqual(min(self.flushes_of_put(2 << 20) for _ in range(7)), 6)
+        """A PUT takes few flushes on any disk.  The least of three counts, because some work is done only once.
+
+        2 MiB take 3: two for a segment, and one for the log.  64 MiB take 22: two each for the bytes and the name of
+        four shards, and six for the log.
+        """
+        self.boot_without_timers()
+        self.assertLessEqual(min(self.flushes_of_put(2 << 20) for _ in range(3)), 6)
         self.assertLessEqual(min(self.flushes_of_put(64 << 20) for _ in range(3)), 25)
 
     def test_spin_down(self) -> None:
