@@ -21,7 +21,7 @@ from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import Space
 from dfs.disk.keys import DiskKeys, WrongKey
 from dfs.disk.small_files import read_file
-from dfs.disk.watermarks import LOG_WATERMARK
+from dfs.disk.watermarks import LOG_WATERMARK, watermarks_of
 from dfs.metaserver.damaged_tables import was_damaged
 from dfs.metaserver.lineage_file import has_log_or_tables
 from dfs.protocol.errors import DFSError, Forbidden
@@ -85,6 +85,11 @@ class FolderContents:
     def is_full(self) -> bool:
         """Whether the disk has too little free space for a metadata member to start."""
         return self.space is not None and self.space.writable < LOG_WATERMARK
+
+    @property
+    def is_nearly_full(self) -> bool:
+        """Whether the disk has less free space than is kept for a metadata member, which may then take no changes."""
+        return self.space is not None and self.space.writable < watermarks_of(self.space.total).member
 
     @property
     def is_plain(self) -> bool:

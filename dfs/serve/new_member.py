@@ -54,11 +54,16 @@ def cluster_of(machine: Machine) -> restore.Cluster:
     return restore.Cluster(machine.key, addresses, has_other_machines, machine.path_of, machine.paths_awaiting_rename())
 
 
+def _lack_of_space(disk: Disk) -> tuple[bool, bool]:
+    """A sort key: a disk with space for a member is the lowest, and a full one the highest."""
+    return (disk.contents.is_full, disk.contents.is_nearly_full) if disk.contents else (False, False)
+
+
 def _unfitness(disk: Disk, record: DiskRecord) -> tuple[bool, ...]:
     """A sort key for the disk of the new member: the lowest is best.  A metadata disk comes first if it had a member.
     Otherwise it comes last, because it may be too small.
     """
-    return bool(disk.contents and disk.contents.is_full), not record.member, record.has_chunks == bool(record.member)
+    return *_lack_of_space(disk), not record.member, record.has_chunks == bool(record.member)
 
 
 def doubts(machine: Machine) -> list[str]:
@@ -77,11 +82,15 @@ def doubts(machine: Machine) -> list[str]:
 def _choose_disk(
     disks: list[tuple[Disk, DiskRecord]], base_paths: list[str], with_log: Disk | None
 ) -> tuple[Disk, DiskRecord]:
-    """Choose the disk for the new member: that of the log or of the first base unless it is full, else the fittest."""
+    """Choose the disk for the new member: that of the log unless it is full, or that of the first base unless another
+    is less full, or else the fittest.
+    """
+    best_space = min(_lack_of_space(disk) for disk, _ in disks)
     preferred = []
     for disk, record in disks:
         is_full = disk.contents is not None and disk.contents.is_full
-        if not is_full and (disk is with_log or disk.path in base_paths):
+        is_fit_base = disk.path in base_paths and _lack_of_space(disk) == best_space
+        if not is_full and (disk is with_log or is_fit_base):
             preferred.append((disk, record))
     return min(preferred or disks, key=lambda each: _unfitness(*each))
 

@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client.health.outages import NOT_SERVED
 from dfs.client.watch import batches
 from dfs.disk.errors import DiskError, Locked
+from dfs.disk.watermarks import LOG_WATERMARK
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import ASIDE, note_damage
 from dfs.metaserver.requests import status
@@ -452,6 +453,19 @@ class RecoveryTests(ServeCase):
         nas.detach(TWO)
         self.recover(nas)
         self.assertEqual((len(nas.refusals), self.do(self.owner.names())), (1, ["files/00"]))
+
+    def test_base_on_a_nearly_full_disk(self):
+        """Its member can be opened there, but could take no change.  So the new member gets the other disk."""
+        nas = self.machine(3)
+        nas.kill()
+        nas.detach(ONE)
+        nas.drives[TWO].files.fill(3 * LOG_WATERMARK)
+        nas.drives[THREE].files.remove_tree(f"{ROOT}/{METADATA}")
+        nas.start(recover=True)
+        self.world.run_until(lambda: nas.state.config.epoch)
+        self.assertEqual(list(nas.state.config.members), ["nasa-3.m2"])
+        self.wait()
+        self.assertEqual((nas.refusals, self.do(self.owner.names())), ([], ["files/00"]))
 
     def test_newest_member_is_locked(self):
         """An older member does not take its place either."""
