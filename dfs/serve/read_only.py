@@ -25,7 +25,7 @@ from dfs.kv.errors import StoreError
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.config import open_tables
 from dfs.metaserver.damaged_tables import can_be_opened, was_damaged
-from dfs.metaserver.lineage_file import read_member
+from dfs.metaserver.lineage_file import read_file, read_member
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.security.logins import Login, admin_login
 from dfs.protocol.security.ring import Ring
@@ -118,14 +118,18 @@ def _inspect(disk: NamedDisk) -> Member:
 
 
 def with_only_tables(disks: Sequence[NamedDisk]) -> list[NamedDisk]:
-    """Return the disks whose member has a damaged log beside tables that seem sound, the newest first.  Blocks."""
+    """Return the disks whose member has a damaged or unreadable log beside tables that seem sound, the newest first.
+    Blocks.
+    """
     found = []
     for disk in disks:
         files = OverlayDisk(disk.folder.files)
-        member = read_member(files, disk.member_folder)
         with suppress(DiskError):
-            if member and member.is_damaged and member.logged.index and can_be_opened(files, disk.member_folder):
-                found.append((member.logged, disk))
+            member = read_member(files, disk.member_folder)
+            has_bad_log = member is None or member.is_damaged
+            lineage = read_file(files, disk.member_folder)
+            if has_bad_log and lineage and lineage.index and can_be_opened(files, disk.member_folder):
+                found.append((lineage, disk))
     return [disk for _, disk in sorted(found, key=lambda each: (each[0].term, each[0].index), reverse=True)]
 
 

@@ -119,13 +119,20 @@ class ReadOnlyTests(ServeCase):
 
     def test_damaged_log(self):
         """Status advises the command for such a folder too, so its tables are served alone, with a warning."""
+        self.serve_without_log(lambda files, path: write_file(files, path, b"rot" * 100))
+
+    def test_bad_sector_in_the_log(self):
+        """The same holds for a log that cannot be read."""
+        self.serve_without_log(lambda files, path: "/log-" in path and files.bad_sector(path, 4200))
+
+    def serve_without_log(self, damage):
         nas = self.machine(1)
         self.wait(5.0)
         nas.kill()
         nas.host.restart()
         files, scratch = nas.drives[ONE].files, SimulatedDisk()
         for name in files.list_folder(log := f"{ROOT}/metadata/raft"):
-            write_file(files, f"{log}/{name}", b"rot" * 100)
+            damage(files, f"{log}/{name}")
         before = {path: peek(files, path) for path in paths(files, ROOT)}
 
         self.patch(network, "free_address", lambda host: Address(host, 7999))
