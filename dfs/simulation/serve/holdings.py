@@ -85,10 +85,15 @@ def record_of(drive: Drive) -> DiskRecord | None:
     return None
 
 
+def noted_positions(memory: Mapping[str, str]) -> list[Lineage]:
+    """Return the position that a machine's memory has noted last, for each cluster that it knows."""
+    latest = (json.loads(note)[0] for note in memory.values())
+    return [LINEAGE_CODEC.decode(bytes.fromhex(position)) for _, position, *_ in latest]
+
+
 def noted_changes(memory: Mapping[str, str]) -> int:
     """How many changes the state had that a machine's memory has noted last; 0 if it has noted none."""
-    latest = (json.loads(note)[0] for note in memory.values())
-    return max((LINEAGE_CODEC.decode(bytes.fromhex(position)).changes for _, position, *_ in latest), default=0)
+    return max((position.changes for position in noted_positions(memory)), default=0)
 
 
 def committed_lineage(drive: Drive, name: str = METADATA) -> Lineage:

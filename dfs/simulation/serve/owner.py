@@ -23,7 +23,7 @@ from dfs.client.health.assessment import unreachable
 from dfs.client.health.outages import NOT_SERVED
 from dfs.client.logins import Login
 from dfs.metaserver.tables import schema
-from dfs.protocol.lineage import contains
+from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import MIN_CHUNK_SIZE, NodeState
 from dfs.raft.survivor import epoch_of
@@ -35,7 +35,13 @@ from dfs.serve.restore import NOT_FINISHED
 from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.changes import RENAMED, Change, Kind, ServedState, StoredFile
 from dfs.simulation.serve.drives import ROOT, Drive
-from dfs.simulation.serve.holdings import applied_by_member, committed_lineage, noted_changes, record_of
+from dfs.simulation.serve.holdings import (
+    applied_by_member,
+    committed_lineage,
+    noted_changes,
+    noted_positions,
+    record_of,
+)
 from dfs.simulation.serve.launcher import DEAD_AFTER, Lifetimes
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
@@ -67,13 +73,20 @@ class Image:
     """A snapshot of drives, and of what their machines remember outside them.
 
     :ivar acknowledged: how many changes were, when it was taken.
-    :ivar known_changes: the most changes in the lineage of a member or a memory.  A memory may be a minute behind.
+    :ivar lineages: what the members on those drives knew to be committed.
     """
 
     drives: Mapping[Drive, SimulatedDisk]
     memories: Mapping[ServedMachine, Mapping[str, str]]
     acknowledged: int
-    known_changes: int
+    lineages: tuple[Lineage, ...]
+
+    def is_older_than(self, position: Lineage) -> bool:
+        """Whether a position has a change that neither a memory nor a member had then.  A memory may be a minute behind
+        the members.
+        """
+        noted = max(map(noted_changes, self.memories.values()), default=0)
+        return position.changes > noted and not any(contains(each, position) for each in self.lineages)
 
 
 @frozen
@@ -551,8 +564,7 @@ class Owner:
         self.world.note("an image is taken")
         drives = {drive: drive.image() for _, _, drive in self.drives() if record_of(drive)}
         memories = {machine: dict(machine.system.memory) for machine in self.machines}
-        counts = [*(committed_lineage(drive).changes for drive in drives), *map(noted_changes, memories.values())]
-        self.images.append(Image(drives, memories, len(self.ledger.changes), max(counts, default=0)))
+        self.images.append(Image(drives, memories, len(self.ledger.changes), tuple(map(committed_lineage, drives))))
         return self.images[-1]
 
     def put_back(self, image: Image, machine: ServedMachine, paths: Sequence[str], with_memory: bool) -> None:
@@ -570,7 +582,8 @@ class Owner:
             machine.system.memory.update(image.memories.get(machine, {}))
 
         self.served.note_rollback(machine)
-        is_remembered = any(noted_changes(each.system.memory) > image.known_changes for each in self.machines)
+        positions = (position for each in self.machines for position in noted_positions(each.system.memory))
+        is_remembered = any(map(image.is_older_than, positions))
         self.ledger.note_rollback((machine.drives[path] for path in paths), image.acknowledged, is_remembered)
         self.ledger.is_whole = False
         self.may_need_recovery = True

@@ -203,6 +203,20 @@ class LedgerTests(CheckCase):
         self.finish()
         self.assertNotIn("files/02", self.do(self.owner.names()))
 
+    def test_longer_branch_in_the_image(self):
+        """Its member has more changes than the memory has noted, but not that commit.  So the upload must be served."""
+        nas, second, lone = (self.machine(1) for _ in range(3))
+        self.cut_off(lone)
+        self.recover(lone)
+        for _ in range(12):
+            self.do(self.owner.add_user(lone))
+        lone.cut_power()
+        image = self.image_before_a_commit(nas)
+        self.wait(WRITE_INTERVAL)
+        for machine in nas, second:
+            self.owner.put_back(image, machine, [ONE], with_memory=False)
+        self.assertEqual((len(self.owner.ledger.lost_uploads()), self.owner.ledger.unfinished_again), (1, set()))
+
     def test_machine_knows_of_the_commit(self):
         """Then the upload must be served, so a machine that ignores its memory is caught."""
         self.patch(LastServed, "_read", lambda note: [])
