@@ -656,8 +656,9 @@ class CopyTests(ForkCase):
         nas.cut_power()
         nas.drives[nas.plug()].put_back(image)
         self.owner.ledger.is_whole = False
-        other.start()
         self.boot(nas, TWO, THREE)
+        other.start()  # only now, or it might elect the clone's member, which opens a fork
+        self.wait(DEAD_AFTER)
         nas.mount(ONE)
         self.wait()
         self.assertEqual((self.do(self.owner.health()).can_read, self.forks()), (False, []))
