@@ -29,6 +29,7 @@ from dfs.test.harness import require
 Undo = Callable[[], object]
 MAX_FAULT_SECONDS = 10.0
 """Seconds of a passing fault, at most.  The longer ones outlast DFS_DEAD_AFTER."""
+SHOWN_LINES = 4
 ROTTEN_FILES = 20
 CHUNK_FILES = "chunks/*/*/*.chunk"
 LASTING_FILE = 4 << 20
@@ -229,8 +230,17 @@ class Faults:
         return any("corrupt" in path.name for path in set(folder.glob("quarantine/*")) - before)
 
     def _repair(self) -> None:
-        cluster = self._cluster
-        cluster.wait_for(lambda: "damage is left" if cluster.attempt("fsck", "--repair").returncode else "", FULL_READ)
+        """Run `dfs fsck --repair` until it finds nothing.  The last lines of each other pass are shown."""
+
+        def damage_left() -> str:
+            done = self._cluster.attempt("fsck", "--repair")
+            if not done.returncode:
+                return ""
+            for line in done.stdout.decode(errors="replace").splitlines()[-SHOWN_LINES:]:
+                self._say(f"  fsck: {line}")
+            return "damage is left"
+
+        self._cluster.wait_for(damage_left, FULL_READ)
 
     def _store_lasting_file(self, folder: Path) -> list[Path]:
         """Store a file that no client deletes, and return its new pieces in the folder.  The clients may delete any
