@@ -16,6 +16,7 @@ from dfs.cli.serve import retire
 from dfs.metaserver.apply.commands import ForgetReplicas, RemoveNode
 from dfs.metaserver.database import Database
 from dfs.protocol.errors import BadRequest, FileNotFound, Forbidden
+from dfs.protocol.messages import NodeChange
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 from dfs.serve import network
@@ -141,6 +142,10 @@ class RemovalTests(SynchronousTestCase):
                 for _ in range(12):
                     await owner.store(owner.machines[0], b"content")
                 options = SimpleNamespace(names=["nasa-4", "nasa-5"], dry_run=False, json=False, discard_unknown=False)
+                for name in options.names:
+                    await client.operator.change(name, NodeChange.DRAIN)
+                while [node.state for node in await client.operator.nodes()].count(NodeState.DRAINED) < 2:
+                    await owner.sleep(0.5)
                 await retire.retire(client, options, world.clock)
                 return len(await client.operator.nodes())
 
