@@ -18,8 +18,7 @@ from dfs.chunkserver.files.segment_writer import number_of
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.folder import MARKER, decode_marker
 from dfs.metaserver.damaged_tables import DAMAGED
-from dfs.metaserver.lineage_file import read_member
-from dfs.protocol.lineage import LINEAGE_CODEC, Lineage
+from dfs.protocol.lineage import LINEAGE_CODEC
 from dfs.protocol.redundancy import chunk_of, data_of
 from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA
 from dfs.serve.record import KEY_FILES, DiskRecord, decode
@@ -85,29 +84,10 @@ def record_of(drive: Drive) -> DiskRecord | None:
     return None
 
 
-def noted_positions(memory: Mapping[str, str]) -> list[Lineage]:
-    """Return the position that a machine's memory has noted last, for each cluster that it knows."""
-    latest = (json.loads(note)[0] for note in memory.values())
-    return [LINEAGE_CODEC.decode(bytes.fromhex(position)) for _, position, *_ in latest]
-
-
 def noted_changes(memory: Mapping[str, str]) -> int:
     """How many changes the state had that a machine's memory has noted last; 0 if it has noted none."""
-    return max((position.changes for position in noted_positions(memory)), default=0)
-
-
-def committed_lineage(drive: Drive, name: str = METADATA) -> Lineage:
-    """Return what the member in this folder knows to be committed.  The lineage is empty if there is no member."""
-    member = read_member(drive.image(), f"{ROOT}/{name}")  # on a copy, because opening a log may repair it
-    return member.committed if member else Lineage()
-
-
-def applied_by_member(drive: Drive, changes: Sequence[Change], name: str = METADATA) -> set[Change]:
-    """Return those of the changes that are in the tables of the member in this folder."""
-    found = Holdings()
-    if isinstance(folder := drive.files.tree.folder(ROOT).entries.get(name), Folder):
-        _read_member(folder, changes, found)
-    return found.applied
+    latest = (json.loads(note)[0] for note in memory.values())
+    return max((LINEAGE_CODEC.decode(bytes.fromhex(position)).changes for _, position, *_ in latest), default=0)
 
 
 def is_shut_out(drive: Drive) -> bool:

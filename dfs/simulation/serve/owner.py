@@ -6,8 +6,7 @@ import re
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, nullcontext, suppress
 from functools import partial
-from itertools import product
-from posixpath import dirname, split
+from posixpath import dirname
 from string import ascii_lowercase
 
 from attrs import frozen
@@ -23,7 +22,6 @@ from dfs.client.health.assessment import unreachable
 from dfs.client.health.outages import NOT_SERVED
 from dfs.client.logins import Login
 from dfs.metaserver.tables import schema
-from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import MIN_CHUNK_SIZE, NodeState
 from dfs.raft.survivor import epoch_of
@@ -35,13 +33,7 @@ from dfs.serve.restore import NOT_FINISHED
 from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.changes import RENAMED, Change, Kind, ServedState, StoredFile
 from dfs.simulation.serve.drives import ROOT, Drive
-from dfs.simulation.serve.holdings import (
-    applied_by_member,
-    committed_lineage,
-    noted_changes,
-    noted_positions,
-    record_of,
-)
+from dfs.simulation.serve.holdings import noted_changes, record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER, Lifetimes
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
@@ -73,20 +65,11 @@ class Image:
     """A snapshot of drives, and of what their machines remember outside them.
 
     :ivar acknowledged: how many changes were, when it was taken.
-    :ivar lineages: what the members on those drives knew to be committed.
     """
 
     drives: Mapping[Drive, SimulatedDisk]
     memories: Mapping[ServedMachine, Mapping[str, str]]
     acknowledged: int
-    lineages: tuple[Lineage, ...]
-
-    def is_older_than(self, position: Lineage) -> bool:
-        """Whether a position has a change that neither a memory nor a member had then.  A memory may be a minute behind
-        the members.
-        """
-        noted = max(map(noted_changes, self.memories.values()), default=0)
-        return position.changes > noted and not any(contains(each, position) for each in self.lineages)
 
 
 @frozen
@@ -422,12 +405,11 @@ class Owner:
         was_whole = ledger.is_whole
         ledger.is_whole = False
         self.served.review()
-        in_named_folders = self._changes_in_named_folders(machine) if base else set()
         machine.kill()
         if base:
             self.served.forget_all()
             ledger.end_forks()
-        offered = self._changes_on_offer() | in_named_folders if base else set()
+        offered = self._changes_on_offer() if base else set()
         is_needless = was_whole and not base and has_majority(machine.sound_drives())
 
         machine.start(recover=True, base=base)
@@ -450,22 +432,9 @@ class Owner:
         elif machine.state is not None:
             self.served.note_recovery(machine, machine.state.config.epoch)
 
-    def _changes_in_named_folders(self, machine: ServedMachine) -> set[Change]:
-        """The changes in the members' folders that this machine's open forks name, even on a drive that is away.  A
-        folder does not count if it has more than its fork shows.
-        """
-        tables = (member._machine for member in machine.launcher.members())
-        forks = [fork for each in tables if each is not None for fork in each.open_forks if fork.has_member]
-        changes: set[Change] = set()
-        for fork, (holder, path, drive) in product(forks, self.drives()):
-            place, name = split(fork.where)
-            if place == f"{holder.host.ip}:{path}" and contains(fork.lineage, committed_lineage(drive, name)):
-                changes |= applied_by_member(drive, self.ledger.changes, name)
-        return changes
-
     def _changes_on_offer(self) -> set[Change]:
         """The changes that a choice of a branch may give up: those on the usable drives, and those on no drive at all.
-        Positions may still show the latter.  A change on a drive that is away is not among these.
+        Positions may still show the latter.  A change on a drive that is away is not among them.
         """
         ledger = self.ledger
         usable = ledger.holdings(drive for each in self.all_machines for drive in each.usable_drives())
@@ -564,7 +533,7 @@ class Owner:
         self.world.note("an image is taken")
         drives = {drive: drive.image() for _, _, drive in self.drives() if record_of(drive)}
         memories = {machine: dict(machine.system.memory) for machine in self.machines}
-        self.images.append(Image(drives, memories, len(self.ledger.changes), tuple(map(committed_lineage, drives))))
+        self.images.append(Image(drives, memories, len(self.ledger.changes)))
         return self.images[-1]
 
     def put_back(self, image: Image, machine: ServedMachine, paths: Sequence[str], with_memory: bool) -> None:
@@ -581,9 +550,8 @@ class Owner:
             self.reinstall(machine)
             machine.system.memory.update(image.memories.get(machine, {}))
 
-        self.served.note_rollback(machine)
-        positions = (position for each in self.machines for position in noted_positions(each.system.memory))
-        is_remembered = any(map(image.is_older_than, positions))
+        noted = max(map(noted_changes, image.memories.values()), default=0)
+        is_remembered = any(noted_changes(each.system.memory) > noted for each in self.machines)
         self.ledger.note_rollback((machine.drives[path] for path in paths), image.acknowledged, is_remembered)
         self.ledger.is_whole = False
         self.may_need_recovery = True

@@ -28,7 +28,7 @@ from itertools import permutations
 from dfs.metaserver.server import MetaServer
 from dfs.simulation.serve.changes import Change, Kind, ServedState
 from dfs.simulation.serve.drives import Drive
-from dfs.simulation.serve.holdings import applied_by_member, record_of
+from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.ledger import Ledger
 from dfs.simulation.serve.machines import ServedMachine
 
@@ -119,17 +119,6 @@ class ServedCheck:
         for machine, served in self._served.items():
             held = self._ledger.holdings(machine.usable_drives()).applied
             self._served[machine] = {change: epoch for change, epoch in served.items() if change in held}
-
-    def note_rollback(self, machine: ServedMachine) -> None:
-        """Record that drives of this machine were put back.  If that has taken all its members of an epoch, it holds
-        the changes that it served there in the epoch of the member that it has now.
-        """
-        served = self._served.get(machine, {})
-        records = {drive: record_of(drive) for drive in machine.drives.values()}
-        epochs = {drive: record.member_epoch for drive, record in records.items() if record and record.member}
-        left_over = [change for change, epoch in served.items() if epoch not in epochs.values()]
-        for drive, epoch in epochs.items():
-            served.update(dict.fromkeys(applied_by_member(drive, left_over), epoch))
 
     def forget(self, machine: ServedMachine) -> None:
         """Forget what this machine has served, because an event has erased its own record of that."""

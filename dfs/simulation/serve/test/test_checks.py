@@ -13,8 +13,7 @@ from dfs.runtime.local_cluster import CHUNKS, METADATA
 from dfs.serve import recover
 from dfs.serve.branches import Branch
 from dfs.serve.last_served import WRITE_INTERVAL, LastServed
-from dfs.serve.record import KEY_FILES, RECORD_FILES, encode
-from dfs.simulation.cluster.disk_view import write_file
+from dfs.serve.record import KEY_FILES
 from dfs.simulation.serve import decisions, images
 from dfs.simulation.serve.changes import ServedState
 from dfs.simulation.serve.drives import ROOT
@@ -190,33 +189,6 @@ class LedgerTests(CheckCase):
         self.finish()
         self.assertNotIn("files/01", self.do(self.owner.names()))
 
-    def test_memory_has_only_caught_up_with_the_image(self):
-        """It has changed since the image, but has noted nothing that the image's member lacks."""
-        nas = self.machine(1)
-        self.store()
-        self.wait(WRITE_INTERVAL)
-        memory = dict(nas.system.memory)
-        nas.system.memory.clear()
-        image = self.image_before_a_commit(nas)
-        nas.system.memory.update(memory)
-        self.owner.put_back(image, nas, [ONE], with_memory=False)
-        self.finish()
-        self.assertNotIn("files/02", self.do(self.owner.names()))
-
-    def test_longer_branch_in_the_image(self):
-        """Its member has more changes than the memory has noted, but not that commit.  So the upload must be served."""
-        nas, second, lone = (self.machine(1) for _ in range(3))
-        self.cut_off(lone)
-        self.recover(lone)
-        for _ in range(12):
-            self.do(self.owner.add_user(lone))
-        lone.cut_power()
-        image = self.image_before_a_commit(nas)
-        self.wait(WRITE_INTERVAL)
-        for machine in nas, second:
-            self.owner.put_back(image, machine, [ONE], with_memory=False)
-        self.assertEqual((len(self.owner.ledger.lost_uploads()), self.owner.ledger.unfinished_again), (1, set()))
-
     def test_machine_knows_of_the_commit(self):
         """Then the upload must be served, so a machine that ignores its memory is caught."""
         self.patch(LastServed, "_read", lambda note: [])
@@ -250,30 +222,6 @@ class OwnerTests(CheckCase):
         self.assertEqual(self.owner.ledger.given_up, {})
         self.do(self.owner.recover(nas, f"{ONE}/{METADATA}"))
         self.assertEqual(list(map(str, self.owner.ledger.given_up)), ["the key of user0"])
-
-    def given_up_on_a_drive_that_is_away(self, changes_after_the_fork):
-        nas, _, lone = (self.machine(1) for _ in range(3))
-        self.cut_off(lone)
-        self.recover(lone)
-        self.assertTrue(self.do(self.owner.store(nas, b"together")))
-        self.do(self.owner.add_user(lone))
-        self.owner.switch.heal()
-        self.wait()
-
-        self.cut_off(lone)
-        for _ in range(changes_after_the_fork):
-            self.do(self.owner.add_user(lone))
-        lone.pull(ONE)
-        self.do(self.owner.recover(nas, f"{ONE}/{METADATA}"))
-        return list(map(str, self.owner.ledger.given_up))
-
-    def test_choice_against_a_folder_that_is_away(self):
-        """The fork has named that folder, so the owner gives its change up."""
-        self.assertEqual(self.given_up_on_a_drive_that_is_away(0), ["the key of user0"])
-
-    def test_folder_has_more_than_its_fork_shows(self):
-        """The owner has not chosen against that, so its changes must be served, or offered again."""
-        self.assertEqual(self.given_up_on_a_drive_that_is_away(1), [])
 
     def test_needless_recovery(self):
         """A recovery must be refused while a majority of the members is there, also if one of those has no tables."""
@@ -315,27 +263,6 @@ class ServedTests(CheckCase):
             served.note_recovery(nas, recovered)
             for names, epoch in ((both, first), 0), ((both, second), 0), (last, 7):
                 served.observe(nas, ServedState(names, {}, epoch), ledger.changes)
-            self.assertEqual(len(served.violations), violations)
-
-    def test_rollback_to_before_a_recovery(self):
-        """Only then can the members of the former epoch outvote the machine."""
-        nas = self.machine(1)
-        image = self.owner.take_image()
-        self.owner.ledger.is_whole = False
-        nas.kill()
-        record = evolve(record_of(nas.drives[ONE]), member_epoch=7)
-        for name in RECORD_FILES:
-            write_file(nas.drives[ONE].files, f"{ROOT}/{name}", encode(record))
-        ledger = self.owner.ledger
-        ledger.thinned[ledger.changes[0]] = "the other members are put back"
-
-        for is_put_back, violations in (False, 1), (True, 0):
-            served = ServedCheck(ledger)
-            served.observe(nas, ServedState(("files/00",), {}, 7), ledger.changes)
-            if is_put_back:
-                self.owner.put_back(image, nas, [ONE], with_memory=False)
-            served.note_rollback(nas)
-            served.observe(nas, ServedState((), {}, 0), ledger.changes)
             self.assertEqual(len(served.violations), violations)
 
     def test_older_clone_stands_in(self):

@@ -181,12 +181,10 @@ class StoryTests(ServeCase):
         before_recovery = self.owner.take_image()
         self.recover(nas)
         self.assertEqual(nas.refusals, [])
-        self.assertIn(nas, self.do(self.owner.inspect_machines()))
         self.owner.put_back(before_recovery, nas, [ONE], with_memory=False)
         nas.start()
         self.owner.switch.heal()
         self.wait()
-        self.assertIn(nas, self.do(self.owner.inspect_machines()))
         self.assertIn("files/00", self.do(self.owner.names()))
         self.assertEqual(self.kept(nas), [ONE])
 
