@@ -116,7 +116,7 @@ async def ask_members(machine: Machine, runtime: Runtime, further: Iterable[str]
     """Ask the machine's members, and those at the ``further`` addresses, for their lineages.  Returns the answers by
     address.
     """
-    return await ask_at(machine, runtime, (*machine.addresses, *sorted(machine.avoided), *further))
+    return await ask_at(machine, runtime, (*machine.known_addresses, *sorted(machine.avoided), *further))
 
 
 async def ask_at(machine: Machine, runtime: Runtime, addresses: Iterable[str]) -> dict[str, LineageReport]:
@@ -142,5 +142,5 @@ async def ask_widely(machine: Machine, runtime: Runtime) -> dict[str, LineageRep
     """Ask the machine's members for their lineages, and then all members that these have heard of."""
     reports = await ask_members(machine, runtime)
     named = [address for each in reports.values() for address in (*each.rivals, *(m.address for m in each.members))]
-    further = [address for address in named if address not in machine.addresses and address not in reports]
+    further = [address for address in named if address not in machine.known_addresses and address not in reports]
     return await ask_members(machine, runtime, further) if further else reports

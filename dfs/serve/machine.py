@@ -188,14 +188,22 @@ class Machine:
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """The addresses at which this machine looks for the cluster's metadata members, hints included."""
-        return tuple(dict.fromkeys(map(self.unless_avoided, self._known_addresses())))
+        """The addresses at which this machine's clients and servers look for the metadata members, hints included.
 
-    def _known_addresses(self) -> tuple[str, ...]:
+        A member on its own disks counts only if the config lists it.  Removed members that return with restored disks
+        may elect a leader of their own, which has an older state.
+        """
+        return tuple(dict.fromkeys(map(self.unless_avoided, self._listed_addresses())))
+
+    @property
+    def known_addresses(self) -> tuple[str, ...]:
+        """The addresses at which this machine searches for members of any branch.  They include the avoided ones."""
         own = [record for _, record in self.in_use() if self.has_current_member(record)]  # the config may be older
         here = (str(Address(self.host, record.member_port)) for record in own)
-        hints = (*self.options.hints, *self.peer_members.values())
-        return (*self.config.members.values(), *here, *hints)
+        return (*self._listed_addresses(), *here)
+
+    def _listed_addresses(self) -> tuple[str, ...]:
+        return (*self.config.members.values(), *self.options.hints, *self.peer_members.values())
 
     @property
     def branch_members(self) -> dict[str, str]:
@@ -518,7 +526,7 @@ class Machine:
 
     def avoid(self, addresses: Collection[str]) -> None:
         """Set the addresses of foreign members, which this machine's servers must not contact."""
-        avoided = frozenset(addresses).intersection(self._known_addresses())
+        avoided = frozenset(addresses).intersection(self.known_addresses)
         if avoided != self.avoided:  # a server that was started without an address may never learn it
             self.branch_changes += 1
         self.avoided = avoided

@@ -140,8 +140,9 @@ async def _views_unless_served(
 
 
 async def _views(machine: Machine, runtime: Runtime) -> list[Status]:
+    addresses = dict.fromkeys(map(machine.unless_avoided, machine.known_addresses))
     with suppress(DFSError):
-        return await ask_all(runtime, list(machine.addresses), via=machine.login)
+        return await ask_all(runtime, list(addresses), via=machine.login)
     return []
 
 

@@ -250,6 +250,25 @@ class StoryTests(ServeCase):
         self.assertTrue(all(self.do(self.owner.health(machine)) for machine in (off, nas)))
         self.finish()
 
+    def test_removed_members_return_as_a_majority(self):
+        """They elect a leader beside the present one.  No client gets there, even before its machine has noticed."""
+        away, *moved = (self.machine(1) for _ in range(3))
+        image = self.owner.take_image()
+        for machine in moved:
+            machine.metadata = machine.plug()
+            machine.start()
+            self.wait()
+        self.store()
+
+        self.cut_off(away)
+        for machine in moved:
+            self.owner.put_back(image, machine, [ONE], with_memory=False)
+            machine.start()
+        for _ in range(10):
+            self.wait(0.5)
+            self.do(self.owner.inspect_machines())
+        self.finish()
+
     def test_recovery_adds_a_member_at_another_address_of_ours(self):
         """That address is avoided while it is still silent, so no client gets there before the next search."""
         recovered, nas = self.machine(2), self.machine(1)
