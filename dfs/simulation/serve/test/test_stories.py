@@ -269,6 +269,21 @@ class StoryTests(ServeCase):
             self.do(self.owner.inspect_machines())
         self.finish()
 
+    def test_failover_leaves_a_proposal_behind(self):
+        """Only the leader of a pair had logged it, so nobody was told that it is done.  Its folder needs no command."""
+        nas = self.machine(2)
+        leader = self.ask(lambda client: client.membership.members()).leader
+        follower, leading = sorted(nas.drives, key=lambda path: record_of(nas.drives[path]).member == leader)
+        nas.pull(follower)
+        self.do(self.owner.rename(nas, "files/00"))
+        nas.pull(leading)
+        for path in follower, leading:
+            nas.mount(path)
+            self.wait()
+        self.assertEqual(self.do(self.owner.names()), ["files/00"])
+        self.assertEqual(len(self.superseded(nas)), 1)
+        self.finish()
+
     def test_recovery_adds_a_member_at_another_address_of_ours(self):
         """That address is avoided while it is still silent, so no client gets there before the next search."""
         recovered, nas = self.machine(2), self.machine(1)
