@@ -513,7 +513,7 @@ class Machine:
         self.followed = None
         self.peer_members = {}
         self.avoided = frozenset()
-        self.update_config(epoch=epoch, members=members, is_founding=False, failovers_from=None)
+        self.update_config(epoch=epoch, members=members, is_founding=False)
 
     def _note_former_members(self, addresses: Iterable[str]) -> None:
         self._former_members = [*self._former_members, *addresses][-2 * MAX_META_MEMBERS :]

@@ -72,8 +72,6 @@ class MachineConfig:
     :ivar is_founding: the first member has not led yet.
     :ivar named_in: the epoch in which a new disk last got its name here.
     :ivar last_number: the highest in the name of a forgotten disk.  That disk may return, so no new one gets it.
-    :ivar failovers_from: the epoch from which only failovers have led to this one, or None.  A failover loses no
-        acknowledged change.
     """
 
     disks: Mapping[str, KnownDisk] = field(factory=dict)
@@ -83,7 +81,6 @@ class MachineConfig:
     is_founding: bool = False
     named_in: int = 0
     last_number: int = 0
-    failovers_from: int | None = None
 
 
 @frozen

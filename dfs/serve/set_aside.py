@@ -19,7 +19,6 @@ from dfs.erasing.proofs import DiscardedFolder, DiskKey, MemberFolder
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import Fork, LineageReport
-from dfs.raft.survivor import epoch_of
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA
@@ -52,11 +51,10 @@ class KeptFolder:
     length: int = 0
 
 
-def standing_of(member: MemberLineage | None, served: LineageReport, failovers_from: int | None = None) -> Standing:
+def standing_of(member: MemberLineage | None, served: LineageReport) -> Standing:
     """Classify a former member's folder by comparing its lineage with the served one.  Pure.
 
     :param member: None if the lineage of the folder is not known.
-    :param failovers_from: see :class:`dfs.serve.record.MachineConfig`.
     """
     if member is None:
         return Standing.DOUBTFUL
@@ -68,20 +66,9 @@ def standing_of(member: MemberLineage | None, served: LineageReport, failovers_f
         return Standing.DOUBTFUL if is_given_up else Standing.FORKED
 
     # A damaged log may have had more.  The end of a sound one may be committed, if the other members were put back.
-    if member.is_damaged:
+    if member.is_damaged or not contains(served.lineage, member.logged):
         return Standing.DOUBTFUL
-    if not contains(served.lineage, member.logged):
-        return Standing.SUPERSEDED if _is_left_by_failover(member, served, failovers_from) else Standing.DOUBTFUL
     return Standing.REMOVED if member.is_removed or not member.has_entries else Standing.SUPERSEDED
-
-
-def _is_left_by_failover(member: MemberLineage, served: LineageReport, failovers_from: int | None) -> bool:
-    """Whether the other member of its pair has gone on with every acknowledged change.  What only this one has logged
-    was then never committed.
-    """
-    if member.end is None or failovers_from is None:
-        return False
-    return failovers_from <= member.end.epoch < epoch_of(served.lineage.term)
 
 
 def kept_folders(machine: Machine, served: LineageReport) -> list[KeptFolder]:
@@ -90,7 +77,7 @@ def kept_folders(machine: Machine, served: LineageReport) -> list[KeptFolder]:
     for disk, _ in machine.in_use():
         for name in _names(disk):
             assert disk.contents is not None
-            standing = standing_of(disk.lineages[name], served, machine.config.failovers_from)
+            standing = standing_of(disk.lineages[name], served)
             found.append(KeptFolder(f"{disk.contents.path}/{name}", standing, disk.lengths.get(name, 0)))
 
     for disk in machine.unused_clones():

@@ -148,10 +148,8 @@ async def _carry_out(machine: Machine, disk: Disk, folder: Folder, recovery: Rec
     disk.record = evolve(disk.record, member_number=number, member_epoch=epoch, recovery=None)
     disk.is_log_read = False
     members = {name: str(Address(machine.host, disk.record.member_port))}
-    config = machine.config
-    named_in = epoch if config.named_in == former else config.named_in  # this is the same history
-    first = former if config.failovers_from is None else config.failovers_from
-    machine.update_config(epoch=epoch, members=members, is_founding=False, named_in=named_in, failovers_from=first)
+    named_in = epoch if machine.config.named_in == former else machine.config.named_in  # this is the same history
+    machine.update_config(epoch=epoch, members=members, is_founding=False, named_in=named_in)
     await machine.saved()
     await machine.remember(epoch, machine.last_served.position)
 

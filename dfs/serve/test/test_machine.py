@@ -49,9 +49,9 @@ SECOND_FORMAT = b"""{"version": 2, "cluster": "00ff", "name": "nas-2", "port": 7
 "member_number": 3, "member_port": 7002, "is_retired": false, "member_epoch": 5, "recovery": null,
 "checksum": 2289393170}"""
 THIRD_FORMAT = b"""{"version": 3, "cluster": "00ff", "name": "nas-2", "port": 7102,
-"notes": {"disks": {}, "members": {}, "epoch": 5, "revision": 9, "is_founding": false, "named_in": 0, "last_number": 4,
-"failovers_from": 2}, "member_number": 3, "member_port": 7002, "is_retired": false, "member_epoch": 5, "recovery": null,
-"checksum": 144113462}"""
+"notes": {"disks": {}, "members": {}, "epoch": 5, "revision": 9, "is_founding": false, "named_in": 0, "last_number": 4},
+"member_number": 3, "member_port": 7002, "is_retired": false, "member_epoch": 5, "recovery": null,
+"checksum": 1931904165}"""
 SERVED = LineageReport("nas-1.m1", 1, Lineage((Run(1, 2, 3),), 5, 4), led_ms=0)
 
 
@@ -539,12 +539,11 @@ class MachineTests(MachineCase):
     def test_format(self):
         """The earlier formats stay readable, and a later one asks for an upgrade."""
         third = record.decode(THIRD_FORMAT)
-        self.assertEqual((third.config.last_number, third.config.failovers_from), (4, 2))
+        self.assertEqual(third.config.last_number, 4)
         self.assertEqual(json.loads(record.encode(third)), json.loads(THIRD_FORMAT))
 
         second = record.decode(SECOND_FORMAT)
         self.assertEqual((second.member, second.config.epoch, second.config.last_number), ("nas-2.m3", 5, 0))
-        self.assertIsNone(second.config.failovers_from)
         self.assertRaises(ValueError, record.decode, SECOND_FORMAT.replace(b"7102", b"7103"))
         found = record.decode(FIRST_FORMAT)
         self.assertEqual((found.member, record.decode(record.encode(found))), ("nas-2.m3", found))

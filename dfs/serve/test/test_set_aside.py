@@ -54,21 +54,6 @@ class StandingTests(SynchronousTestCase):
             member = MemberLineage(before.lineage, LEFT.lineage, LogEnd(2, 9, Configuration(tuple(voters)), 0))
             self.assertIs(standing_of(member, LineageReport("a", 1, served.in_epoch(epoch), 0)), expected)
 
-    def test_end_of_the_log_after_a_failover(self):
-        """It was never committed, if nothing but failovers lies between the member's epoch and the served one."""
-        before = COMMON.run(3)
-        for voters, epoch, failovers_from, expected in (
-            ("ab", 1, 1, Standing.SUPERSEDED),
-            ("ab", 2, 1, Standing.SUPERSEDED),
-            ("ab", 1, 2, Standing.DOUBTFUL),
-            ("ab", 1, None, Standing.DOUBTFUL),
-            ("ab", 3, 1, Standing.DOUBTFUL),
-            ("abc", 1, 1, Standing.FORKED),
-        ):
-            member = MemberLineage(before.lineage, LEFT.lineage, LogEnd(2, 9, Configuration(tuple(voters)), epoch))
-            served = LineageReport("a", 1, before.run(9).in_epoch(3), 0)
-            self.assertIs(standing_of(member, served, failovers_from), expected)
-
     def test_empty_or_unknown(self):
         """A member that has received nothing goes, unless a fork is open.  One that cannot be read never does."""
         forked = leader(LEFT, Fork(RIGHT.lineage, ""))
