@@ -117,18 +117,14 @@ def _inspect(disk: NamedDisk) -> Member:
     return Member(disk, end, not was_damaged(files, folder), member.logged if member else None)
 
 
-def with_only_tables(disks: Sequence[NamedDisk]) -> list[NamedDisk]:
-    """Return the disks whose member has a damaged or unreadable log beside tables that seem sound, the newest first.
-    Blocks.
-    """
+def with_sound_tables(disks: Sequence[NamedDisk]) -> list[NamedDisk]:
+    """Return the disks whose tables seem sound, and so may be served without a log, the newest first.  Blocks."""
     found = []
     for disk in disks:
         files = OverlayDisk(disk.folder.files)
         with suppress(DiskError):
-            member = read_member(files, disk.member_folder)
-            has_bad_log = member is None or member.is_damaged
             lineage = read_file(files, disk.member_folder)
-            if has_bad_log and lineage and lineage.index and can_be_opened(files, disk.member_folder):
+            if lineage and lineage.index and can_be_opened(files, disk.member_folder):
                 found.append((lineage, disk))
     return [disk for _, disk in sorted(found, key=lambda each: (each[0].term, each[0].index), reverse=True)]
 
@@ -320,9 +316,11 @@ class ReadOnlyCluster:
         for member in newest_first(members):
             if await self._serves(member.disk, scratch, folder, has_log=True):
                 return
-        for disk in await self._runtime.threads.run(with_only_tables, self._with_metadata()):
+        for disk in await self._runtime.threads.run(with_sound_tables, self._with_metadata()):
             if await self._serves(disk, scratch, folder, has_log=False):
-                self._log(f"the log of changes on {disk.path} is damaged, so the latest changes may be missing")
+                self._log(
+                    f"the metadata on {disk.path} is served without its log, so the latest changes may be missing"
+                )
                 return
 
         if self._options.base:

@@ -125,6 +125,10 @@ class ReadOnlyTests(ServeCase):
         """The same holds for a log that cannot be read."""
         self.serve_without_log(lambda files, path: "/log-" in path and files.bad_sector(path, 4200))
 
+    def test_bad_sector_beside_the_log(self):
+        """The member itself could read the second half of that file, but the file cannot be copied."""
+        self.serve_without_log(lambda files, path: path.endswith("/identity") and files.bad_sector(path, 0))
+
     def serve_without_log(self, damage):
         nas = self.machine(1)
         self.wait(5.0)
@@ -143,7 +147,7 @@ class ReadOnlyTests(ServeCase):
         self.patch(cluster, "_health", lambda: succeed(SimpleNamespace(is_read_only=True, healing=0)))
         self.do(cluster.find_disks())
         self.do(cluster.start_member(scratch, "/copy", nas.launcher))
-        self.assertIn("the log of changes on /mnt/1 is damaged", nas.messages[-1])
+        self.assertIn("the metadata on /mnt/1 is served without its log", nas.messages[-1])
         end = log_end(scratch, "/copy/metadata/raft")
         self.assertGreaterEqual(end.base, read_file(files, f"{ROOT}/metadata").index)
         self.assertEqual(end.configuration.voters, ("nasa-1.m2",))
