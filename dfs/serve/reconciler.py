@@ -338,6 +338,10 @@ class Reconciler:
         """
         return self._pair is not None and self._pair.epoch == self._machine.config.epoch
 
+    def forget_pair(self) -> None:
+        """Rule a failover out until the cluster is next seen with a leader."""
+        self._pair = None
+
     @property
     def is_leaderless(self) -> bool:
         """Whether the cluster has been without a leader for longer than ``dead_after``."""

@@ -34,6 +34,10 @@ POLL_INTERVAL = 0.1
 AGAIN = "check the disk, then run this command again"
 
 
+class RolledBack(CommandFailed):
+    """The survivor of a pair lacks changes that this machine has served, so it must not go on alone."""
+
+
 @asynccontextmanager
 async def members_stopped(servers: Servers, runtime: Runtime) -> AsyncIterator[None]:
     """Keep this machine's members stopped within the block.  One that hangs on its disk is waited for only a while.
@@ -105,11 +109,17 @@ async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, 
         if not (survivors and survivors[0].has_tables) or epoch != machine.config.epoch:
             trouble = "has damaged metadata" if survivors and not survivors[0].has_tables else "has changed meanwhile"
             raise CommandFailed("; ".join(unusable(errors)) or f"{machine.path_of(disk_of(member))} {trouble}")
+        if _is_rolled_back(machine, survivors[0].lineage):
+            raise RolledBack(f"{survivors[0].disk.path} lacks changes that this machine has served")
         await _decide(machine, survivors[0], runtime)
     return (
         f"the metadata on {', '.join(lost)} does not answer, so the cluster goes on from that on "
         f"{survivors[0].disk.path}, which has every change"
     )
+
+
+def _is_rolled_back(machine: Machine, lineage: MemberLineage | None) -> bool:
+    return lineage is not None and lacks(lineage.logged, machine.last_served.position)
 
 
 async def _decide(machine: Machine, survivor: Survivor, runtime: Runtime) -> None:
@@ -167,9 +177,7 @@ async def resume(machine: Machine, runtime: Runtime) -> str:
         if not disk.read_log():
             continue
 
-        lineage = disk.member_lineage
-        was_rolled_back = lineage is not None and lacks(lineage.logged, machine.last_served.position)
-        if not was_rolled_back:
+        if not _is_rolled_back(machine, disk.member_lineage):
             await _carry_out(machine, disk, folder, recovery, runtime)
             return f"an interrupted recovery is finished: the cluster goes on from the metadata on {disk.path}"
     return ""
