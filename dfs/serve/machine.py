@@ -198,9 +198,13 @@ class Machine:
     @property
     def known_addresses(self) -> tuple[str, ...]:
         """The addresses at which this machine searches for members of any branch.  They include the avoided ones."""
-        own = [record for _, record in self.in_use() if self.has_current_member(record)]  # the config may be older
-        here = (str(Address(self.host, record.member_port)) for record in own)
-        return (*self._listed_addresses(), *here)
+        return (*self._listed_addresses(), *self.own_members.values())
+
+    @property
+    def own_members(self) -> dict[str, str]:
+        """The addresses of our branch's members on this machine's disks, by name.  The config may lack some of them."""
+        own = (record for _, record in self.in_use() if self.has_current_member(record))
+        return {record.member: str(Address(self.host, record.member_port)) for record in own}
 
     def _listed_addresses(self) -> tuple[str, ...]:
         return (*self.config.members.values(), *self.options.hints, *self.peer_members.values())

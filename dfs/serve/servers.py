@@ -292,8 +292,14 @@ class Servers:
     def _member(self, disk: Disk, record: DiskRecord) -> Wanted:
         machine = self._machine
         own = str(Address(self._machine.host, record.member_port))
+        # The config may be older than members whose disks were moved here.
+        unlisted = {
+            name: address for name, address in machine.own_members.items() if name not in machine.config.members
+        }
+        known = {**unlisted, **machine.config.members}
+
         # One name for each address: the config of a disk that was put back may give a port to a former member too.
-        names = {address: name for name, address in machine.config.members.items() if name != record.member}
+        names = {address: name for name, address in known.items() if name != record.member}
         peers = {name: address for address, name in {**names, own: record.member}.items()}
         if own not in machine.avoided:  # otherwise it is of the foreign branch itself, which may depend on it
             peers = {name: machine.unless_avoided(address) for name, address in peers.items()}

@@ -270,10 +270,9 @@ class StoryTests(ServeCase):
         self.finish()
 
     def test_failover_leaves_a_proposal_behind(self):
-        """Only the leader of a pair had logged it, so nobody was told that it is done.  Its folder needs no command."""
+        """Only the leader of a pair has logged it.  Status warns of that folder, as it must in the next story."""
         nas = self.machine(2)
-        leader = self.ask(lambda client: client.membership.members()).leader
-        follower, leading = sorted(nas.drives, key=lambda path: record_of(nas.drives[path]).member == leader)
+        follower, leading = self.follower_and_leader(nas)
         nas.pull(follower)
         self.do(self.owner.rename(nas, "files/00"))
         nas.pull(leading)
@@ -281,8 +280,70 @@ class StoryTests(ServeCase):
             nas.mount(path)
             self.wait()
         self.assertEqual(self.do(self.owner.names()), ["files/00"])
-        self.assertEqual(len(self.superseded(nas)), 1)
+        self.assertEqual(self.kept(nas), [leading])
+        self.assertEqual(self.do(self.owner.discard(self.do(self.owner.health(nas)))), 1)
         self.finish()
+
+    def test_failover_leaves_an_acknowledged_change_behind(self):
+        """One of the pair returns from a snapshot just after it.  The other's folder is not called harmless."""
+        nas = self.machine(2)
+        follower, leading = self.follower_and_leader(nas)
+        image = self.owner.take_image()
+        self.owner.settles = False
+        self.do(self.owner.rename(nas, "files/00"))
+        self.return_from_snapshot(nas, image, leading)
+        nas.mount(follower)
+        self.wait()
+        self.assertTrue(self.owner.ledger.files["files/00"].is_renamed)
+        self.assertEqual((self.do(self.owner.names()), self.kept(nas)), (["files/00"], [follower]))
+
+    def test_no_failover_to_an_older_state(self):
+        """One of the pair returns from a snapshot while the other is away.  The machine waits for the other."""
+        nas = self.machine(2)
+        image = self.owner.take_image()
+        self.do(self.owner.rename(nas, "files/00"))
+        self.wait()
+        self.return_from_snapshot(nas, image, ONE)
+        self.assertIn("/mnt/1 lacks changes that this machine has served", "".join(nas.messages))
+        self.assertIn("Bring back /mnt/2", self.do(self.owner.status(nas)).problems[0].message)
+
+        nas.mount(TWO)
+        self.wait()
+        self.assertEqual(self.do(self.owner.names()), ["files/00.renamed"])
+        self.finish()
+
+    def return_from_snapshot(self, nas, image, path):
+        """All disks drop out while `dfs serve` runs, and this one returns as it is in the image."""
+        for each in list(nas.drives):
+            nas.pull(each)
+        self.wait(5.0)
+        nas.drives[path].put_back(image.drives[nas.drives[path]])
+        self.owner.ledger.is_whole = False
+        nas.mount(path)
+        self.wait()
+
+    def follower_and_leader(self, nas):
+        """The paths of a pair."""
+        leader = self.ask(lambda client: client.membership.members()).leader
+        return sorted(nas.drives, key=lambda path: record_of(nas.drives[path]).member == leader)
+
+    def test_members_move_to_a_machine_that_knows_none(self):
+        """It was off while they replaced those of its config.  They find each other on it."""
+        *others, away = (self.machine(1) for _ in range(4))
+        away.cut_power()
+        for machine in others:
+            machine.metadata = machine.plug()
+            machine.start()
+            self.wait()
+        self.store()
+
+        for machine in others:
+            machine.cut_power()
+            for path in list(machine.drives):
+                away.attach(machine.detach(path))
+        away.start()
+        self.wait()
+        self.assertEqual(len(self.do(self.owner.names())), 5)
 
     def test_recovery_adds_a_member_at_another_address_of_ours(self):
         """That address is avoided while it is still silent, so no client gets there before the next search."""
