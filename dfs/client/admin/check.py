@@ -19,7 +19,7 @@ from dfs.client.destination import Destination, MemoryDestination
 from dfs.client.download.replicas import ChunkRange, open_replica
 from dfs.client.errors import DFSError
 from dfs.codec import erasure
-from dfs.protocol.errors import FileNotFound, Forbidden, ReplicaCorrupt, ReplicaNotFound, StaleGeneration
+from dfs.protocol.errors import Disconnected, FileNotFound, Forbidden, ReplicaCorrupt, ReplicaNotFound, StaleGeneration
 from dfs.protocol.messages import ChunkInfo, ChunkPage, ListChunks, Replica, ReportCorrupt, SurveyedChunk, SurveyedNode
 from dfs.protocol.redundancy import chunk_of, is_shard, position_of
 from dfs.protocol.values import FileId, NodeState, chunk_id
@@ -207,6 +207,8 @@ class DeepCheck:
         """
         self.replicas += 1
         error = await self._read(part, chunk, node, destination)
+        if isinstance(error, Disconnected):  # the server may have closed an idle connection just as it was used again
+            error = await self._read(part, chunk, node, destination)
         if isinstance(error, Forbidden):  # a page of the survey may take longer than its grants last
             try:
                 page = await self._context.ask(ListChunks(part.info.file_id, chunk_of(chunk.index), 1), ChunkPage)

@@ -288,3 +288,11 @@ class DeepTests(FsckCase):
         report = self.check("b", deep=True, repair=True)
         self.assertEqual((self.told(), report.exit_code), ([("b", 0, Damage.UNREACHABLE, "chunk-1")], 1))
         self.assertEqual(self.reports(), [])
+
+    def test_connection_ends_once(self) -> None:
+        """A server is not unreachable because one connection to it has ended."""
+        server = self.cluster.servers["chunk-1"]
+        server.get_faults = [Disconnected("ended")]
+        report = self.check("b", deep=True)
+        self.assertEqual((self.told(), report.exit_code, report.replicas), ([], 0, 3))
+        self.assertEqual(server.get_faults, [])
