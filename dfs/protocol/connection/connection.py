@@ -253,6 +253,7 @@ class Connection(Protocol):
             raise BadRequest(f"request id {request_id} after {self._slot.theirs}")
         self._slot.theirs = request_id
         self._served.more_came = self._decoder.unread > 0
+        self._keep_alive.note_request()
 
         try:
             timeout, request = decode_request(frame.code, frame.body)

@@ -55,6 +55,10 @@ class KeepAlive:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
 
+    def note_request(self) -> None:
+        """Count the connection as used now.  The timer alone would miss a request that ends between two ticks."""
+        self._used = self._port.reactor.seconds()
+
     def _tick(self) -> None:
         now = self._port.reactor.seconds()
         self._note(now)

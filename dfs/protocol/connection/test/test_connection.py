@@ -30,6 +30,8 @@ from dfs.protocol.limits import MAX_INCOMING, MAX_MESSAGE_TEXT, MAX_ONE_WAY_BUFF
 from dfs.protocol.messages import (
     AddReplicas,
     ComposeFile,
+    Echo,
+    Echoed,
     GetRing,
     Lease,
     Operation,
@@ -358,5 +360,15 @@ class SilenceTests(SynchronousTestCase):
         """A bulk connection that nobody uses is closed by the listener after a while."""
         bed = Testbed()
         bed.dial(purpose=Purpose.BULK)
+        bed.run(200)
+        self.assertEqual(len(bed.bulk.connections), 0)
+
+    def test_short_requests_keep_bulk_open(self) -> None:
+        """A bulk connection is in use also if each of its requests ends between two ticks of the keep-alive."""
+        bed = Testbed()
+        connection = bed.dial(purpose=Purpose.BULK)
+        for _ in range(8):
+            bed.run(33.3)
+            self.assertEqual(bed.until(connection.call(Echo(b"ping"), 5)), Echoed(b"ping"))
         bed.run(200)
         self.assertEqual(len(bed.bulk.connections), 0)
