@@ -31,7 +31,7 @@ from dfs.protocol.security.logins import Login, admin_login
 from dfs.protocol.security.ring import Ring
 from dfs.protocol.values import NodeState
 from dfs.raft.config import FEATURE_LEVEL
-from dfs.raft.core.types import HardState
+from dfs.raft.core.types import HardState, SnapshotMark
 from dfs.raft.errors import RaftError, StorageCorrupt
 from dfs.raft.membership import Configuration, encode_configuration
 from dfs.raft.storage.identity import Identity
@@ -117,16 +117,10 @@ def _inspect(disk: NamedDisk) -> Member:
     return Member(disk, end, not was_damaged(files, folder), member.logged if member else None)
 
 
-def with_sound_tables(disks: Sequence[NamedDisk]) -> list[NamedDisk]:
-    """Return the disks whose tables seem sound, and so may be served without a log, the newest first.  Blocks."""
-    found = []
-    for disk in disks:
-        files = OverlayDisk(disk.folder.files)
-        with suppress(DiskError):
-            lineage = read_file(files, disk.member_folder)
-            if lineage and lineage.index and can_be_opened(files, disk.member_folder):
-                found.append((lineage, disk))
-    return [disk for _, disk in sorted(found, key=lambda each: (each[0].term, each[0].index), reverse=True)]
+def _is_cut_short(disk: NamedDisk, end: SnapshotMark) -> bool:
+    """Whether tables with this end had reached further at their last sync.  Blocks."""
+    synced = read_file(OverlayDisk(disk.folder.files), disk.member_folder)
+    return synced is not None and synced.index > end.index
 
 
 # ---- the copy
@@ -138,44 +132,20 @@ def copy_member(
     """Copy a disk's member to ``target``, and make the copy the only voter, under this name.  Blocks.  Raises
     RaftError, DiskError, StoreError.
 
-    The original may run.  The copy of its tables is what a kill would have left at one moment, because a pass has found
-    no file changed.  The log is copied after them, so it has all that they lack.
+    The original may run.  The log is copied after the tables, so it has all that they lack.
 
     :param has_log: False to give the copy a new log, which begins where its tables end.
     """
-    files = disk.folder.files
-    source = disk.member_folder
-
-    def copy(path: str) -> None:
-        scratch.make_folders(f"{target}/{path}".rpartition("/")[0])
-        with closing(files.open(f"{source}/{path}", writable=False)) as old:
-            with closing(scratch.open(f"{target}/{path}", create=True)) as new:
-                new.truncate(0)
-                while not is_stopping() and (piece := old.pread(COPY_LENGTH, offset := new.size())):
-                    new.pwrite([piece], offset)
-
-    scratch.remove_tree(target)
-    copied: dict[str, tuple[int, float, int]] = {}
-    for _ in range(MAX_TRIES):
-        with suppress(NotFound):
-            if (found := dict(_versions(files, source, "tables"))) == copied:
-                break
-            for path in copied.keys() - found.keys():
-                scratch.unlink(f"{target}/{path}")
-                del copied[path]
-            for path in [path for path, version in found.items() if copied.get(path) != version]:
-                copy(path)
-                copied[path] = found[path]
-    else:
-        raise DiskError(f"{source}/tables", "they are missing, or change faster than they can be copied")
+    _copy_tables(disk, scratch, target, is_stopping)
     if not has_log:
         _begin_log(scratch, target, name, bytes.fromhex(disk.record.cluster))
         return
     for left in reversed(range(MAX_TRIES)):
         try:
             scratch.remove_tree(f"{target}/raft")
-            for path in sorted(dict(_versions(files, source, "raft")), key=lambda path: ("/log-" in path, path)):
-                copy(path)
+            found = dict(_versions(disk.folder.files, disk.member_folder, "raft"))
+            for path in sorted(found, key=lambda path: ("/log-" in path, path)):
+                _copy_file(disk, scratch, target, path, is_stopping)
             go_on_alone(scratch, f"{target}/raft", name, b"")
             return
         except (StorageCorrupt, NotFound):
@@ -183,10 +153,51 @@ def copy_member(
                 raise
 
 
-def _begin_log(scratch: IDisk, target: str, name: str, cluster: bytes) -> None:
-    with closing(open_tables(scratch, f"{target}/tables", AUTO)) as tables:
-        mark = MetadataMachine(tables, cluster).applied()
+def tables_end(disk: NamedDisk, scratch: IDisk, target: str, is_stopping: Callable[[], bool]) -> SnapshotMark:
+    """Return the last entry that a disk's tables have applied.  They are copied to ``target`` for that, because opening
+    them writes.  Blocks.  Raises DiskError, StoreError.
+    """
+    if not can_be_opened(disk.folder.files, disk.member_folder):
+        raise DiskError(f"{disk.member_folder}/tables", "they are missing or damaged")
+    _copy_tables(disk, scratch, target, is_stopping)
+    return _applied(scratch, target, bytes.fromhex(disk.record.cluster))
 
+
+def _copy_tables(disk: NamedDisk, scratch: IDisk, target: str, is_stopping: Callable[[], bool]) -> None:
+    """Replace ``target`` by a folder with a copy of the tables.  The copy is what a kill would have left at one moment,
+    because a pass has found no file changed.
+    """
+    scratch.remove_tree(target)
+    copied: dict[str, tuple[int, float, int]] = {}
+    for _ in range(MAX_TRIES):
+        with suppress(NotFound):
+            if (found := dict(_versions(disk.folder.files, disk.member_folder, "tables"))) == copied:
+                return
+            for path in copied.keys() - found.keys():
+                scratch.unlink(f"{target}/{path}")
+                del copied[path]
+            for path in [path for path, version in found.items() if copied.get(path) != version]:
+                _copy_file(disk, scratch, target, path, is_stopping)
+                copied[path] = found[path]
+    raise DiskError(f"{disk.member_folder}/tables", "they are missing, or change faster than they can be copied")
+
+
+def _copy_file(disk: NamedDisk, scratch: IDisk, target: str, path: str, is_stopping: Callable[[], bool]) -> None:
+    scratch.make_folders(f"{target}/{path}".rpartition("/")[0])
+    with closing(disk.folder.files.open(f"{disk.member_folder}/{path}", writable=False)) as old:
+        with closing(scratch.open(f"{target}/{path}", create=True)) as new:
+            new.truncate(0)
+            while not is_stopping() and (piece := old.pread(COPY_LENGTH, offset := new.size())):
+                new.pwrite([piece], offset)
+
+
+def _applied(scratch: IDisk, target: str, cluster: bytes) -> SnapshotMark:
+    with closing(open_tables(scratch, f"{target}/tables", AUTO)) as tables:
+        return MetadataMachine(tables, cluster).applied()
+
+
+def _begin_log(scratch: IDisk, target: str, name: str, cluster: bytes) -> None:
+    mark = _applied(scratch, target, cluster)
     alone = encode_configuration(Configuration((name,), cluster=cluster, level=FEATURE_LEVEL))
     incarnation = bytes(16)  # no other member ever meets this one
     with closing(open_storage(scratch, f"{target}/raft", Identity(name, cluster, incarnation, b""))) as log:
@@ -202,6 +213,11 @@ def _versions(files: IDisk, root: str, folder: str) -> Iterator[tuple[str, tuple
             yield from _versions(files, root, f"{folder}/{name}")
         elif not name.startswith(failed_sync.STEM):
             yield f"{folder}/{name}", (found.length, found.modified, found.modified_ns)
+
+
+def _no_space(target: str) -> CommandFailed:
+    message = f"there is no space for a copy of the metadata in {target}"
+    return CommandFailed(message, "set TMPDIR to a folder with more")
 
 
 # ---- the servers
@@ -316,18 +332,38 @@ class ReadOnlyCluster:
         for member in newest_first(members):
             if await self._serves(member.disk, scratch, folder, has_log=True):
                 return
-        for disk in await self._runtime.threads.run(with_sound_tables, self._with_metadata()):
-            if await self._serves(disk, scratch, folder, has_log=False):
-                self._log(
-                    f"the metadata on {disk.path} is served without its log, so the latest changes may be missing"
-                )
-                return
+        if await self._serves_tables_alone(scratch, folder):
+            return
 
         if self._options.base:
             hint = "give --from a sound `metadata` folder, or leave --from out"
             raise CommandFailed(f"{self._options.base} holds no metadata that can be served", hint, 3)
         hint = "name a disk with a sound `metadata` folder too; only --recover loads a backup, and it writes"
         raise CommandFailed("none of these disks has metadata that can be served", hint, 3)
+
+    async def _serves_tables_alone(self, scratch: IDisk, folder: str) -> bool:
+        """Try each disk's tables without their log, and return whether any are served.  Tables that were cut short
+        open as an earlier state, so those that reach furthest come first.
+        """
+        run = self._runtime.threads.run
+        target = f"{folder}/{METADATA}"
+        ends = []
+        for disk in self._with_metadata():
+            try:
+                ends.append((await run(tables_end, disk, scratch, target, lambda: bool(self._signals)), disk))
+            except DiskFull as error:
+                raise _no_space(target) from error
+            except (DiskError, StoreError) as error:
+                self._log(f"the tables on {disk.path} cannot be used by themselves: {error}")
+
+        for end, disk in sorted(ends, key=lambda each: (each[0].term, each[0].index), reverse=True):
+            if end.index and await self._serves(disk, scratch, folder, has_log=False):
+                loss = "so the latest changes may be missing"
+                if await run(_is_cut_short, disk, end):
+                    loss = "and its tables lack later changes"
+                self._log(f"the metadata on {disk.path} is served without its log, {loss}")
+                return True
+        return False
 
     def _with_metadata(self) -> list[NamedDisk]:
         """Return the disks whose metadata may be served: that of --from, or all with a member.  Raises
@@ -356,8 +392,7 @@ class ReadOnlyCluster:
                 copy_member, disk, scratch, target, name, lambda: bool(self._signals), has_log
             )
         except DiskFull as error:
-            message = f"there is no space for a copy of the metadata in {target}"
-            raise CommandFailed(message, "set TMPDIR to a folder with more") from error
+            raise _no_space(target) from error
         except (RaftError, DiskError, StoreError) as error:
             return str(error)
         address = network.free_address(self._host)

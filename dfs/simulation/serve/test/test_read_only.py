@@ -15,7 +15,7 @@ from dfs.serve import namesakes, network, read_only
 from dfs.serve import record as records
 from dfs.serve.launching import Start
 from dfs.serve.machine import ServeOptions
-from dfs.simulation.cluster.disk_view import paths, peek, write_file
+from dfs.simulation.cluster.disk_view import clone, paths, peek, write_file
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 from dfs.simulation.world.disk import SimulatedDisk
@@ -129,29 +129,58 @@ class ReadOnlyTests(ServeCase):
         """The member itself could read the second half of that file, but the file cannot be copied."""
         self.serve_without_log(lambda files, path: path.endswith("/identity") and files.bad_sector(path, 0))
 
-    def serve_without_log(self, damage):
+    def test_no_lineage_beside_the_log(self):
+        """The tables themselves say how far they reach."""
+        self.serve_without_log(lambda files, path: files.unlink(path), also=[f"{ROOT}/metadata/lineage"])
+
+    def serve_without_log(self, damage, also=()):
         nas = self.machine(1)
         self.wait(5.0)
         nas.kill()
         nas.host.restart()
-        files, scratch = nas.drives[ONE].files, SimulatedDisk()
-        for name in files.list_folder(log := f"{ROOT}/metadata/raft"):
-            damage(files, f"{log}/{name}")
+        files = nas.drives[ONE].files
+        synced = read_file(files, f"{ROOT}/metadata").index
+        for path in *paths(files, f"{ROOT}/metadata/raft"), *also:
+            damage(files, path)
         before = {path: peek(files, path) for path in paths(files, ROOT)}
 
+        end = self.start_member(nas, ONE)
+        self.assertIn("/mnt/1 is served without its log, so the latest changes may be missing", nas.messages[-1])
+        self.assertGreaterEqual(end.base, synced)
+        self.assertEqual(end.configuration.voters, ("nasa-1.m2",))
+        self.assertEqual({path: peek(files, path) for path in paths(files, ROOT)}, before)
+
+    def test_tables_that_were_cut_short(self):
+        """They still open, as an earlier state.  They come last, and the warning says that they lack changes."""
+        nas = self.machine(2)
+        image = self.owner.take_image()
+        self.store()
+        self.wait()
+        nas.kill()
+        nas.host.restart()
+        for drive in nas.drives.values():
+            drive.files.remove_tree(f"{ROOT}/metadata/raft")
+        short = nas.drives[ONE]
+        short.files.remove_tree(f"{ROOT}/metadata/tables")
+        clone(image.drives[short], short.files, f"{ROOT}/metadata/tables")
+
+        for named in (ONE, TWO), (TWO, ONE):
+            self.start_member(nas, *named)
+            self.assertIn("/mnt/2 is served without its log, so the latest changes may be missing", nas.messages[-1])
+        self.start_member(nas, ONE)
+        self.assertIn("/mnt/1 is served without its log, and its tables lack later changes", nas.messages[-1])
+
+    def start_member(self, nas, *named):
+        """Have a member copied but not run, and return the end of the copy's log."""
         self.patch(network, "free_address", lambda host: Address(host, 7999))
         self.patch(nas.launcher, "start", lambda name, *_: Start(0, name, name))
         cluster = read_only.ReadOnlyCluster(
-            ServeOptions((ONE,)), nas.system, nas.launcher, nas.host.runtime, (), nas.messages.append
+            ServeOptions(named), nas.system, nas.launcher, nas.host.runtime, (), nas.messages.append
         )
         self.patch(cluster, "_health", lambda: succeed(SimpleNamespace(is_read_only=True, healing=0)))
         self.do(cluster.find_disks())
-        self.do(cluster.start_member(scratch, "/copy", nas.launcher))
-        self.assertIn("the metadata on /mnt/1 is served without its log", nas.messages[-1])
-        end = log_end(scratch, "/copy/metadata/raft")
-        self.assertGreaterEqual(end.base, read_file(files, f"{ROOT}/metadata").index)
-        self.assertEqual(end.configuration.voters, ("nasa-1.m2",))
-        self.assertEqual({path: peek(files, path) for path in paths(files, ROOT)}, before)
+        self.do(cluster.start_member(scratch := SimulatedDisk(), "/copy", nas.launcher))
+        return log_end(scratch, "/copy/metadata/raft")
 
     def test_advice(self):
         """A start without a majority advises it before --recover."""
