@@ -69,6 +69,7 @@ class Disk:
         when the disk was found, or when :meth:`read_log` was last obeyed.
     :ivar lengths: the bytes of its folders that are set aside, by name.
     :ivar is_log_read: the member's log has been read since the member last ran.
+    :ivar arrived_at: the time at which the disk last became present.
     """
 
     def __init__(
@@ -90,6 +91,7 @@ class Disk:
         self.mended: tuple[str, ...] = ()
         self.lineages: dict[str, MemberLineage | None] = {}
         self.is_log_read = False
+        self.arrived_at = 0.0
         self._wants_log = False
         self.lengths: dict[str, int] = {}
         self._unwanted: dict[str, MemberFolder] = {}
@@ -246,6 +248,7 @@ class Disk:
         record = self.record
         secrets = self._secrets() if is_unsaved else {}
         before = self.contents
+        was_present = self.is_present
         failure = None  # None if nothing is saved, and "" if the save succeeds
         try:
             if is_unsaved and before and record:
@@ -274,6 +277,8 @@ class Disk:
                 self.saved = before.record  # a full or read-only disk still serves what it holds
         if self.is_present:
             self._last_seen = self._runtime.reactor.seconds()
+            if not was_present:
+                self.arrived_at = self._last_seen
 
     async def _read_lineages(self, seen: FolderContents, is_new: bool) -> None:
         """Bring :attr:`lineages` and :attr:`lengths` up to date with the members' folders on this disk.  Each log is

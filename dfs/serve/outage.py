@@ -163,7 +163,7 @@ class Diagnosis:
         return self._outage(Cause.METADATA_LEFT_OUT, left_out) if left_out else None
 
     def _half_of_a_pair(self) -> ServeOutage | None:
-        if len(self._silent) != 1 or not self._answering or not self._reconciler.has_pair:
+        if len(self._silent) != 1 or not any(map(self._reconciler.may_go_on_alone, self._answering)):
             return None
         return self._outage(Cause.FAILOVER)
 

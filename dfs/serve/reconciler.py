@@ -76,10 +76,11 @@ class View:
 
 @frozen
 class Pair:
-    """The members of a cluster that has only two, both on this machine, and the epoch in which that was seen."""
+    """The members of a cluster that has only two, both on this machine, and when that was seen."""
 
     epoch: int
     members: frozenset[str]
+    seen_at: float
 
 
 class Reconciler:
@@ -158,6 +159,7 @@ class Reconciler:
 
     async def _reconcile(self, client: Client, status: ClusterStatus, served: LineageReport) -> View:
         machine = self._machine
+        begun = self._now()
         await fork_evidence.report_to_own_leader(machine, client, served)
         await self.branches.remember()
         set_aside.discard_removed_members(machine, served)
@@ -166,7 +168,7 @@ class Reconciler:
         await self._report_disks(client, seen, served)
         plan = make_plan(seen)
         if plan.pair is not None:
-            self._pair = Pair(seen.epoch, plan.pair) if plan.pair else None
+            self._pair = Pair(seen.epoch, plan.pair, begun) if plan.pair else None
         is_complete = await self._actor.carry_out(plan.actions, seen, served, client)
 
         if seen.backups is not None and machine.is_local(seen.members.leader or "") and not plan.is_adding:
@@ -319,17 +321,25 @@ class Reconciler:
     # ---- without a leader
 
     def lone_survivor(self) -> str:
-        """Return the one working member of a pair, if it may go on alone without the owner's decision (failover), or
-        else "".
-
-        The cluster had just two members when it was last seen with a leader, both on this machine, and no change of
-        members was under way.  So each has every acknowledged change, and the other can do nothing without this one.
-        A new start cannot know that: the other may have gone on alone meanwhile.
-        """
-        if self.status is None or self._pair is None or not self.has_pair or not self.is_leaderless:
+        """Return the one working member of a pair, if it is time for it to go on alone (failover), or else ""."""
+        if self.status is None or not self.is_leaderless:
             return ""
         working = self.status.working
-        return working[0] if len(working) == 1 and working[0] in self._pair.members else ""
+        return working[0] if len(working) == 1 and self.may_go_on_alone(working[0]) else ""
+
+    def may_go_on_alone(self, member: str) -> bool:
+        """Whether this member may become the only one without the owner's decision.
+
+        The cluster had just two members when it was last seen with a leader, both on this machine, and no change of
+        members was under way.  So each had every acknowledged change, and the other can do nothing without this one.
+        A new start cannot know that: the other may have gone on alone meanwhile.  And the member's disk must have been
+        present ever since, because one that was away may have returned from a snapshot.
+        """
+        pair = self._pair
+        if pair is None or not self.has_pair or member not in pair.members:
+            return False
+        in_use = self._machine.in_use()
+        return any(record.member == member and disk.arrived_at <= pair.seen_at for disk, record in in_use)
 
     @property
     def has_pair(self) -> bool:

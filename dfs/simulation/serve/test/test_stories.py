@@ -26,7 +26,7 @@ from dfs.serve.launching import Start
 from dfs.serve.member_starts import AWAITS_MOUNTS
 from dfs.serve.network import LIKELY_MEMBER_PORTS
 from dfs.serve.record import RECORD_FILES, encode
-from dfs.simulation.cluster.disk_view import write_file
+from dfs.simulation.cluster.disk_view import clone, write_file
 from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.holdings import record_of
 from dfs.simulation.serve.launcher import DEAD_AFTER, SimulatedLauncher
@@ -269,8 +269,8 @@ class StoryTests(ServeCase):
             self.do(self.owner.inspect_machines())
         self.finish()
 
-    def test_failover_leaves_a_proposal_behind(self):
-        """Only the leader of a pair has logged it.  Status warns of that folder, as it must in the next story."""
+    def test_no_failover_after_both_disks_were_away(self):
+        """The pair waits for the leader's disk, whose log alone has the last change."""
         nas = self.machine(2)
         follower, leading = self.follower_and_leader(nas)
         nas.pull(follower)
@@ -279,31 +279,47 @@ class StoryTests(ServeCase):
         for path in follower, leading:
             nas.mount(path)
             self.wait()
-        self.assertEqual(self.do(self.owner.names()), ["files/00"])
-        self.assertEqual(self.kept(nas), [leading])
-        self.assertEqual(self.do(self.owner.discard(self.do(self.owner.health(nas)))), 1)
+        self.assertEqual((self.do(self.owner.names()), self.kept(nas)), (["files/00.renamed"], []))
         self.finish()
 
-    def test_failover_leaves_an_acknowledged_change_behind(self):
-        """One of the pair returns from a snapshot just after it.  The other's folder is not called harmless."""
+    def test_no_failover_to_a_disk_that_was_away(self):
+        """One of the pair returns from a snapshot.  The machine's memory lacks the last upload too, so only the other
+        disk knows of it (S69).
+        """
         nas = self.machine(2)
         follower, leading = self.follower_and_leader(nas)
         image = self.owner.take_image()
         self.owner.settles = False
-        self.do(self.owner.rename(nas, "files/00"))
-        self.return_from_snapshot(nas, image, leading)
+        self.assertTrue(self.do(self.owner.store(nas, b"last")))
+        for path in follower, leading:
+            nas.pull(path)
+        self.wait(5.0)
+        nas.drives[leading].put_back(image.drives[nas.drives[leading]])
+        self.owner.ledger.is_whole = False
+        nas.mount(leading)
+        self.wait()
+        self.assertFalse(self.is_serving())
+        self.assertIn(f"Bring back {follower}", self.do(self.owner.status(nas)).problems[0].message)
+
         nas.mount(follower)
         self.wait()
-        self.assertTrue(self.owner.ledger.files["files/00"].is_renamed)
-        self.assertEqual((self.do(self.owner.names()), self.kept(nas)), (["files/00"], [follower]))
+        self.assertEqual(len(self.do(self.owner.names())), 2)
+        self.finish()
 
     def test_no_failover_to_an_older_state(self):
-        """One of the pair returns from a snapshot while the other is away.  The machine waits for the other."""
+        """Its disk stays mounted while the member is put back, but it lacks what the machine has served (S69)."""
         nas = self.machine(2)
         image = self.owner.take_image()
         self.do(self.owner.rename(nas, "files/00"))
         self.wait()
-        self.return_from_snapshot(nas, image, ONE)
+        nas.pull(TWO)
+        drive = nas.drives[ONE]
+        (member,) = (node for start, node in nas.launcher.running.values() if start.name == record_of(drive).member)
+        member.kill()
+        drive.files.remove_tree(f"{ROOT}/{METADATA}")
+        clone(image.drives[drive], drive.files, f"{ROOT}/{METADATA}")
+        self.owner.ledger.is_whole = False
+        self.wait()
         self.assertIn("/mnt/1 lacks changes that this machine has served", "".join(nas.messages))
         self.assertIn("Bring back /mnt/2", self.do(self.owner.status(nas)).problems[0].message)
 
@@ -311,16 +327,6 @@ class StoryTests(ServeCase):
         self.wait()
         self.assertEqual(self.do(self.owner.names()), ["files/00.renamed"])
         self.finish()
-
-    def return_from_snapshot(self, nas, image, path):
-        """All disks drop out while `dfs serve` runs, and this one returns as it is in the image."""
-        for each in list(nas.drives):
-            nas.pull(each)
-        self.wait(5.0)
-        nas.drives[path].put_back(image.drives[nas.drives[path]])
-        self.owner.ledger.is_whole = False
-        nas.mount(path)
-        self.wait()
 
     def follower_and_leader(self, nas):
         """The paths of a pair."""
