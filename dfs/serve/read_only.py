@@ -160,7 +160,10 @@ def tables_end(disk: NamedDisk, scratch: IDisk, target: str, is_stopping: Callab
     if not can_be_opened(disk.folder.files, disk.member_folder):
         raise DiskError(f"{disk.member_folder}/tables", "they are missing or damaged")
     _copy_tables(disk, scratch, target, is_stopping)
-    return _applied(scratch, target, bytes.fromhex(disk.record.cluster))
+    end = _applied(scratch, target, bytes.fromhex(disk.record.cluster))
+    if not end.index:
+        raise DiskError(f"{disk.member_folder}/tables", "they are empty")
+    return end
 
 
 def _copy_tables(disk: NamedDisk, scratch: IDisk, target: str, is_stopping: Callable[[], bool]) -> None:
@@ -332,7 +335,7 @@ class ReadOnlyCluster:
         for member in newest_first(members):
             if await self._serves(member.disk, scratch, folder, has_log=True):
                 return
-        if await self._serves_tables_alone(scratch, folder):
+        if await self._serves_tables_alone(scratch, folder) or self._signals:
             return
 
         if self._options.base:
@@ -354,10 +357,11 @@ class ReadOnlyCluster:
             except DiskFull as error:
                 raise _no_space(target) from error
             except (DiskError, StoreError) as error:
-                self._log(f"the tables on {disk.path} cannot be used by themselves: {error}")
+                if not self._signals:
+                    self._log(f"the tables on {disk.path} cannot be used by themselves: {error}")
 
         for end, disk in sorted(ends, key=lambda each: (each[0].term, each[0].index), reverse=True):
-            if end.index and await self._serves(disk, scratch, folder, has_log=False):
+            if not self._signals and await self._serves(disk, scratch, folder, has_log=False):
                 loss = "so the latest changes may be missing"
                 if await run(_is_cut_short, disk, end):
                     loss = "and its tables lack later changes"

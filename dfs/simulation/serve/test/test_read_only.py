@@ -1,5 +1,6 @@
 """Which member `dfs serve --read-only` serves, and its copy.  The doors are tried in dfs.test.functional."""
 
+from signal import SIGTERM
 from types import SimpleNamespace
 
 from attrs import evolve
@@ -170,17 +171,30 @@ class ReadOnlyTests(ServeCase):
         self.start_member(nas, ONE)
         self.assertIn("/mnt/1 is served without its log, and its tables lack later changes", nas.messages[-1])
 
+    def test_stop_while_tables_are_compared(self):
+        """The copies are cut off then, which says nothing about the disks."""
+        nas = self.machine(1)
+        nas.kill()
+        nas.host.restart()
+        nas.drives[ONE].files.remove_tree(f"{ROOT}/metadata/raft")
+        self.do(self.found(nas, [ONE], signals=[SIGTERM]).start_member(SimulatedDisk(), "/copy", nas.launcher))
+        self.assertNotIn("the tables on", nas.messages[-1])
+
     def start_member(self, nas, *named):
-        """Have a member copied but not run, and return the end of the copy's log."""
+        """Have a member copied, and return the end of the copy's log."""
+        self.do(self.found(nas, named).start_member(scratch := SimulatedDisk(), "/copy", nas.launcher))
+        return log_end(scratch, "/copy/metadata/raft")
+
+    def found(self, nas, named, signals=()):
+        """A cluster that has found these disks, and whose servers do not run."""
         self.patch(network, "free_address", lambda host: Address(host, 7999))
         self.patch(nas.launcher, "start", lambda name, *_: Start(0, name, name))
         cluster = read_only.ReadOnlyCluster(
-            ServeOptions(named), nas.system, nas.launcher, nas.host.runtime, (), nas.messages.append
+            ServeOptions(tuple(named)), nas.system, nas.launcher, nas.host.runtime, signals, nas.messages.append
         )
         self.patch(cluster, "_health", lambda: succeed(SimpleNamespace(is_read_only=True, healing=0)))
         self.do(cluster.find_disks())
-        self.do(cluster.start_member(scratch := SimulatedDisk(), "/copy", nas.launcher))
-        return log_end(scratch, "/copy/metadata/raft")
+        return cluster
 
     def test_advice(self):
         """A start without a majority advises it before --recover."""
