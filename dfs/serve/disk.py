@@ -69,7 +69,7 @@ class Disk:
         when the disk was found, or when :meth:`read_log` was last obeyed.
     :ivar lengths: the bytes of its folders that are set aside, by name.
     :ivar is_log_read: the member's log has been read since the member last ran.
-    :ivar arrived_at: the time at which the disk last became present.
+    :ivar in_use_since: the time at which the disk was last taken into use.  Before that it could be unmounted.
     """
 
     def __init__(
@@ -91,7 +91,7 @@ class Disk:
         self.mended: tuple[str, ...] = ()
         self.lineages: dict[str, MemberLineage | None] = {}
         self.is_log_read = False
-        self.arrived_at = 0.0
+        self.in_use_since = 0.0
         self._wants_log = False
         self.lengths: dict[str, int] = {}
         self._unwanted: dict[str, MemberFolder] = {}
@@ -192,7 +192,7 @@ class Disk:
         """Take the disk into use.  The next poll locks the folder and saves this record in it."""
         self.record = record
         self._had_record = self.contents is not None and self.contents.record is not None
-        self._last_seen = self._runtime.reactor.seconds()
+        self.in_use_since = self._last_seen = self._runtime.reactor.seconds()
 
     def release(self) -> None:
         """Stop using the disk, so that it can be unmounted."""
@@ -248,7 +248,6 @@ class Disk:
         record = self.record
         secrets = self._secrets() if is_unsaved else {}
         before = self.contents
-        was_present = self.is_present
         failure = None  # None if nothing is saved, and "" if the save succeeds
         try:
             if is_unsaved and before and record:
@@ -277,8 +276,6 @@ class Disk:
                 self.saved = before.record  # a full or read-only disk still serves what it holds
         if self.is_present:
             self._last_seen = self._runtime.reactor.seconds()
-            if not was_present:
-                self.arrived_at = self._last_seen
 
     async def _read_lineages(self, seen: FolderContents, is_new: bool) -> None:
         """Bring :attr:`lineages` and :attr:`lengths` up to date with the members' folders on this disk.  Each log is

@@ -33,7 +33,10 @@ class Diagnosis:
         self._reconciler = reconciler
         self._lost_tables = lost_tables
         self._is_starting = is_starting
-        self._answering = reconciler.status.answering if reconciler.status else set()
+        status = reconciler.status
+        self._answering = status.answering if status else set()
+        if status and reconciler.has_pair and len(status.working) == 1:
+            self._answering = set(status.working)  # the other may still answer, from a disk that hangs
         self._silent = [name for name in machine.config.members if name not in self._answering]
 
     def outage(self) -> ServeOutage:

@@ -333,13 +333,13 @@ class Reconciler:
         The cluster had just two members when it was last seen with a leader, both on this machine, and no change of
         members was under way.  So each had every acknowledged change, and the other can do nothing without this one.
         A new start cannot know that: the other may have gone on alone meanwhile.  And the member's disk must have been
-        present ever since, because one that was away may have returned from a snapshot.
+        in use ever since, because one that was away may have returned from a snapshot.
         """
         pair = self._pair
         if pair is None or not self.has_pair or member not in pair.members:
             return False
         in_use = self._machine.in_use()
-        return any(record.member == member and disk.arrived_at <= pair.seen_at for disk, record in in_use)
+        return any(record.member == member and disk.in_use_since <= pair.seen_at for disk, record in in_use)
 
     @property
     def has_pair(self) -> bool:

@@ -306,6 +306,30 @@ class StoryTests(ServeCase):
         self.assertEqual(len(self.do(self.owner.names())), 2)
         self.finish()
 
+    def test_failover_after_a_read_error(self):
+        """The survivor's folder cannot be read once, but its disk has never left."""
+        nas = self.machine(2)
+        follower, leading = self.follower_and_leader(nas)
+        nas.pull(leading)
+        self.wait(4.0)
+        nas.drives[follower].files.inject("list_folder", ROOT, count=1)
+        self.wait()
+        self.assertIn(f"{follower} cannot be read", "".join(nas.messages))
+        self.assertTrue(self.is_serving())
+
+    def test_no_failover_beside_a_hanging_disk(self):
+        """The member on that disk still answers, but status asks for the disk and offers a recovery."""
+        nas = self.machine(2)
+        follower, leading = self.follower_and_leader(nas)
+        nas.drives[leading].files.freeze()
+        self.wait(3.0)
+        nas.pull(follower)
+        self.wait(3.0)
+        nas.mount(follower)
+        self.wait(200.0)
+        message = self.do(self.owner.status(nas)).problems[0].message
+        self.assertRegex(message, f"Bring back {leading} .* `dfs serve --recover")
+
     def test_no_failover_to_an_older_state(self):
         """Its disk stays mounted while the member is put back, but it lacks what the machine has served (S69)."""
         nas = self.machine(2)
