@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -193,11 +194,19 @@ class Cluster(Laboratory):
         self.programs[name] = self.launch(name, command)
 
     def finish_client(self, name: str) -> None:
-        """Let a client finish its current work, and wait until it has ended."""
+        """Let a client finish its current work, and wait until it has ended.  Only the time between two operations is
+        limited, because the last read of all snapshots grows with the square of the run's length.
+        """
         process = self.programs.pop(name)
         assert process.stdin is not None
         process.stdin.close()
-        self.until(lambda: process.poll() is not None, f"the end of {name}", 600)
+        journal = Path(self.folder, f"{name}.jsonl")
+
+        def has_gone_on(length: int) -> bool:
+            return process.poll() is not None or _length_of(journal) > length
+
+        while process.poll() is None:
+            self.until(partial(has_gone_on, _length_of(journal)), f"the next operation of {name}", SETTLE)
         require(process.returncode == 0, f"{name} failed")
 
     # ---- questions
@@ -261,3 +270,7 @@ class Cluster(Laboratory):
         if problems := [each["summary"] for each in status["health"]["problems"]]:
             return f"there are problems: {problems}"
         return "" if self.attempt("fsck").returncode == 0 else "`dfs fsck` finds damage"
+
+
+def _length_of(path: Path) -> int:
+    return path.stat().st_size if path.exists() else 0
