@@ -337,13 +337,7 @@ class StoryTests(ServeCase):
         self.do(self.owner.rename(nas, "files/00"))
         self.wait()
         nas.pull(TWO)
-        drive = nas.drives[ONE]
-        (member,) = (node for start, node in nas.launcher.running.values() if start.name == record_of(drive).member)
-        member.kill()
-        drive.files.remove_tree(f"{ROOT}/{METADATA}")
-        clone(image.drives[drive], drive.files, f"{ROOT}/{METADATA}")
-        self.owner.ledger.is_whole = False
-        self.wait()
+        self.roll_back_in_place(nas, image, ONE)
         self.assertIn("/mnt/1 lacks changes that this machine has served", "".join(nas.messages))
         self.assertIn("Bring back /mnt/2", self.do(self.owner.status(nas)).problems[0].message)
 
@@ -351,6 +345,32 @@ class StoryTests(ServeCase):
         self.wait()
         self.assertEqual(self.do(self.owner.names()), ["files/00.renamed"])
         self.finish()
+
+    def test_failover_leaves_an_acknowledged_change_behind(self):
+        """The same just after a change, which the machine's memory lacks too.  The other's folder is not called
+        harmless, and stays until the owner discards it.
+        """
+        nas = self.machine(2)
+        follower, leading = self.follower_and_leader(nas)
+        image = self.owner.take_image()
+        self.owner.settles = False
+        self.do(self.owner.rename(nas, "files/00"))
+        nas.pull(follower)
+        self.roll_back_in_place(nas, image, leading)
+        nas.mount(follower)
+        self.wait()
+        self.assertTrue(self.owner.ledger.files["files/00"].is_renamed)
+        self.assertEqual((self.do(self.owner.names()), self.kept(nas)), (["files/00"], [follower]))
+
+    def roll_back_in_place(self, nas, image, path):
+        """Put a member's folder back to the image, while its disk stays mounted."""
+        drive = nas.drives[path]
+        (member,) = (node for start, node in nas.launcher.running.values() if start.name == record_of(drive).member)
+        member.kill()
+        drive.files.remove_tree(f"{ROOT}/{METADATA}")
+        clone(image.drives[drive], drive.files, f"{ROOT}/{METADATA}")
+        self.owner.ledger.is_whole = False
+        self.wait()
 
     def follower_and_leader(self, nas):
         """The paths of a pair."""
