@@ -180,18 +180,28 @@ async def _make_member(
     """
     found, errors = await survivors.find(machine, runtime)
     others = _without_parted(_current(machine, found), others, reports)
+    with_tables = {each.name for each in found if each.has_tables}
     found, others = _without_stale_tables(machine, found, others)
+    stale = [new_member.base_at(each.disk) for each in found if each.name in with_tables and not each.has_tables]
 
     served = machine.last_served.position
     current = _current(machine, found)
     whole = [each for each in current if each.has_tables]
     of_other_branches = [new_member.base_at(each.disk) for each in found if each.has_tables and each not in whole]
-    set_aside = _set_aside(machine)
+    former = [*stale, *_set_aside(machine)]
     _refuse_if_locked(errors)
     _refuse_if_full(machine, found, errors)
 
-    # Most folders that are set aside are of members that were replaced long ago.  Only the machine can vouch for one.
-    is_one_current = served.changes and any(each.lineage and not lacks(each.lineage, served) for each in set_aside)
+    # Stale tables may be newer than the backup, but only a replay of the log is sure to bring every change back.
+    with_log = None if whole else _with_log(machine, current, others)
+    if stale and with_log is not None:
+        try:
+            return await new_member.replay(machine, runtime, log, with_log, ())
+        except CommandFailed as failure:
+            log(f"the metadata on {with_log.path} cannot be made anew: {failure.message}")
+
+    # Most of these folders are of members that fell behind or were replaced long ago.  The machine must vouch for one.
+    is_one_current = served.changes and any(each.lineage and not lacks(each.lineage, served) for each in former)
     has_member_as_base = whole or of_other_branches or is_one_current
     if not has_member_as_base:
         _refuse_restore(machine, others, errors)
@@ -209,11 +219,10 @@ async def _make_member(
     evidence = (fork_evidence.of_folder(machine, each.disk, METADATA, None) for each in given_up)
     bases = Bases(
         current=[_base_of(each, served, each.name in forked) for each in whole],
-        others=sorted([*of_other_branches, *set_aside], key=_last_change, reverse=True),
+        others=sorted([*of_other_branches, *former], key=_last_change, reverse=True),
         served=served,
         ending=EndForks(tuple(evolve(each, where="") for each in evidence if each)),  # see Fork.is_left_by_recovery
     )
-    with_log = None if whole else _with_log(machine, current, others)
     return await new_member.make(machine, runtime, log, bases, with_log)
 
 
@@ -304,7 +313,8 @@ def _current(machine: Machine, found: list[Survivor]) -> list[Survivor]:
 
 def _usable_voters(machine: Machine, best: Survivor, current: list[Survivor], others: list[Status]) -> set[str]:
     """Return the voters in the log of ``best`` that could form a majority with it.  There are none if ``best`` lacks
-    changes that were served.  A voter whose longer log has other voters does not count.
+    changes that were served.  A voter whose longer log has other voters does not count.  Nor does another member that
+    lacks its tables and is the only voter by its own log, because that one does not start.
     """
     served = machine.last_served.position
     known = {each.name: each.lineage for each in current if each.lineage is not None}
@@ -316,7 +326,9 @@ def _usable_voters(machine: Machine, best: Survivor, current: list[Survivor], ot
     parted = {name for name, each in known.items() if own and have_parted(own.committed, each.committed)}
     longer = (each for each in current if (each.end.term, each.end.index) > (best.end.term, best.end.index))
     reconfigured = {each.name for each in longer if each.end.configuration.voters != best.end.configuration.voters}
-    barred = held_back(behind, {}) | parted | reconfigured  # these could not form a majority with it
+    alone = (each for each in current if each.end.configuration.voters == (each.name,))
+    down = {each.name for each in alone if not each.has_tables and each is not best}
+    barred = held_back(behind, {}) | parted | reconfigured | down  # these could not form a majority with it
     if best.name in barred:
         return set()
 
@@ -401,10 +413,18 @@ def _replayable(machine: Machine, found: list[Survivor], others: list[Status]) -
 
 
 def _voters_within_reach(current: list[Survivor]) -> list[Survivor]:
-    """Return the voters that can catch up from the longest log, because it still has the entries that they lack."""
-    end = current[0].end
-    near = (each for each in current if each.end.term == end.term and each.end.index >= end.base)
-    return [each for each in near if each.name in end.configuration.voters]
+    """Return the voter with the longest log, and those that can catch up from it because it still has the entries that
+    they lack.
+    """
+    voters = _voters(current)
+    return [each for each in voters if each.end.term == voters[0].end.term and each.end.index >= voters[0].end.base]
+
+
+def _voters(current: list[Survivor]) -> list[Survivor]:
+    """Return the members that vote by the newest configuration, the longest log first.  A learner's log may be as long
+    as any of theirs, or longer.
+    """
+    return [each for each in current if each.name in current[0].end.configuration.voters]
 
 
 def _without_stale_tables(
@@ -428,11 +448,12 @@ def _without_stale_tables(
 
 
 def _with_log(machine: Machine, current: list[Survivor], others: list[Status]) -> Disk | None:
-    """Return the disk of the member with the longest log, if the members could go on as they are once it has tables.
+    """Return the disk of the voter with the longest log, if the members could go on as they are once it has tables.
     Otherwise None.
     """
-    if not current:
+    voters = _voters(current)
+    if not voters:
         return None
-    best = current[0]
+    best = voters[0]
     there = _usable_voters(machine, best, current, others)
     return best.disk if best.name in there and len(there) >= best.end.configuration.quorum else None

@@ -1,13 +1,20 @@
 """No member has sound tables, and `dfs serve` makes them anew by itself (S82)."""
 
+from contextlib import closing
+
 from attrs import evolve
 
 from dfs.metaserver.cluster import backup_log, disk_space
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import ASIDE, DAMAGED, MAX_REPLAYS, WEEK, note_damage
 from dfs.protocol.messages import ProblemKind
+from dfs.raft.codec import encode_entry
+from dfs.raft.membership import encode_configuration
+from dfs.raft.messages import EntryKind
+from dfs.raft.storage.storage import Write
+from dfs.raft.survivor import end_of, open_log
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import lost_tables, restore
+from dfs.serve import lost_tables, reconciler, restore
 from dfs.serve.branch_search import SEARCH_INTERVAL
 from dfs.simulation.cluster.disk_view import clone, peek
 from dfs.simulation.faults.tables import fail_a_check
@@ -269,6 +276,77 @@ class LostTablesTests(LostTablesCase):
         files.fill(files.capacity // 10)
         self.wait(3.0)
         self.assertEqual(self.segments(), 1)
+
+
+class LearnerTests(LostTablesCase):
+    """The only voter loses its tables beside a learner that has sound ones.  A learner cannot lead."""
+
+    def with_learner(self, voter, learner):
+        """The voter's log begins at a recovery.  A file is renamed after the backup."""
+        self.nas = nas = self.machine(3)
+        self.no_promotion = self.patch(reconciler, "MAX_UNAPPLIED", -1)
+        self.boot(nas, voter)
+        self.recover(nas)
+        nas.mount(learner)
+        self.wait()
+        self.ask(lambda client: client.backups.make())
+        self.ask(lambda client: client.rename("files/00", "files/renamed"))
+        self.wait(2.0)
+        members = self.ask(lambda client: client.membership.members()).members
+        self.assertEqual(sorted(member.voter for member in members), [False, True])
+
+    def damage_voter(self, path):
+        self.nas.kill()
+        note_damage(self.nas.drives[path].files, FOLDER, "a page fails its check")
+        self.no_promotion.restore()
+
+    def check_heals(self, voter, learner):
+        self.with_learner(voter, learner)
+        self.damage_voter(voter)
+        self.nas.start()
+        self.wait(60.0)
+        self.assertIn("No change is missing", "".join(self.nas.messages))
+        self.assertEqual(self.ask(self.owner.read_all), FILES)
+
+    def test_voter_is_on_the_first_disk(self):
+        """It gets the tables of the backup, and replays its log (S82)."""
+        self.check_heals(ONE, TWO)
+
+    def test_learner_is_on_the_first_disk(self):
+        """The same, whichever of two equally long logs is found first (S82)."""
+        self.check_heals(TWO, ONE)
+
+    def test_log_does_not_reach_the_backup(self):
+        """`--recover` then goes on from the learner's tables, which are newer than the backup (S82)."""
+        self.patch(restore, "can_replay", lambda *arguments: False)
+        self.with_learner(ONE, TWO)
+        self.damage_voter(ONE)
+        self.recover(self.nas)
+        self.assertEqual(self.ask(self.owner.read_all), FILES)
+
+    def test_learner_is_behind_the_log(self):
+        """`--recover` prefers the replay, because only the voter's log has the last change (S82)."""
+        self.with_learner(ONE, TWO)
+        self.nas.pull(TWO)
+        self.ask(lambda client: client.rename("files/renamed", "files/last"))
+        self.damage_voter(ONE)
+        self.nas.mount(TWO)
+        self.recover(self.nas)
+        self.assertEqual(self.ask(self.owner.read_all), {"files/last": b"content"})
+
+    def test_only_the_learner_has_its_promotion(self):
+        """The voter's disk never got that entry.  So it stays down, and does not count for a majority (S82)."""
+        self.with_learner(ONE, TWO)
+        self.damage_voter(ONE)
+        with closing(open_log(self.nas.drives[TWO].files, f"{FOLDER}/raft")) as log:
+            end = end_of(log)
+            both = evolve(end.configuration, voters=tuple(sorted(end.configuration.members)), learners=())
+            payload, checksum = encode_configuration(both), log.view().last_checksum
+            log.write(
+                Write(entries=(encode_entry(end.index + 1, end.term, EntryKind.CONFIGURATION, payload, checksum),))
+            )
+        self.recover(self.nas)
+        self.assertEqual(self.ask(self.owner.read_all), FILES)
 
 
 class RestoredElsewhereTests(LostTablesCase, BranchCase):
