@@ -75,17 +75,9 @@ class LinkCluster(Cluster):
         command = [*self.network.on(CLIENT), sys.executable, "-c", TRANSFER, *argv]
         return self.spawn(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
 
-    def upload(self, name: str, vanishing: int | None = None) -> None:
-        """Upload the test file under this name.
-
-        :param vanishing: a host whose packets are all lost once a third of the file is sent.
-        """
-        third = self.network.sent([CLIENT]) + self.file.stat().st_size // 3
-        process = self._transfer("upload", "file", name)
-        if vanishing is not None:
-            wait_until(lambda: self.network.sent([CLIENT]) > third or process.poll() is not None, 0.01)
-            self.network.path([vanishing], HOSTS, loss=1)
-        self.ends(process)
+    def upload(self, name: str) -> None:
+        """Upload the test file under this name."""
+        self.ends(self._transfer("upload", "file", name))
 
     def download(self, name: str) -> None:
         """Download a file.  Raises AssertionError unless its bytes are those of the test file."""

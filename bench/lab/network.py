@@ -116,6 +116,13 @@ class Network:
         for target in targets:
             self._command("path", source, target, 0, 1.0, 1500, 0)
 
+    def vanish_after(self, host: int, sources: Iterable[int], count: int) -> None:
+        """Drop all packets of ``host`` once one of the ``sources`` has sent it ``count`` more bytes.  The switch itself
+        counts them, so that this happens within a transfer however busy the machine is.
+        """
+        for source in sources:
+            self._command("vanish", source, host, count)
+
     def sent(self, hosts: Iterable[int]) -> int:
         """Return the bytes that these hosts have sent so far."""
         lines = Path(f"/proc/{self._switch.pid}/net/dev").read_text().splitlines()

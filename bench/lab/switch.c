@@ -7,6 +7,7 @@
  *
  *     queue NUMBER MBIT                     the rate of a queue; queue N leads to host N, the others are trunks
  *     path FROM TO DELAY LOSS MTU TRUNK     seconds, a share of the packets, bytes, a queue or 0
+ *     vanish FROM TO BYTES                  host TO loses all its packets once FROM has sent it so many more bytes
  *
  * The kernel hands over up to 64 KiB of TCP in one frame.  Loss is drawn for each packet in it, and the runs between
  * the lost ones travel on as frames: single packets would cost more processor time than the servers need.
@@ -39,7 +40,7 @@ struct headers {
 };
 struct frame { struct frame *next; double due; int length; char bytes[]; };
 struct queue { double seconds_a_byte, free_at; };
-struct path { double delay, loss; int mtu; unsigned trunk; struct frame *first, *last; };
+struct path { double delay, loss; int mtu; unsigned trunk; struct frame *first, *last; long until_vanishing; };
 
 static struct queue queues[MAX_HOSTS];
 static struct path paths[MAX_HOSTS][MAX_HOSTS];
@@ -79,6 +80,10 @@ static void rewrite(struct headers *headers, int offset, int length, int is_last
     headers->ip.check = ~sum;
 }
 
+static void vanish(int host) {
+    for (int other = 1; other <= hosts; other++) paths[host][other].loss = paths[other][host].loss = 1;
+}
+
 static void forward(int from, int to, const char *bytes, int length) {
     const struct headers *headers = (const void *)bytes;
     struct path *path = &paths[from][to];
@@ -86,6 +91,7 @@ static void forward(int from, int to, const char *bytes, int length) {
     int head = is_many ? link + (int)sizeof headers->ip + 4 * headers->tcp.doff : link;
     int payload = length - head, packet = is_many ? headers->offload.gso_size : payload;
 
+    if (path->until_vanishing > 0 && (path->until_vanishing -= payload) <= 0) vanish(to);
     for (int start = 0, end; start < payload; start = end + packet) {
         int on_cable = 0;
         for (end = start; end < payload;) {
@@ -141,6 +147,7 @@ static void obey(void) {
     char line[200];
     unsigned from, to, queue;
     int mtu;
+    long bytes;
     double delay, loss, mbit;
     if (!fgets(line, sizeof line, stdin)) exit(0);
     if (sscanf(line, "queue %u %lf", &queue, &mbit) == 2 && queue < MAX_HOSTS) {
@@ -148,7 +155,9 @@ static void obey(void) {
     } else if (sscanf(line, "path %u %u %lf %lf %d %u", &from, &to, &delay, &loss, &mtu, &queue) == 6
                && from < MAX_HOSTS && to < MAX_HOSTS && queue < MAX_HOSTS) {
         struct path *path = &paths[from][to];
-        *path = (struct path){delay, loss, mtu, queue, path->first, path->last};
+        *path = (struct path){delay, loss, mtu, queue, path->first, path->last, 0};
+    } else if (sscanf(line, "vanish %u %u %ld", &from, &to, &bytes) == 3 && from < MAX_HOSTS && to < MAX_HOSTS) {
+        paths[from][to].until_vanishing = bytes;
     } else {
         fprintf(stderr, "switch: not a command: %s", line);
         exit(2);

@@ -7,6 +7,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from bench.lab.cluster import CHUNK, CLIENT, FAR, MIB, NEAR, laboratory, wait_until
 from bench.lab.network import HOSTS, NotPermitted
+from dfs.protocol.values import CHUNK_SIZE
 
 SIZE = 96 * MIB
 
@@ -34,8 +35,9 @@ class AccidentTests(SynchronousTestCase):
         return self.network.sent(hosts) - before
 
     def test_vanished_server(self):
-        """A host that vanishes in an upload is noticed by its missing acknowledgements."""
-        self.cluster.upload("a", vanishing=4)
+        """A host that vanishes while a chunk is forwarded to it is noticed by its missing acknowledgements."""
+        self.network.vanish_after(4, CHUNK, CHUNK_SIZE // 2)
+        self.cluster.upload("a")
         self.cluster.download("a")
         self.assertIn("nothing has reached chunk-4", self.cluster.logs())
 
