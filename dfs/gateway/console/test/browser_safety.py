@@ -181,12 +181,13 @@ class SafetyTests(BrowserCase):
         self.plug_in(*self.disks("4"))
         self.sees("h1", "All files are on one disk.")
 
-        self.unplug(*self.disks(*"123"))
-        self.sees("h1", "The cluster does not answer.")
+        with_members = self.disks(*(name.removeprefix("m1-") for name in self.until(self.seats, "the members")))
+        self.unplug(*with_members)
+        self.sees("h1", "No metadata server answers.")  # the first headline lasts only until dfs serve names the cause
         self.page.reload()
-        self.sees("h1", "The cluster does not answer.")
+        self.sees("h1", "No metadata server answers.")
         self.sees("main", "As it was on")
         self.sees(".advice >> nth=0", "dfs serve")
         self.look("away")
-        self.plug_in(*self.disks(*"123"))
+        self.plug_in(*with_members)
         self.sees("h1", "All files are on one disk.")
