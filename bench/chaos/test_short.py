@@ -7,6 +7,7 @@ from subprocess import CompletedProcess
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from bench.chaos import cluster as cluster_module
 from bench.chaos.cluster import FULL_READ, MIRROR, Cluster
 from bench.chaos.run import run
 
@@ -37,3 +38,12 @@ class TimeLimitTests(SynchronousTestCase):
             for words in (("fsck", "--repair"), ("fsck", "--deep"), ("mirror", "check", *MIRROR), ("fsck",)):
                 cluster.attempt(*words)
             self.assertEqual(limits, [FULL_READ, FULL_READ, FULL_READ, Cluster.command_timeout])
+
+    def test_stuck_client(self) -> None:
+        """A client that neither ends nor finishes an operation fails the run."""
+        self.patch(cluster_module, "SETTLE", 0.1)
+        self.patch(Cluster, "situation", lambda _: "")
+        with Cluster() as cluster:
+            cluster.programs["stuck"] = cluster.launch("stuck", ["sleep", "infinity"])
+            with self.assertRaisesRegex(AssertionError, "the next operation of stuck did not come"):
+                cluster.finish_client("stuck")
