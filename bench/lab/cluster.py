@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from bench.lab.network import HOSTS, Network, address
+from bench.lab.network import Network, address
 from dfs.cli.cluster.processes import TWISTD
 from dfs.test.harness import Cluster, wait
 
