@@ -168,6 +168,9 @@ class Diagnosis:
     def _half_of_a_pair(self) -> ServeOutage | None:
         if len(self._silent) != 1 or not any(map(self._reconciler.may_go_on_alone, self._answering)):
             return None
+        for disk, record in self._machine.in_use():
+            if record.member in self._answering and disk.problem and disk.contents and disk.contents.is_full:
+                return self._outage(Cause.FULL_DISKS, [self._here(disk.path)])  # a failover must be saved there
         return self._outage(Cause.FAILOVER)
 
     def _still_opening(self) -> ServeOutage | None:

@@ -372,6 +372,19 @@ class StoryTests(ServeCase):
         self.owner.ledger.is_whole = False
         self.wait()
 
+    def test_survivor_of_a_pair_is_full(self):
+        """A failover needs space, so the owner is told to free some, and not to wait."""
+        nas = self.machine(2)
+        files = nas.drives[TWO].files
+        nas.pull(ONE)
+        for _ in range(60):  # it also takes the ballast that the member gives back
+            files.fill(0)
+            self.wait(1.0)
+        self.assertIn("/mnt/2 on nasa is so full", self.do(self.owner.status(nas)).problems[0].summary)
+        files.fill(files.capacity)
+        self.wait(60.0)
+        self.assertTrue(self.is_serving())
+
     def follower_and_leader(self, nas):
         """The paths of a pair."""
         leader = self.ask(lambda client: client.membership.members()).leader
