@@ -62,7 +62,7 @@ from dfs.raft.interfaces import Command, ISnapshotSink
 from dfs.raft.membership import Configuration, encode_configuration
 from dfs.raft.messages import EntryKind
 from dfs.raft.storage.identity import Identity
-from dfs.raft.storage.storage import Write, open_storage
+from dfs.raft.storage.storage import LogStorage, Write, open_storage
 from dfs.raft.survivor import entries_after, epoch_of, go_on_alone, open_log
 from dfs.runtime.interfaces import Runtime
 
@@ -181,9 +181,21 @@ class RestoredFolder:
             is_logged = log.base.index < mark.index <= log.last_index
             if is_logged and log.read(mark.index, mark.index, 0)[0].term != mark.term:
                 return  # it was stopped right after it had got these tables from a leader
-            entries = (each for each in entries_after(log, mark.index) if each.kind is not EntryKind.CONFIGURATION)
-            while batch := [Command(each.index, each.term, each.payload) for each in islice(entries, PAGE)]:
-                self._machine.apply(batch)
+            self._apply_rest(log)
+
+    def apply_log(self, disk: IDisk, folder: str) -> None:
+        """Apply the rest of a stopped member's log, which must go on from the loaded tables.  The result is the state
+        of that member, although its own tables are not used.
+        """
+        self._is_of_member = True
+        with ExitStack() as exits:
+            exits.callback(disk.lock(f"{folder}/LOCK").release)
+            self._apply_rest(exits.enter_context(closing(open_log(disk, f"{folder}/raft"))))
+
+    def _apply_rest(self, log: LogStorage) -> None:
+        entries = (each for each in entries_after(log, self.mark.index) if each.kind is not EntryKind.CONFIGURATION)
+        while batch := [Command(each.index, each.term, each.payload) for each in islice(entries, PAGE)]:
+            self._machine.apply(batch)
 
     def _copy_tables(self, disk: IDisk, path: str) -> None:
         with closing(self._open_tables(disk, path, AUTO)) as tables:

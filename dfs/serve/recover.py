@@ -180,6 +180,7 @@ async def _make_member(
     """
     found, errors = await survivors.find(machine, runtime)
     others = _without_parted(_current(machine, found), others, reports)
+    answering = others
     with_tables = {each.name for each in found if each.has_tables}
     found, others = _without_stale_tables(machine, found, others)
     stale = [new_member.base_at(each.disk) for each in found if each.name in with_tables and not each.has_tables]
@@ -192,17 +193,9 @@ async def _make_member(
     _refuse_if_locked(errors)
     _refuse_if_full(machine, found, errors)
 
-    # Stale tables may be newer than the backup, but only a replay of the log is sure to bring every change back.
-    with_log = None if whole else _with_log(machine, current, others)
-    if stale and with_log is not None:
-        try:
-            return await new_member.replay(machine, runtime, log, with_log, ())
-        except CommandFailed as failure:
-            log(f"the metadata on {with_log.path} cannot be made anew: {failure.message}")
-
     # Most of these folders are of members that fell behind or were replaced long ago.  The machine must vouch for one.
-    is_one_current = served.changes and any(each.lineage and not lacks(each.lineage, served) for each in former)
-    has_member_as_base = whole or of_other_branches or is_one_current
+    vouched = [each for each in former if served.changes and each.lineage and not lacks(each.lineage, served)]
+    has_member_as_base = whole or of_other_branches or vouched
     if not has_member_as_base:
         _refuse_restore(machine, others, errors)
     _refuse_if_majority(machine, current, others)
@@ -214,15 +207,20 @@ async def _make_member(
     # The command gives up what the present members have beyond the base, but it does not choose a branch of a fork.
     # Nor does it choose against members that may return with the same changes: a fork then opens for them.
     forked = _forked(whole)
-    may_go_on = _may_go_on_elsewhere(machine, current, others)
+    may_go_on = _may_go_on_elsewhere(machine, current, answering)
     given_up = [] if may_go_on else [each for each in current if each.name not in forked]
     evidence = (fork_evidence.of_folder(machine, each.disk, METADATA, None) for each in given_up)
+    longest_log = max(vouched, key=_last_change, default=None)  # an interrupted recovery has set its member aside
+    if current:
+        longest_log = _base_of(current[0], served, bool(_forked(current)))
     bases = Bases(
         current=[_base_of(each, served, each.name in forked) for each in whole],
         others=sorted([*of_other_branches, *former], key=_last_change, reverse=True),
         served=served,
+        longest_log=longest_log,
         ending=EndForks(tuple(evolve(each, where="") for each in evidence if each)),  # see Fork.is_left_by_recovery
     )
+    with_log = None if whole else _with_log(machine, current, others)
     return await new_member.make(machine, runtime, log, bases, with_log)
 
 

@@ -118,6 +118,8 @@ class Bases:
 
     :ivar current: those of the branch that was served.  They go before the backups, and these before the ``others``.
     :ivar served: the position that this machine remembers.
+    :ivar longest_log: the member of the served branch whose log has most changes, with or without tables.  If another
+        base is taken and this log goes on from it, the log is applied too.
     :ivar ending: the folders that the owner gives up with this command.  If it overrules a branch, the owner has named
         the base, and no backup is looked at.
     """
@@ -126,6 +128,7 @@ class Bases:
     others: Sequence[Base] = ()
     served: Lineage = Lineage()
     ending: EndForks = NO_FORKS
+    longest_log: Base | None = None
 
     @property
     def is_named(self) -> bool:
@@ -183,6 +186,10 @@ async def prepare(
                 _refuse_nothing(cluster, bases)
             if target.has_log and not base and await target.executor.run(_leave_to_the_log, folder, target):
                 return None
+            longest = bases.longest_log
+            if longest and longest != base and await target.executor.run(_apply_log, folder, longest):
+                base = longest
+                wall_ms = folder.wall_ms
 
             # The base may know further chunk servers.  If one of them answers, the step is repeated with it.
             known = await target.executor.run(folder.chunk_servers)
@@ -392,15 +399,31 @@ async def _load_backup(
     return reader.head.wall_ms
 
 
+def _log_goes_on(folder: RestoredFolder, disk: IDisk, path: str) -> bool:
+    """Whether the log of the stopped member at ``path`` can be replayed onto the loaded tables."""
+    member = read_member(disk, path)
+    if member is not None and have_parted(folder.lineage, member.logged):
+        return False
+    return can_replay(disk, f"{path}/raft", folder.mark)
+
+
+def _apply_log(folder: RestoredFolder, member: Base) -> bool:
+    """Apply this member's log to the loaded tables, if it goes on from them.  Returns whether it did."""
+    try:
+        if not _log_goes_on(folder, member.disk, member.folder):
+            return False
+    except (StorageCorrupt, NotFound):  # the log is damaged too, which must not hold up the recovery
+        return False
+    folder.apply_log(member.disk, member.folder)
+    return True
+
+
 def _leave_to_the_log(folder: RestoredFolder, target: Destination, unasked_at: float | None = None) -> bool:
     """Give the existing member the backup's tables, if its log can be replayed onto them.  Returns whether it did.
 
     :param unasked_at: the wall time, if no person has asked for this.
     """
-    member = read_member(target.disk, target.folder)
-    if member is not None and have_parted(folder.lineage, member.logged):
-        return False
-    if not can_replay(target.disk, f"{target.folder}/raft", folder.mark):
+    if not _log_goes_on(folder, target.disk, target.folder):
         return False
     folder.close()
     if unasked_at is not None:

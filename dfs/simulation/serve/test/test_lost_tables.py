@@ -25,6 +25,7 @@ from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
 
 FOLDER, SEGMENT = f"{ROOT}/{METADATA}", 4096
 FILES = {"files/renamed": b"content"}
+NEVER_CAUGHT_UP = -(1 << 30)
 
 
 class LostTablesCase(ServeCase):
@@ -284,7 +285,7 @@ class LearnerTests(LostTablesCase):
     def with_learner(self, voter, learner):
         """The voter's log begins at a recovery.  A file is renamed after the backup."""
         self.nas = nas = self.machine(3)
-        self.no_promotion = self.patch(reconciler, "MAX_UNAPPLIED", -1)
+        self.no_promotion = self.patch(reconciler, "MAX_UNAPPLIED", NEVER_CAUGHT_UP)
         self.boot(nas, voter)
         self.recover(nas)
         nas.mount(learner)
@@ -325,8 +326,10 @@ class LearnerTests(LostTablesCase):
         self.assertEqual(self.ask(self.owner.read_all), FILES)
 
     def test_learner_is_behind_the_log(self):
-        """`--recover` prefers the replay, because only the voter's log has the last change (S82)."""
+        """`--recover` applies the voter's log to the learner's tables, because it has one more change (S82)."""
+        self.patch(restore, "MAX_REPLAYS", 0)
         self.with_learner(ONE, TWO)
+        self.nas.detach(THREE)
         self.nas.pull(TWO)
         self.ask(lambda client: client.rename("files/renamed", "files/last"))
         self.damage_voter(ONE)
@@ -354,6 +357,7 @@ class RestoredElsewhereTests(LostTablesCase, BranchCase):
 
     def test_majority_returns(self):
         """It keeps the renames.  Both branches show the fork, and the owner can still keep the recovery (S86)."""
+        self.patch(restore, "can_replay", lambda *arguments: False)
         self.backed_up(1, 1, 1)
         *old, third = self.owner.machines
         for each in self.owner.machines:
@@ -396,6 +400,22 @@ class RestoredElsewhereTests(LostTablesCase, BranchCase):
         self.wait(SEARCH_INTERVAL)
         self.assertEqual([self.names_at(each) for each in (self.nas, spare)], [["files/renamed"], ["files/00"]])
         self.assertEqual(len(self.forks_at(spare)), 1)
+
+    def test_learner_on_another_machine(self):
+        """It has the renames in its tables.  A fork opens, and the owner can go on from there (S82)."""
+        self.keep_no_log_for_backups()
+        self.patch(reconciler, "MAX_UNAPPLIED", NEVER_CAUGHT_UP)
+        nas = self.backed_up(1, 1)
+        learner = self.owner.machines[1]
+        nas.kill()
+        note_damage(nas.drives[ONE].files, FOLDER, "a page fails its check")
+        self.recover(nas)
+        self.assertEqual(self.names_at(nas), ["files/00"])
+        self.assertTrue(self.forks_at(nas))
+
+        self.do(self.owner.recover(learner, f"{ONE}/{METADATA}"))
+        self.wait(SEARCH_INTERVAL)
+        self.assertEqual(self.names_at(nas), ["files/renamed"])
 
     def test_nobody_has_tables(self):
         """The other machines answer, and cannot go on either.  They follow without a fork (S82)."""

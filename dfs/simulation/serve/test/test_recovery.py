@@ -632,13 +632,52 @@ class RecoveryTests(ServeCase):
         self.check_replay(ONE, TWO, THREE)
 
     def test_log_of_a_minority_is_not_replayed(self):
-        """It may lack changes, so the backup is restored and the chunk servers are searched (S82)."""
+        """It may lack changes, so a new history begins from it, and the chunk servers are searched (S82)."""
         nas = self.machine(3)
-        self.damaged_behind_a_backup(nas, ONE)
+        files = self.damaged_behind_a_backup(nas, ONE)
         nas.drives = {ONE: nas.drives[ONE]}
         self.boot(nas, ONE)
         self.recover(nas)
-        self.assertIn("restored from its backup", "".join(nas.messages))
+        self.assertIn("Later files are added", "".join(nas.messages))
+        self.assertEqual(self.ask(self.owner.read_all), files)
+
+    def test_one_of_two_is_dead_and_the_other_damaged(self):
+        """The backup and the survivor's log together have every change (S82)."""
+        nas = self.machine(2)
+        files = self.damaged_behind_a_backup(nas, ONE)
+        nas.detach(TWO)
+        self.recover(nas)
+        self.assertIn("It has every change", "".join(nas.messages))
+        self.assertEqual(self.ask(self.owner.read_all), files)
+
+    def recovery_fails_beside_a_damaged_member(self):
+        """Its folder is set aside by then, and the new member is not in place.  Returns the machine and the files."""
+
+        def fail(target):
+            raise DiskError(target.folder, "Input/output error", errno.EIO)
+
+        nas = self.machine(2)
+        files = self.damaged_behind_a_backup(nas, ONE)
+        nas.detach(TWO)
+        failing = self.patch(restore, "install", fail)
+        self.recover(nas)
+        failing.restore()
+        self.assertFalse(self.is_serving())
+        return nas, files
+
+    def test_log_of_a_damaged_member_outlasts_a_failed_recovery(self):
+        """The next recovery applies it from where it was set aside (S82)."""
+        nas, files = self.recovery_fails_beside_a_damaged_member()
+        self.recover(nas)
+        self.assertEqual(self.ask(self.owner.read_all), files)
+
+    def test_log_is_lost_after_a_failed_recovery(self):
+        """The next recovery restores the backup without it (S82)."""
+        nas, _ = self.recovery_fails_beside_a_damaged_member()
+        nas.kill()
+        nas.drives[ONE].files.remove_tree(f"{ROOT}/{SET_ASIDE}/raft")
+        self.recover(nas)
+        self.assertEqual(self.ask(self.owner.read_all), {"files/00": b"content"})
 
     def test_power_cut_before_the_replay(self):
         """The damaged tables are aside, and the new ones are not in place.  The next recovery loses nothing (S82)."""
