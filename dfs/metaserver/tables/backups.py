@@ -118,9 +118,9 @@ def describe(
 ) -> Backups:
     """Describe the metadata backups, and say whether a new one is due.  The first backup is due once the cluster holds
     a chunk, and has run for an hour or was rebuilt.  One is also due within a minute if another was lost, since that
-    ends the lost one, or if the log has grown long.  A log that does not reach back to the newest backup counts as a
-    change.  Only the replacement of a backup that is lost, or whose key is, does not wait for the rest that a routine
-    job owes.
+    ends the lost one, after a recovery, or if the log has grown long.  A log that does not reach back to the newest
+    backup counts as a change.  Only the replacement of a backup that is lost, or whose key is, does not wait for the
+    rest that a routine job owes.
 
     :param key_number: of the cluster's present key.  A backup is of no use once its key is retired.
     :param time_ms: cluster time, if it is later than that of the tables.
@@ -136,9 +136,10 @@ def describe(
     count = sum(row.counts for _, row in rows)
     checked = [row.checked for _, row in rows if row.checked]
     outrun, stale = reach
+    rebuild = schema.REBUILD.get(store)
 
     if not checked:
-        is_time = time_ms >= HOUR_MS or schema.REBUILD.get(store) is not None
+        is_time = time_ms >= HOUR_MS or rebuild is not None
         is_needed = has_files or outrun > 0
         is_due = stale > 0 or (is_time and is_needed)
         return Backups(count, None, 0, False, is_due, has_files)
@@ -146,7 +147,8 @@ def describe(
     newest = checked[-1]
     moment = newest.moment
     must_replace = moment.key_number != key_number or bool(lost(store))
-    is_urgent = changes.urgent > moment.index or must_replace
+    is_before_recovery = rebuild is not None and newest.file_id <= rebuild.file_id  # no log goes on from it
+    is_urgent = changes.urgent > moment.index or must_replace or is_before_recovery
     is_current = changes.index <= moment.index and not is_urgent
     is_urgent |= moment.index <= stale
 
