@@ -72,7 +72,7 @@ class Diagnosis:
         with_state = (disk for disk, _ in local_branches.our_members(machine) if is_base(disk))
         return evolve(
             labels.outage(machine, cause, places, self._exits()),
-            missing=labels.texts(map(self._place_of, self._silent)),
+            missing=labels.texts(self._place_of(name) for name in self._silent if not self._is_replaced(name)),
             base=labels.text(next((f"{disk.path}/{METADATA}" for disk in with_state), "")),
             answering=len(machine.config.members) - len(self._silent),
             members=len(machine.config.members),
@@ -85,6 +85,13 @@ class Diagnosis:
             for disk, record in self._machine.in_use()
             if disk.is_present and (message := self._servers.exit_message(record.member))
         ]
+
+    def _is_replaced(self, member: str) -> bool:
+        """Whether a member's disk is here and has another member, as after a recovery.  Nobody can bring it back."""
+        return any(
+            record.name == disk_of(member) and disk.is_present and record.member not in ("", member)
+            for disk, record in self._machine.in_use()
+        )
 
     def _here(self, path: str) -> str:
         return f"{path} on {self._machine.name}"
