@@ -206,18 +206,16 @@ async def _make_member(
 
     # The command gives up what the present members have beyond the base, but it does not choose a branch of a fork.
     # Nor does it choose against members that may return with the same changes: a fork then opens for them.
-    forked = _forked(whole)
+    forked = _forked(current)
     may_go_on = _may_go_on_elsewhere(machine, current, answering)
     given_up = [] if may_go_on else [each for each in current if each.name not in forked]
     evidence = (fork_evidence.of_folder(machine, each.disk, METADATA, None) for each in given_up)
-    longest_log = max(vouched, key=_last_change, default=None)  # an interrupted recovery has set its member aside
-    if current:
-        longest_log = _base_of(current[0], served, bool(_forked(current)))
+    with_only_a_log = [each for each in current if each.name not in with_tables]
+    logs = [_base_of(each, served, each.name in forked) for each in with_only_a_log]
     bases = Bases(
         current=[_base_of(each, served, each.name in forked) for each in whole],
-        others=sorted([*of_other_branches, *former], key=_last_change, reverse=True),
+        others=[*logs, *sorted([*of_other_branches, *former], key=_last_change, reverse=True)],
         served=served,
-        longest_log=longest_log,
         ending=EndForks(tuple(evolve(each, where="") for each in evidence if each)),  # see Fork.is_left_by_recovery
     )
     with_log = None if whole else _with_log(machine, current, others)

@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from datetime import UTC, datetime
 from posixpath import dirname
+from typing import NamedTuple
 
 from attrs import asdict, evolve, frozen
 
@@ -117,9 +118,8 @@ class Bases:
     """The members' folders from which a recovery may start, besides the backups.
 
     :ivar current: those of the branch that was served.  They go before the backups, and these before the ``others``.
+    :ivar others: those of other branches, former ones, and those that have a log but no tables.
     :ivar served: the position that this machine remembers.
-    :ivar longest_log: the member of the served branch whose log has most changes, with or without tables.  If another
-        base is taken and this log goes on from it, the log is applied too.
     :ivar ending: the folders that the owner gives up with this command.  If it overrules a branch, the owner has named
         the base, and no backup is looked at.
     """
@@ -128,7 +128,6 @@ class Bases:
     others: Sequence[Base] = ()
     served: Lineage = Lineage()
     ending: EndForks = NO_FORKS
-    longest_log: Base | None = None
 
     @property
     def is_named(self) -> bool:
@@ -180,16 +179,17 @@ async def prepare(
         await lists.reach(cluster.chunk_servers, () if is_optional else cluster.chunk_servers, is_optional)
         outline = await lists.outline()
         search = BackupSearch(runtime, lists, outline, ProgressLog(runtime, log))
-        folder, base, wall_ms = await _load_newest(search, bases, cluster, target, log)
+        folder, base, wall_ms, damaged = await _load_newest(search, bases, cluster, target, log)
         try:
             if not (base or wall_ms):
                 _refuse_nothing(cluster, bases)
             if target.has_log and not base and await target.executor.run(_leave_to_the_log, folder, target):
                 return None
-            longest = bases.longest_log
-            if longest and longest != base and await target.executor.run(_apply_log, folder, longest):
-                base = longest
-                wall_ms = folder.wall_ms
+            for each in damaged:  # they came before the base, and may have lost only their tables
+                if await target.executor.run(_apply_log, folder, each):
+                    base = each
+                    wall_ms = folder.wall_ms
+                    break
 
             # The base may know further chunk servers.  If one of them answers, the step is repeated with it.
             known = await target.executor.run(folder.chunk_servers)
@@ -269,7 +269,7 @@ async def replay(runtime: Runtime, cluster: Cluster, target: Destination, log: C
             raise CommandFailed(f"the damage came {MAX_REPLAYS} times in a week, so the disk or the memory fails")
         await lists.reach(cluster.chunk_servers, (), may_find_none=False)
         search = BackupSearch(runtime, lists, await lists.outline(), ProgressLog(runtime, log))
-        folder, _, wall_ms = await _load_newest(search, Bases(), cluster, target, log)
+        folder, _, wall_ms, _ = await _load_newest(search, Bases(), cluster, target, log)
         if not await target.executor.run(_replay, folder, target, runtime.wall_time()):
             outrun = f"the log of changes does not reach back to the backup of {_when(wall_ms)}"
             raise CommandFailed(outrun if wall_ms else "no backup of the metadata can be read")
@@ -335,12 +335,25 @@ class _UntriedBases:
         return first_id_of_better_backups(self._lineage(best), later, self._bases.served)
 
 
+class _Loaded(NamedTuple):
+    """A draft folder with the tables of a base.  Without a sound base the folder is empty.
+
+    :ivar base: None unless the base is a member's folder.
+    :ivar wall_ms: the time of the base, or 0.
+    :ivar damaged: the members that were preferred to the base but could not be loaded, the best first.
+    """
+
+    folder: RestoredFolder
+    base: Base | None
+    wall_ms: int
+    damaged: list[Base]
+
+
 async def _load_newest(
     search: BackupSearch, bases: Bases, cluster: Cluster, target: Destination, log: Callable[[str], None]
-) -> tuple[RestoredFolder, Base | None, int]:
-    """Load the newest sound base into a draft folder.  Returns that folder, the base if it is a member's, and the
-    base's time in ms.  Without a sound base the folder is empty.
-    """
+) -> _Loaded:
+    """Load the newest sound base into a draft folder."""
+    damaged: list[Base] = []
     ring = Ring.decode(cluster.key)
     untried = _UntriedBases(search, bases, target.executor)
     while True:
@@ -349,16 +362,17 @@ async def _load_newest(
             RestoredFolder, target.disk, target.draft, ring.cluster, open_tables, target.engine
         )
         if base is None:
-            return folder, None, 0
+            return _Loaded(folder, None, 0, damaged)
         try:
             if isinstance(base, Base):
                 await target.executor.run(folder.copy_member, base.disk, base.folder)
-                return folder, base, folder.wall_ms
-            return folder, None, await _load_backup(search, base, ring, folder, target)
+                return _Loaded(folder, base, folder.wall_ms, damaged)
+            return _Loaded(folder, None, await _load_backup(search, base, ring, folder, target), damaged)
         except (ValueError, StoreCorrupt, StorageCorrupt, NotFound) as error:
             why = str(error) if isinstance(error, BadBackup) else f"is damaged: {error}"
             if isinstance(base, Base):
                 log(f"the metadata on {base.path} {why}")
+                damaged.append(base)
             else:
                 log(f"the backup of the metadata from {_when(base.file.created_ms)} {why}")
             await target.executor.run(folder.close)

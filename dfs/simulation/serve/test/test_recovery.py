@@ -638,6 +638,7 @@ class RecoveryTests(ServeCase):
         nas.drives = {ONE: nas.drives[ONE]}
         self.boot(nas, ONE)
         self.recover(nas)
+        self.assertNotIn("made anew", "".join(nas.messages))
         self.assertIn("Later files are added", "".join(nas.messages))
         self.assertEqual(self.ask(self.owner.read_all), files)
 
@@ -649,6 +650,57 @@ class RecoveryTests(ServeCase):
         self.recover(nas)
         self.assertIn("It has every change", "".join(nas.messages))
         self.assertEqual(self.ask(self.owner.read_all), files)
+
+    def test_damage_soon_after_a_recovery(self):
+        """A recovery makes a backup due, because the new member's log does not go on from the old one (S82)."""
+        nas = self.machine(2)
+        self.damaged_behind_a_backup(nas)
+        nas.detach(TWO)
+        self.recover(nas)
+        self.wait(60.0)
+        self.ask(lambda client: client.rename("files/renamed", "files/last"))
+        nas.kill()
+        note_damage(nas.drives[ONE].files, f"{ROOT}/{METADATA}", "a page fails its check")
+        self.boot(nas, ONE)
+        self.assertEqual(self.ask(self.owner.read_all), {"files/last": b"content"})
+
+    def test_damaged_members_have_forked(self):
+        """The log of the side that was served is applied, although the other one has a higher term (S82)."""
+        nas = self.machine(2)
+        self.damaged_behind_a_backup(nas)
+        self.boot(nas, ONE, TWO)
+        common = self.owner.take_image()
+        self.boot(nas, ONE, TWO)
+        self.boot(nas, ONE, TWO)
+        self.ask(lambda client: client.rename("files/renamed", "files/abandoned"))
+        abandoned = self.owner.take_image()
+        self.owner.put_back(common, nas, [ONE, TWO], with_memory=True)
+        self.boot(nas, ONE, TWO)
+        self.ask(lambda client: client.rename("files/renamed", "files/served"))
+        self.wait(70.0)
+
+        self.owner.put_back(abandoned, nas, [ONE], with_memory=False)
+        for drive in nas.drives.values():
+            note_damage(drive.files, f"{ROOT}/{METADATA}", "a page fails its check")
+        self.recover(nas)
+        self.assertEqual(self.ask(self.owner.read_all), {"files/served": b"content"})
+
+    def test_newer_disk_returns_after_a_recovery(self):
+        """The machine follows it, and its partner was replaced.  The owner is not told to bring that disk back."""
+        nas = self.machine(2)
+        image = self.owner.take_image()
+        self.store()
+        self.owner.put_back(image, nas, [ONE], with_memory=True)
+        newer = nas.detach(TWO)
+        self.recover(nas)
+        nas.attach(newer)
+        nas.start()
+        self.wait(60.0)
+        (problem,) = self.do(self.owner.status(nas)).problems
+        self.assertNotIn("Bring back", problem.message)
+        self.assertIn("To go on, run this on nasa", problem.message)
+        self.recover(nas)
+        self.assertEqual(len(self.ask(self.owner.read_all)), 2)
 
     def recovery_fails_beside_a_damaged_member(self):
         """Its folder is set aside by then, and the new member is not in place.  Returns the machine and the files."""
@@ -666,8 +718,10 @@ class RecoveryTests(ServeCase):
         return nas, files
 
     def test_log_of_a_damaged_member_outlasts_a_failed_recovery(self):
-        """The next recovery applies it from where it was set aside (S82)."""
+        """The next recovery applies it from where it was set aside, also on a reinstalled machine (S82)."""
         nas, files = self.recovery_fails_beside_a_damaged_member()
+        nas.kill()
+        nas.system.memory.clear()
         self.recover(nas)
         self.assertEqual(self.ask(self.owner.read_all), files)
 
