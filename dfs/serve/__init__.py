@@ -53,6 +53,7 @@ frozen values; the other modules observe those values, and act on the result.
     recover           `--recover`: whether it is needed, and from which states
     owner_choice      `--recover --from`: the owner ends a fork
     bases             which member or backup is the base (pure)
+    drafts            loads that base, or the next one if it is damaged
     new_member        runs a restore on this machine's disks
     restore           makes the only member from another one, or from a backup
     requests          how `--recover` and `dfs meta discard` reach a `dfs serve` that runs

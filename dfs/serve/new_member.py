@@ -22,6 +22,7 @@ from dfs.runtime.local_cluster import METADATA, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve import restore
 from dfs.serve.disk import HANGS_AFTER, Disk
+from dfs.serve.drafts import Base, Bases, Destination
 from dfs.serve.machine import POLL_INTERVAL, Machine
 from dfs.serve.record import DiskRecord
 from dfs.serve.servers import Servers
@@ -33,19 +34,19 @@ def _sound_disks(machine: Machine) -> list[tuple[Disk, DiskRecord]]:
     return [(disk, record) for disk, record in machine.in_use() if disk.is_present and not disk.problem]
 
 
-def _member_folder(machine: Machine, disk: Disk) -> restore.Destination:
+def _member_folder(machine: Machine, disk: Disk) -> Destination:
     assert disk.contents is not None and disk.contents.folder is not None
     folder = disk.contents.folder
-    return restore.Destination(folder.files, disk.executor, f"{folder.root}/{METADATA}", machine.options.store)
+    return Destination(folder.files, disk.executor, f"{folder.root}/{METADATA}", machine.options.store)
 
 
-def base_at(disk: Disk, name: str = METADATA) -> restore.Base:
+def base_at(disk: Disk, name: str = METADATA) -> Base:
     """Describe the member's folder with this name as a base for a recovery.  The disk must be present."""
     assert disk.contents is not None and disk.contents.folder is not None
     folder = disk.contents.folder
     member = disk.lineages.get(name)
     path = disk.path if name == METADATA else f"{disk.path}/{name}"
-    return restore.Base(path, folder.files, f"{folder.root}/{name}", member.logged if member else None)
+    return Base(path, folder.files, f"{folder.root}/{name}", member.logged if member else None)
 
 
 def cluster_of(machine: Machine) -> restore.Cluster:
@@ -96,7 +97,7 @@ def _choose_disk(
 
 
 async def make(
-    machine: Machine, runtime: Runtime, log: Callable[[str], None], bases: restore.Bases, with_log: Disk | None
+    machine: Machine, runtime: Runtime, log: Callable[[str], None], bases: Bases, with_log: Disk | None
 ) -> str:
     """Make the cluster's new only member from the best of the bases.  No member may run meanwhile.  Raises
     CommandFailed.
@@ -110,6 +111,8 @@ async def make(
         raise CommandFailed("none of these disks can be used", "name the disks that are left", 3)
     if not bases.current and bases.others:
         log("looking for the newest metadata among its backups and the folders of former metadata servers")
+    elif not bases.current and bases.logs:
+        log("the metadata on these disks is damaged; looking for its backup among the stored data")
     elif not bases.current:
         log("no metadata has survived on these disks; looking for its backup among the stored data")
 
@@ -179,7 +182,7 @@ async def replay(
     if disk.contents.is_full:
         raise CommandFailed(f"{disk.path} is too full for a repaired copy of the metadata")
     cluster = restore.Cluster(machine.key, (*cluster_of(machine).chunk_servers, *elsewhere))
-    await restore.replay(runtime, cluster, _member_folder(machine, disk), log)
+    await restore.replay(runtime, cluster, base_at(disk), _member_folder(machine, disk), log)
     return f"{_replayed(disk)} Check that disk."
 
 

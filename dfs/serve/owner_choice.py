@@ -27,9 +27,10 @@ from dfs.runtime.local_cluster import METADATA
 from dfs.serve import fork_evidence, leaders, local_branches, new_member, restore, survivors
 from dfs.serve.branch_search import ask_widely
 from dfs.serve.disk import HANGS_AFTER, Disk
+from dfs.serve.drafts import Bases
 from dfs.serve.machine import Machine
 from dfs.serve.plan import host_of
-from dfs.serve.restore import REQUEST_TIMEOUT, Bases
+from dfs.serve.restore import REQUEST_TIMEOUT
 from dfs.serve.servers import Servers
 from dfs.serve.survivors import POLL_INTERVAL
 

@@ -29,8 +29,8 @@ from dfs.runtime.timeout import deadline
 from dfs.serve import fork_evidence, leaders, local_branches, new_member, owner_choice, survivors
 from dfs.serve.branch_search import ask_widely
 from dfs.serve.disk import HANGS_AFTER, Disk
+from dfs.serve.drafts import Base, Bases
 from dfs.serve.machine import Machine
-from dfs.serve.restore import Base, Bases
 from dfs.serve.rollback import held_back, is_behind, lacks
 from dfs.serve.servers import Servers
 from dfs.serve.survivors import POLL_INTERVAL, Survivor
@@ -210,11 +210,10 @@ async def _make_member(
     may_go_on = _may_go_on_elsewhere(machine, current, answering)
     given_up = [] if may_go_on else [each for each in current if each.name not in forked]
     evidence = (fork_evidence.of_folder(machine, each.disk, METADATA, None) for each in given_up)
-    with_only_a_log = [each for each in current if each.name not in with_tables]
-    logs = [_base_of(each, served, each.name in forked) for each in with_only_a_log]
     bases = Bases(
         current=[_base_of(each, served, each.name in forked) for each in whole],
-        others=[*logs, *sorted([*of_other_branches, *former], key=_last_change, reverse=True)],
+        logs=[_base_of(each, served, each.name in forked) for each in current if each.name not in with_tables],
+        others=sorted([*of_other_branches, *former], key=_last_change, reverse=True),
         served=served,
         ending=EndForks(tuple(evolve(each, where="") for each in evidence if each)),  # see Fork.is_left_by_recovery
     )

@@ -7,9 +7,18 @@ from attrs import define
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.overlay import Overlay
-from dfs.metaserver.tables.records import ExpiryRecord, FileRecord, FileState, FolderRecord, Standing
+from dfs.metaserver.tables.records import (
+    ExpiryRecord,
+    FileRecord,
+    FileState,
+    FolderRecord,
+    Head,
+    LineageRecord,
+    Standing,
+)
 from dfs.protocol.messages import Backups, KeepBackup
 from dfs.protocol.values import FileId
+from dfs.raft.survivor import epoch_of
 from dfs.runtime.rest import rest_after
 
 MAX_ROWS = 256
@@ -108,6 +117,14 @@ def _took_ms(backup: KeepBackup, file: FileRecord) -> int:
     return max(0, min(file.created_ms - backup.moment.wall_ms, backup.length // MIN_READ_RATE))
 
 
+def _has_changed(store: IKeyValueStore, head: Head) -> bool:
+    """Whether anything has changed in the present epoch.  A disk that is recovered elsewhere only to be read should
+    return without a backup that its cluster does not know.
+    """
+    runs = (schema.LINEAGE.get(store) or LineageRecord()).runs
+    return any(epoch_of(run.term) == epoch_of(head.term) and run.changes < head.changes for run in runs)
+
+
 def describe(
     store: IKeyValueStore,
     changes: Changes,
@@ -118,9 +135,9 @@ def describe(
 ) -> Backups:
     """Describe the metadata backups, and say whether a new one is due.  The first backup is due once the cluster holds
     a chunk, and has run for an hour or was rebuilt.  One is also due within a minute if another was lost, since that
-    ends the lost one, after a recovery, or if the log has grown long.  A log that does not reach back to the newest
-    backup counts as a change.  Only the replacement of a backup that is lost, or whose key is, does not wait for the
-    rest that a routine job owes.
+    ends the lost one, at the first change after a recovery, or if the log has grown long.  A log that does not reach
+    back to the newest backup counts as a change.  Only the replacement of a backup that is lost, or whose key is, does
+    not wait for the rest that a routine job owes.
 
     :param key_number: of the cluster's present key.  A backup is of no use once its key is retired.
     :param time_ms: cluster time, if it is later than that of the tables.
@@ -148,7 +165,7 @@ def describe(
     moment = newest.moment
     must_replace = moment.key_number != key_number or bool(lost(store))
     is_before_recovery = rebuild is not None and newest.file_id <= rebuild.file_id  # no log goes on from it
-    is_urgent = changes.urgent > moment.index or must_replace or is_before_recovery
+    is_urgent = changes.urgent > moment.index or must_replace or (is_before_recovery and _has_changed(store, head))
     is_current = changes.index <= moment.index and not is_urgent
     is_urgent |= moment.index <= stale
 

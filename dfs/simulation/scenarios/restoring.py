@@ -25,6 +25,7 @@ from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.security.logins import Login
 from dfs.protocol.values import TAG, Properties
 from dfs.serve import restore
+from dfs.serve.drafts import Destination
 from dfs.simulation.checks.sharing import sharing_problem
 from dfs.simulation.cluster.cluster import DATA, KEY_FILE, PORT, ClusterSettings
 from dfs.simulation.cluster.inspection import leader_of, machine_of, store_of
@@ -59,8 +60,8 @@ async def restored(env: Environment, name: str, cuts: tuple[float, ...] = ()) ->
     running = [each for each in cluster.chunks.values() if each.up]
     known = restore.Cluster(read_key_file(host.disk, KEY_FILE), tuple(f"{each.host.ip}:{PORT}" for each in running))
 
-    def place() -> restore.Destination:
-        return restore.Destination(host.disk, host.runtime.threads.serial_executor("disk"), DATA, "memory")
+    def place() -> Destination:
+        return Destination(host.disk, host.runtime.threads.serial_executor("disk"), DATA, "memory")
 
     for cut in cuts:
         host.restart()

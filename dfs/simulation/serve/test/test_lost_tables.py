@@ -14,7 +14,7 @@ from dfs.raft.messages import EntryKind
 from dfs.raft.storage.storage import Write
 from dfs.raft.survivor import end_of, open_log
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import lost_tables, reconciler, restore
+from dfs.serve import drafts, lost_tables, reconciler, restore
 from dfs.serve.branch_search import SEARCH_INTERVAL
 from dfs.simulation.cluster.disk_view import clone, peek
 from dfs.simulation.faults.tables import fail_a_check
@@ -168,6 +168,27 @@ class LostTablesTests(LostTablesCase):
         self.recover(nas)
         self.check_whole()
 
+    def test_backup_of_a_stand_in(self):
+        """A disk was read elsewhere, and returns with the newest backup.  The log goes on from an older one (S82)."""
+        nas = self.backed_up(3)
+        nas.cut_power()
+        del nas.system.mounts[THREE]
+        stand_in = self.do(self.owner.start_stand_in(nas.drives[THREE]))
+        self.wait(3.0)
+
+        async def back_up():
+            async with self.owner.client(stand_in) as client:
+                await client.backups.make()
+
+        self.do(back_up())
+        self.owner.dismiss(stand_in)
+        self.boot(nas, ONE, TWO, THREE)
+        self.ask(lambda client: client.rename("files/renamed", "files/last"))
+        self.damage()
+        self.wait(60.0)
+        self.assertEqual(self.ask(self.owner.read_all), {"files/last": b"content"})
+        self.assertEqual(nas.state.config.epoch, 0)
+
     def test_room_is_made(self):
         """The next try does not wait for the delay, which may have grown to a day (S82)."""
         self.patch(lost_tables, "FIRST_DELAY", lost_tables.MAX_DELAY)
@@ -319,7 +340,7 @@ class LearnerTests(LostTablesCase):
 
     def test_log_does_not_reach_the_backup(self):
         """`--recover` then goes on from the learner's tables, which are newer than the backup (S82)."""
-        self.patch(restore, "can_replay", lambda *arguments: False)
+        self.patch(drafts, "can_replay", lambda *arguments: False)
         self.with_learner(ONE, TWO)
         self.damage_voter(ONE)
         self.recover(self.nas)
@@ -357,7 +378,7 @@ class RestoredElsewhereTests(LostTablesCase, BranchCase):
 
     def test_majority_returns(self):
         """It keeps the renames.  Both branches show the fork, and the owner can still keep the recovery (S86)."""
-        self.patch(restore, "can_replay", lambda *arguments: False)
+        self.patch(drafts, "can_replay", lambda *arguments: False)
         self.backed_up(1, 1, 1)
         *old, third = self.owner.machines
         for each in self.owner.machines:

@@ -652,20 +652,23 @@ class RecoveryTests(ServeCase):
         self.assertEqual(self.ask(self.owner.read_all), files)
 
     def test_damage_soon_after_a_recovery(self):
-        """A recovery makes a backup due, because the new member's log does not go on from the old one (S82)."""
+        """Its first change makes a backup due, because the new member's log does not go on from the old one (S82)."""
         nas = self.machine(2)
         self.damaged_behind_a_backup(nas)
         nas.detach(TWO)
         self.recover(nas)
-        self.wait(60.0)
-        self.ask(lambda client: client.rename("files/renamed", "files/last"))
+        self.wait(70.0)
+        self.assertEqual(self.ask(lambda client: client.backups.state()).count, 1)
+        self.ask(lambda client: client.rename("files/renamed", "files/first"))
+        self.wait()
+        self.ask(lambda client: client.rename("files/first", "files/last"))
         nas.kill()
         note_damage(nas.drives[ONE].files, f"{ROOT}/{METADATA}", "a page fails its check")
         self.boot(nas, ONE)
         self.assertEqual(self.ask(self.owner.read_all), {"files/last": b"content"})
 
-    def test_damaged_members_have_forked(self):
-        """The log of the side that was served is applied, although the other one has a higher term (S82)."""
+    def forked_pair(self, *damaged):
+        """The second disk has what was served.  The first returns from an abandoned side with a higher term."""
         nas = self.machine(2)
         self.damaged_behind_a_backup(nas)
         self.boot(nas, ONE, TWO)
@@ -680,10 +683,26 @@ class RecoveryTests(ServeCase):
         self.wait(70.0)
 
         self.owner.put_back(abandoned, nas, [ONE], with_memory=False)
-        for drive in nas.drives.values():
-            note_damage(drive.files, f"{ROOT}/{METADATA}", "a page fails its check")
-        self.recover(nas)
+        for path in damaged:
+            note_damage(nas.drives[path].files, f"{ROOT}/{METADATA}", "a page fails its check")
+        return nas
+
+    def test_damaged_members_have_forked(self):
+        """The log of the side that was served is applied (S82)."""
+        self.recover(self.forked_pair(ONE, TWO))
         self.assertEqual(self.ask(self.owner.read_all), {"files/served": b"content"})
+
+    def test_served_side_of_a_fork_is_damaged(self):
+        """Its log and the backup go before the sound tables of the other side (S82)."""
+        self.recover(self.forked_pair(TWO))
+        self.assertEqual(self.ask(self.owner.read_all), {"files/served": b"content"})
+
+    def test_owner_chooses_a_damaged_side(self):
+        """`--from` applies its log to the backup (S82)."""
+        nas = self.forked_pair(ONE)
+        self.do(self.owner.recover(nas, f"{ONE}/{METADATA}"))
+        self.wait()
+        self.assertIn("files/abandoned", self.ask(self.owner.read_all))
 
     def test_newer_disk_returns_after_a_recovery(self):
         """The machine follows it, and its partner was replaced.  The owner is not told to bring that disk back."""

@@ -19,7 +19,7 @@ from dfs.protocol.values import CHUNK_SIZE, NodeState
 from dfs.runtime import supervisor
 from dfs.runtime.address import NO_PORT
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import reconciler, restore
+from dfs.serve import drafts, reconciler, restore
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.last_served import WRITE_INTERVAL
 from dfs.serve.launching import Start
@@ -470,7 +470,7 @@ class StoryTests(ServeCase):
         self.cut_off(learner)
         nas.kill()
         note_damage(nas.drives[ONE].files, f"{ROOT}/{METADATA}")
-        self.patch(restore, "can_replay", lambda *arguments: False)
+        self.patch(drafts, "can_replay", lambda *arguments: False)
         self.recover(nas)
 
         no_promotion.restore()
