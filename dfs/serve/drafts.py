@@ -23,7 +23,7 @@ from dfs.metaserver.config import open_tables
 from dfs.metaserver.lineage_file import read_member
 from dfs.metaserver.restored_folder import RestoredFolder, newest_file_id
 from dfs.protocol.backup_file import BackupHead, BackupReader, BadBackup, backup_key, read_head
-from dfs.protocol.lineage import Lineage, have_parted
+from dfs.protocol.lineage import Lineage, have_parted, parting
 from dfs.protocol.messages import EndForks
 from dfs.protocol.security.ring import Ring
 from dfs.raft.errors import StorageCorrupt
@@ -74,7 +74,7 @@ class Bases:
     """The members' folders from which a recovery may start, besides the backups.
 
     :ivar current: those of the branch that was served.  They go before the backups, and these before the ``others``.
-    :ivar logs: those of that branch that have a log but no tables.  They follow the ``current`` ones.
+    :ivar others: those of other branches, former ones, and those that have a log but no tables.
     :ivar served: the position that this machine remembers.
     :ivar ending: the folders that the owner gives up with this command.  If it overrules a branch, the owner has named
         the base, and a backup is looked at only if that has lost its tables.
@@ -84,7 +84,6 @@ class Bases:
     others: Sequence[Base] = ()
     served: Lineage = Lineage()
     ending: EndForks = NO_FORKS
-    logs: Sequence[Base] = ()
 
     @property
     def is_named(self) -> bool:
@@ -99,7 +98,6 @@ class _UntriedBases:
         self._bases = bases
         self._executor = executor
         self._current = list(bases.current)
-        self._logs = list(bases.logs)
         self._backups: list[FoundBackup] = []
         self._others = list(bases.others)
         self._positions: dict[int, Lineage | None] = {}  # of the backups, by file id
@@ -116,13 +114,12 @@ class _UntriedBases:
             best = self._best()
 
         self._current = [each for each in self._current if each is not best]
-        self._logs = [each for each in self._logs if each is not best]
         self._backups = [each for each in self._backups if each is not best]
         self._others = [each for each in self._others if each is not best]
         return best
 
     def _best(self) -> Base | FoundBackup | None:
-        left: list[Base | FoundBackup] = [*self._current, *self._logs, *self._backups, *self._others]
+        left: list[Base | FoundBackup] = [*self._current, *self._backups, *self._others]
         return left[choose_base([self._lineage(each) for each in left], self._bases.served).index] if left else None
 
     def _lineage(self, base: Base | FoundBackup) -> Lineage | None:
@@ -190,8 +187,7 @@ class Loader:
             except Exception:
                 await run(draft.folder.close)
                 raise
-            wanted = damaged[0].lineage if damaged else None
-            is_foreign = not with_log and wanted is not None and have_parted(draft.folder.lineage, wanted)
+            is_foreign = bool(damaged) and not with_log and _has_branched_off(draft.folder.lineage, damaged[0])
             if not is_foreign and (with_log or not passed_over):
                 return draft._replace(with_log=with_log)
             await run(draft.folder.close)
@@ -239,6 +235,12 @@ def log_goes_on(folder: RestoredFolder, disk: IDisk, path: str) -> bool:
     if member is not None and have_parted(folder.lineage, member.logged):
         return False
     return can_replay(disk, f"{path}/raft", folder.mark)
+
+
+def _has_branched_off(lineage: Lineage, member: Base) -> bool:
+    """Whether a state is of another history than a member.  Without a common run it may only be much older."""
+    own = member.lineage
+    return own is not None and have_parted(lineage, own) and parting(lineage, own).changes > 0
 
 
 def _first_that_goes_on(folder: RestoredFolder, members: Sequence[Base]) -> Base | None:

@@ -189,6 +189,27 @@ class LostTablesTests(LostTablesCase):
         self.assertEqual(self.ask(self.owner.read_all), {"files/last": b"content"})
         self.assertEqual(nas.state.config.epoch, 0)
 
+    def test_stale_log_beside_a_newer_backup(self):
+        """Neither has all that was served.  The backup is taken, because the log is of an abandoned side (S82)."""
+        nas = self.backed_up(3)
+        image = self.owner.take_image()
+        self.ask(lambda client: client.rename("files/renamed", "files/abandoned"))
+        self.wait(2.0)
+        self.owner.put_back(image, nas, [ONE, TWO], with_memory=True)
+        self.boot(nas, ONE, TWO)
+        self.ask(lambda client: client.rename("files/renamed", "files/served"))
+        self.ask(lambda client: client.backups.make())
+        self.write("files/later", b"later")
+        self.wait(70.0)
+
+        nas.kill()
+        for path in ONE, TWO:
+            nas.drives[path].files.remove_tree(FOLDER)
+        note_damage(nas.drives[THREE].files, FOLDER, "a page fails its check")
+        nas.mount(THREE)
+        self.recover(nas)
+        self.assertEqual(sorted(self.ask(self.owner.read_all)), ["files/later", "files/served"])
+
     def test_room_is_made(self):
         """The next try does not wait for the delay, which may have grown to a day (S82)."""
         self.patch(lost_tables, "FIRST_DELAY", lost_tables.MAX_DELAY)
