@@ -702,6 +702,8 @@ class RecoveryTests(ServeCase):
         nas = self.forked_pair(ONE)
         self.do(self.owner.recover(nas, f"{ONE}/{METADATA}"))
         self.wait()
+        self.assertEqual(nas.refusals, [])
+        self.assertIn("the cluster goes on from the metadata on /mnt/1", "".join(nas.messages))
         self.assertIn("files/abandoned", self.ask(self.owner.read_all))
 
     def test_newer_disk_returns_after_a_recovery(self):
