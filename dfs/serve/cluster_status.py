@@ -19,6 +19,7 @@ class MemberStatus:
     :ivar address: "" if it is not known.  A member that is catching up names former members without theirs.
     :ivar applied: the last log entry in its tables; 0 if it has none, or does not answer.
     :ivar is_too_old: the others refuse it because of its version.
+    :ivar own_address: where it says that it listens; "" if it does not answer.
     """
 
     name: str
@@ -27,6 +28,7 @@ class MemberStatus:
     applied: int = 0
     has_failed_disk: bool = False
     is_too_old: bool = False
+    own_address: str = ""
 
 
 @frozen
@@ -97,6 +99,6 @@ def _member(listed: MetaMember, view: Status | None, is_too_old: bool) -> Member
     if view is None:
         return MemberStatus(listed.name, listed.address, answers=False, is_too_old=is_too_old)
 
-    disk = next((own.disk for own in view.members if own.name == listed.name), listed.disk)
-    has_failed_disk = disk is not None and disk.state is DiskState.FAILED
-    return MemberStatus(listed.name, listed.address, True, view.applied, has_failed_disk, is_too_old)
+    own = next((each for each in view.members if each.name == listed.name), listed)
+    has_failed_disk = own.disk is not None and own.disk.state is DiskState.FAILED
+    return MemberStatus(listed.name, listed.address, True, view.applied, has_failed_disk, is_too_old, own.address)

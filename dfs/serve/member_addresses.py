@@ -1,8 +1,9 @@
 """Finds the addresses of the metadata members when machines change their addresses and disks move.  Pure.
 
-A member is where the chunk server of its disk has registered with the present leader.  An older registration may be of
-another machine, to which the disk was lent.  Until the leader has seen a move, a hint from the owner or from a peer
-counts more.
+A member stays at its known address while it answers there.  A silent member is looked for where the chunk server of its
+disk has registered with the present leader.  An older registration may be of another machine, to which the disk was
+lent.  Until the leader has seen a move, a hint counts more.  Hints come from the owner, from a peer, or from a leader
+that only the search for branches has found.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from collections.abc import Mapping
 
 from attrs import frozen
 
+from dfs.protocol.messages import LineageReport
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import NO_PORT, Address, parse_address
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of
@@ -40,14 +42,20 @@ def locate(status: ClusterStatus, former: Mapping[str, str], hints: Mapping[str,
     """
     listed = status.addresses if status.leader else former
     registered = _registered_hosts(status)
+    answering = {member.name: host_of(member.own_address) for member in status.members if member.own_address}
     members = {}
     open_hints = dict(hints)
     for name, address in listed.items():
         known = former.get(name, address)
         host = hints.get(name) or host_of(known)
-        confirmed = registered.get(disk_of(name))
-        if status.leader and is_metadata_disk(disk_of(name)):
+        if not status.leader:
+            confirmed = None
+        elif answering.get(name) == host:  # a chunk server that has registered elsewhere runs on a clone of the disk
+            confirmed = host
+        elif is_metadata_disk(disk_of(name)):
             confirmed = host_of_member(name, host, registered)
+        else:
+            confirmed = registered.get(disk_of(name))
 
         if confirmed == hints.get(name):
             open_hints.pop(name, None)
@@ -58,10 +66,22 @@ def locate(status: ClusterStatus, former: Mapping[str, str], hints: Mapping[str,
     return Located(members, open_hints)
 
 
+def hint_from_leader(leader: LineageReport, known: Mapping[str, str]) -> dict[str, str]:
+    """Return the host of a leader by its name, if this machine looks for it on another host.
+
+    A leader dials its followers, so it keeps its office although nobody finds it.  No other leader would ever correct
+    its address.
+
+    :param known: the addresses of the members, by name.
+    """
+    own = next((member.address for member in leader.members if member.name == leader.node), "")
+    if not own or leader.node not in known or host_of(own) == host_of(known[leader.node]):
+        return {}
+    return {leader.node: host_of(own)}
+
+
 def _registered_hosts(status: ClusterStatus) -> dict[str, str]:
     """Return the hosts of the living chunk servers that have reported to the present leader, by name."""
-    if not status.leader:
-        return {}
     heard = (server for server in status.chunk_servers if server.free or server.disk)
     return {server.name: host_of(server.address) for server in heard if server.state is NodeState.ALIVE}
 

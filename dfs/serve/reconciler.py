@@ -33,7 +33,7 @@ from dfs.serve.branch_tracker import BranchTracker
 from dfs.serve.cluster_status import ClusterStatus, status_of
 from dfs.serve.index_memory import IndexMemory
 from dfs.serve.machine import Machine
-from dfs.serve.member_addresses import locate
+from dfs.serve.member_addresses import hint_from_leader, locate
 from dfs.serve.members import DiskView, MemberView
 from dfs.serve.metadata_disk import MetadataDisks
 from dfs.serve.plan import (
@@ -138,7 +138,9 @@ class Reconciler:
         try:
             self.status = status = status_of(await client.monitor.look_at_members())
         except Unavailable:  # none of our members answers, but another branch may
-            await self.branches.meet(client, ClusterStatus.of_nobody(self._machine.config.epoch))
+            nobody = ClusterStatus.of_nobody(self._machine.config.epoch)
+            if await self.branches.meet(client, nobody):
+                self._follow_members(nobody)
             raise
         if status.leader is None:
             await self._ask_hinted_members()
@@ -313,6 +315,10 @@ class Reconciler:
 
     def _follow_members(self, status: ClusterStatus) -> None:
         machine = self._machine
+        found_by_search = self.branches.served if status.leader is None else None
+        if found_by_search is not None:
+            self._hints = {**self._hints, **hint_from_leader(found_by_search, machine.config.members)}
+
         located = locate(status, machine.config.members, self._hints)
         self._hints = located.hints
         members = machine.with_local_addresses(located.members)
