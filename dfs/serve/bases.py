@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from attrs import frozen
 
-from dfs.protocol.lineage import Lineage, Order, compare
+from dfs.protocol.lineage import Lineage, Order, compare, parting
 from dfs.serve.rollback import lacks
 
 
@@ -29,7 +29,8 @@ class ChosenBase:
 
 def choose_base(lineages: Sequence[Lineage | None], served: Lineage) -> ChosenBase:
     """Choose the state to recover from: the first base that has every change which this machine has served, or else the
-    first base of all.  If another base descends from the chosen one and has more changes, it is taken instead.
+    first one that has the most of them.  If another base descends from the chosen one and has more changes, it is taken
+    instead.
 
     :param lineages: of the bases, in the order in which they are preferred; None where one is not known.
     :param served: the position that this machine remembers.
@@ -37,7 +38,9 @@ def choose_base(lineages: Sequence[Lineage | None], served: Lineage) -> ChosenBa
     known = {index: lineage for index, lineage in enumerate(lineages) if lineage is not None}
 
     complete = [index for index, lineage in known.items() if served.changes and not lacks(lineage, served)]
-    first = min(complete, default=0)
+    shared = {index: parting(lineage, served).changes for index, lineage in known.items()}
+    closest = max(shared, key=shared.__getitem__) if 0 in known else 0
+    first = min(complete, default=closest)
     chosen = ChosenBase(first, Reason.HAS_WHAT_WAS_SERVED if first else Reason.PREFERRED)
 
     for index, lineage in known.items():
@@ -57,8 +60,8 @@ def first_id_after_backup(position: Lineage | None, file_id: int) -> int:
 
 
 def first_id_of_better_backups(lineage: Lineage | None, first_later_id: int, served: Lineage) -> int:
-    """Return the lowest file id of a backup that :func:`choose_base` could prefer to the base with this lineage.  The
-    search for backups reads a footer of each file from there on.
+    """Return the lowest file id of a backup that has all changes of the base with this lineage, or all that were
+    served.  The search for backups reads a footer of each file from there on.
 
     :param first_later_id: the lowest id of a backup that has all changes of that base, and more.
     """

@@ -74,13 +74,15 @@ class Bases:
     """The members' folders from which a recovery may start, besides the backups.
 
     :ivar current: those of the branch that was served.  They go before the backups, and these before the ``others``.
-    :ivar others: those of other branches, former ones, and those that have a log but no tables.
+    :ivar logs: those of that branch that have a log but no tables.  They follow the ``current`` ones.
+    :ivar others: those of other branches, and those of former members.
     :ivar served: the position that this machine remembers.
     :ivar ending: the folders that the owner gives up with this command.  If it overrules a branch, the owner has named
         the base, and a backup is looked at only if that has lost its tables.
     """
 
     current: Sequence[Base] = ()
+    logs: Sequence[Base] = ()
     others: Sequence[Base] = ()
     served: Lineage = Lineage()
     ending: EndForks = NO_FORKS
@@ -98,6 +100,7 @@ class _UntriedBases:
         self._bases = bases
         self._executor = executor
         self._current = list(bases.current)
+        self._logs = list(bases.logs)
         self._backups: list[FoundBackup] = []
         self._others = list(bases.others)
         self._positions: dict[int, Lineage | None] = {}  # of the backups, by file id
@@ -114,12 +117,13 @@ class _UntriedBases:
             best = self._best()
 
         self._current = [each for each in self._current if each is not best]
+        self._logs = [each for each in self._logs if each is not best]
         self._backups = [each for each in self._backups if each is not best]
         self._others = [each for each in self._others if each is not best]
         return best
 
     def _best(self) -> Base | FoundBackup | None:
-        left: list[Base | FoundBackup] = [*self._current, *self._backups, *self._others]
+        left: list[Base | FoundBackup] = [*self._current, *self._logs, *self._backups, *self._others]
         return left[choose_base([self._lineage(each) for each in left], self._bases.served).index] if left else None
 
     def _lineage(self, base: Base | FoundBackup) -> Lineage | None:
@@ -164,6 +168,7 @@ class Loader:
     ) -> None:
         self._search = search
         self._untried = _UntriedBases(search, bases, target.executor)
+        self._is_named = bases.is_named
         self._ring = Ring.decode(key)
         self._target = target
         self._log = log
@@ -187,7 +192,7 @@ class Loader:
             except Exception:
                 await run(draft.folder.close)
                 raise
-            is_foreign = bool(damaged) and not with_log and _has_branched_off(draft.folder.lineage, damaged[0])
+            is_foreign = bool(damaged) and not with_log and self._is_foreign(draft.folder.lineage, damaged[0])
             if not is_foreign and (with_log or not passed_over):
                 return draft._replace(with_log=with_log)
             await run(draft.folder.close)
@@ -199,6 +204,12 @@ class Loader:
             if (draft := await self._load(base)) is not None:
                 return draft
         return Draft(await self._empty_folder())
+
+    def _is_foreign(self, lineage: Lineage, member: Base) -> bool:
+        """Whether a base with this lineage is passed over for an older one, from which the member's log may go on.  If
+        the owner has named the member, that holds for a newer state of its own history too.
+        """
+        return self._is_named or _has_branched_off(lineage, member)
 
     async def _empty_folder(self) -> RestoredFolder:
         target = self._target

@@ -111,6 +111,8 @@ async def make(
         raise CommandFailed("none of these disks can be used", "name the disks that are left", 3)
     if not bases.current and bases.others:
         log("looking for the newest metadata among its backups and the folders of former metadata servers")
+    elif not bases.current and bases.logs:
+        log("the metadata on these disks is damaged; looking for its backup among the stored data")
     elif not bases.current:
         log("no metadata has survived on these disks; looking for its backup among the stored data")
 

@@ -210,10 +210,10 @@ async def _make_member(
     may_go_on = _may_go_on_elsewhere(machine, current, answering)
     given_up = [] if may_go_on else [each for each in current if each.name not in forked]
     evidence = (fork_evidence.of_folder(machine, each.disk, METADATA, None) for each in given_up)
-    with_only_a_log = [_base_of(each, served, each.name in forked) for each in current if each.name not in with_tables]
     bases = Bases(
         current=[_base_of(each, served, each.name in forked) for each in whole],
-        others=[*with_only_a_log, *sorted([*of_other_branches, *former], key=_last_change, reverse=True)],
+        logs=[_base_of(each, served, each.name in forked) for each in current if each.name not in with_tables],
+        others=sorted([*of_other_branches, *former], key=_last_change, reverse=True),
         served=served,
         ending=EndForks(tuple(evolve(each, where="") for each in evidence if each)),  # see Fork.is_left_by_recovery
     )

@@ -2,17 +2,18 @@
 
 from itertools import permutations, product
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.lineage import Lineage, Run
 from dfs.serve.bases import Reason, choose_base, first_id_after_backup, first_id_of_better_backups
 from dfs.serve.clones import Clone, goes_before
-from dfs.serve.test.histories import STATES
+from dfs.serve.test.histories import FURTHER_LEFT, LEFT, STATES
 
 
 class BaseTests(SynchronousTestCase):
     def test_search(self):
-        """No base has all changes of the chosen one and more, and it has what was served if any base has that."""
+        """No base has all changes of the chosen one and more, and none has more of what was served."""
         reasons = set()
         for states, served in product(permutations(STATES, 3), (None, *STATES)):
             position = served.lineage.position() if served else Lineage()
@@ -21,11 +22,17 @@ class BaseTests(SynchronousTestCase):
             reasons.add(chosen.reason)
 
             self.assertFalse(any(changes < state.changes for state in states), (states, served))
-            if served and any(served.changes <= state.changes for state in states):
-                self.assertLessEqual(served.changes, changes)
-            else:
-                self.assertLessEqual(states[0].changes, changes)
+            wanted = served.changes if served else frozenset()
+            most = max(len(wanted & state.changes) for state in states)
+            first_with_most = next(state for state in states if len(wanted & state.changes) == most)
+            self.assertLessEqual(first_with_most.changes, changes, (states, served))
         self.assertEqual(reasons, set(Reason))
+
+    def test_no_common_run(self):
+        """A side that was abandoned long ago may count more changes than a stale member, which still comes first."""
+        served = evolve(FURTHER_LEFT.lineage, changes=100)
+        abandoned = Lineage((Run(9, 50, 50),), 90, 90)
+        self.assertEqual(choose_base([LEFT.lineage, abandoned], served).index, 0)
 
     def test_unknown_lineage(self):
         """A member of 0.4.0 tells none.  It keeps its place, unless another base has what was served."""

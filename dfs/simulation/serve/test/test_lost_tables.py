@@ -4,6 +4,7 @@ from contextlib import closing
 
 from attrs import evolve
 
+from dfs.metaserver import lineage_file
 from dfs.metaserver.cluster import backup_log, disk_space
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import ASIDE, DAMAGED, MAX_REPLAYS, WEEK, note_damage
@@ -202,13 +203,79 @@ class LostTablesTests(LostTablesCase):
         self.write("files/later", b"later")
         self.wait(70.0)
 
-        nas.kill()
-        for path in ONE, TWO:
-            nas.drives[path].files.remove_tree(FOLDER)
-        note_damage(nas.drives[THREE].files, FOLDER, "a page fails its check")
-        nas.mount(THREE)
+        self.leave_only_a_log(nas, THREE)
         self.recover(nas)
         self.assertEqual(sorted(self.ask(self.owner.read_all)), ["files/later", "files/served"])
+
+    def beside_a_forked_backup(self):
+        """A stand-in has changed its copy, and so made the newest backup.  The disk returns, and a file is renamed."""
+        nas = self.backed_up(3)
+        self.boot(nas, ONE, TWO)
+        self.ask(lambda client: client.rename("files/renamed", "files/earlier"))
+        nas.cut_power()
+        stand_in = self.do(self.owner.start_stand_in(nas.drives[THREE]))
+        self.wait(3.0)
+
+        async def change():
+            async with self.owner.client(stand_in) as client:
+                await client.folders.set_quota("files/", 1 << 30)
+                await client.backups.make()
+
+        self.do(change())
+        self.owner.dismiss(stand_in)
+        self.boot(nas, ONE, TWO, THREE)
+        self.ask(lambda client: client.rename("files/earlier", "files/last"))
+        self.wait(3.0)
+        return nas
+
+    def leave_only_a_log(self, nas, path):
+        """Switch the machine off.  The member on this drive has damaged tables, and the others have no folders."""
+        nas.cut_power()
+        for other in nas.drives.keys() - {path}:
+            nas.drives[other].files.remove_tree(FOLDER)
+        note_damage(nas.drives[path].files, FOLDER, "a page fails its check")
+        nas.mount(path)
+
+    def test_forked_backup_after_a_reinstall(self):
+        """The machine remembers nothing, so its members' logs come before the stand-in's backup (S82)."""
+        nas = self.beside_a_forked_backup()
+        self.damage()
+        nas.cut_power()
+        self.owner.reinstall(nas)
+        self.recover(nas)
+        self.assertEqual(sorted(self.ask(self.owner.read_all)), ["files/last"])
+
+    def test_forked_backup_beside_a_lagging_log(self):
+        """The log lacks an upload, but has more of what was served than the stand-in's backup (S82)."""
+        nas = self.beside_a_forked_backup()
+        nas.pull(ONE)
+        self.wait(1.0)
+        self.write("files/later", b"later")
+        self.wait(70.0)
+        self.leave_only_a_log(nas, ONE)
+        self.recover(nas)
+        self.assertEqual(sorted(self.ask(self.owner.read_all)), ["files/last", "files/later"])
+
+    def test_log_without_a_lineage_file(self):
+        """A check of the file system has taken that file too.  The log is applied all the same (S82)."""
+        nas = self.backed_up(3)
+        self.wait(70.0)
+        self.leave_only_a_log(nas, THREE)
+        nas.drives[THREE].files.unlink(f"{FOLDER}/{lineage_file.NAME}")
+        self.recover(nas)
+        self.assertEqual(self.ask(self.owner.read_all), FILES)
+
+    def test_named_log_is_older_than_the_backup(self):
+        """`--from` passes over the newest backup, for the one from which that log goes on (S82)."""
+        nas = self.backed_up(3)
+        nas.pull(THREE)
+        self.wait(3.0)
+        self.ask(lambda client: client.rename("files/renamed", "files/last"))
+        self.ask(lambda client: client.backups.make())
+        self.leave_only_a_log(nas, THREE)
+        self.do(self.owner.recover(nas, f"{THREE}/{METADATA}"))
+        self.wait()
+        self.assertEqual(self.ask(self.owner.read_all), FILES)
 
     def test_room_is_made(self):
         """The next try does not wait for the delay, which may have grown to a day (S82)."""
