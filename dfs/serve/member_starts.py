@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from attrs import evolve
 
 from dfs.metaserver.lineage_file import MemberLineage
@@ -9,7 +11,7 @@ from dfs.runtime.local_cluster import METADATA
 from dfs.serve import local_branches
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
-from dfs.serve.rollback import held_back, is_behind, lacks
+from dfs.serve.rollback import held_back, in_the_way, is_behind, lacks
 from dfs.serve.servers import Servers
 from dfs.serve.stopwatches import Stopwatches
 
@@ -82,7 +84,8 @@ class MemberStarts:
         self._started_behind = {
             name: lineage
             for name, lineage in self._started_behind.items()
-            if name in servers.cleared and not has_leader and not servers.is_removed(name)
+            if name in servers.cleared or not servers.has_ended(name)
+            if not has_leader and not servers.is_removed(name)
         }
 
         # A member that the config lists goes before one that may have been removed.
@@ -91,6 +94,7 @@ class MemberStarts:
         behind, unread = self._find_behind(members, waiting)
 
         servers.held_back = held_back(behind, self._started_behind)
+        self._stop(members, in_the_way(behind, self._started_behind))
         for _, record in waiting:
             name = record.member
             may_start = name not in servers.held_back and name not in unread and record.recovery is None
@@ -101,6 +105,13 @@ class MemberStarts:
 
         self._forget_logs_of_running(members, has_leader)
         return not unread
+
+    def _stop(self, members: local_branches.Members, names: Collection[str]) -> None:
+        """Stop these members, which were started although they are behind.  They then wait like any that is behind."""
+        for disk, record in members:
+            if record.member in names:
+                self._servers.cleared.discard(record.member)
+                disk.lineages.setdefault(METADATA, self._started_behind[record.member])  # its folder may be new
 
     def _find_behind(
         self, members: local_branches.Members, waiting: local_branches.Members
@@ -118,7 +129,7 @@ class MemberStarts:
                 continue
             if not is_behind(lineage, self._machine.last_served.position, known):
                 continue
-            if disk.read_log():
+            if self._is_read(disk, record.member):
                 behind[record.member] = lineage
             else:
                 unread.add(record.member)  # its log may have more than its file says

@@ -38,17 +38,27 @@ def held_back(behind: Mapping[str, MemberLineage], running: Mapping[str, MemberL
     """Return the rolled-back members that must not start, because together they could elect one of themselves as
     leader.
 
-    :param behind: the members that wait, in the order in which they are let in.
+    :param behind: the members that wait, in the order in which they are let in.  Those with empty logs come last.
     :param running: further members that are behind, and have been started.
     """
     started = dict(running)
     held = set()
-    for name, member in behind.items():
+    for name, member in sorted(behind.items(), key=lambda each: not each[1].has_entries):
         if _can_elect(started | {name: member}):
             held.add(name)
         else:
             started[name] = member
     return held
+
+
+def in_the_way(behind: Mapping[str, MemberLineage], running: Mapping[str, MemberLineage]) -> set[str]:
+    """Return the running members with empty logs, if a member with entries is held back only because of them.
+
+    The others refuse the vote of a member that has lost its folder.  So they may need that of the waiting member.
+    """
+    with_entries = {name: member for name, member in running.items() if member.has_entries}
+    freed = held_back(behind, running) - held_back(behind, with_entries)
+    return running.keys() - with_entries.keys() if any(behind[name].has_entries for name in freed) else set()
 
 
 def _can_elect(group: Mapping[str, MemberLineage]) -> bool:

@@ -716,6 +716,23 @@ class StoryTests(ServeCase):
         self.owner.put_back(image, nas, [ONE, TWO], with_memory=False)
         self.finish()
 
+    def test_empty_member_beside_a_stale_one(self):
+        """The third member has every change, and needs the stale one's vote.  The empty one has started first."""
+        nas = self.machine(3)
+        nas.pull(THREE)
+        self.store()
+        self.wait(WRITE_INTERVAL)
+        nas.cut_power()
+        nas.drives[TWO].files.remove_tree(f"{ROOT}/{METADATA}")
+        nas.drives[TWO].files.sync_folder(ROOT)
+        self.boot(nas, ONE, TWO)
+        self.assertEqual((len(nas.launcher.members()), self.is_serving()), (2, False))
+
+        nas.mount(THREE)
+        self.wait()
+        self.assertEqual((self.is_serving(), nas.state.config.epoch), (True, 0))
+        self.finish()
+
     def test_member_that_received_nothing(self):
         """Its disk fails while it is made, after a recovery.  Its empty folder is no problem."""
         nas = self.machine(2)
