@@ -3,7 +3,7 @@
 A member stays at its known address while it answers there.  A silent member is looked for where the chunk server of its
 disk has registered with the present leader.  An older registration may be of another machine, to which the disk was
 lent.  Until the leader has seen a move, a hint counts more.  Hints come from the owner, from a peer, or from a leader
-that only the search for branches has found.
+that was found at another address than the known one.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def locate(status: ClusterStatus, former: Mapping[str, str], hints: Mapping[str,
         elif answering.get(name) == host:  # a chunk server that has registered elsewhere runs on a clone of the disk
             confirmed = host
         elif is_metadata_disk(disk_of(name)):
-            confirmed = host_of_member(name, host, registered)
+            confirmed = host_of_member(name, answering.get(name, host), registered)
         else:
             confirmed = registered.get(disk_of(name))
 
@@ -69,8 +69,8 @@ def locate(status: ClusterStatus, former: Mapping[str, str], hints: Mapping[str,
 def hint_from_leader(leader: LineageReport, known: Mapping[str, str]) -> dict[str, str]:
     """Return the host of a leader by its name, if this machine looks for it on another host.
 
-    A leader dials its followers, so it keeps its office although nobody finds it.  No other leader would ever correct
-    its address.
+    A leader opens the connections to its followers, so it stays the leader although their machines cannot find it.
+    Without this hint they would never learn its address.
 
     :param known: the addresses of the members, by name.
     """

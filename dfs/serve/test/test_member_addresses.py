@@ -1,5 +1,6 @@
 """Where a machine looks for the metadata members."""
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.lineage import Lineage
@@ -33,6 +34,14 @@ class LocateTests(SynchronousTestCase):
             for answers_at in None, "new":
                 located = locate(status_with(member, answers_at, "new"), {member: "home:7001"}, {})
                 self.assertEqual(located.members, {member: "new:7001"})
+
+    def test_other_machine_has_its_address(self):
+        """A member on a metadata disk answers at its new address, and another machine's disk is at the former one."""
+        member = "a-ssd1.m1"
+        status = status_with(member, "new", "new")
+        successor = evolve(status.chunk_servers[0], name="b-1", address="home:7101")
+        status = evolve(status, chunk_servers=(*status.chunk_servers, successor))
+        self.assertEqual(locate(status, {member: "home:7001"}, {}).members, {member: "new:7001"})
 
     def test_hint(self):
         """A hint counts more than a registration, and is kept only until the member answers there."""

@@ -63,7 +63,7 @@ class MemberAddressTests(ServeCase):
 
     def test_all_members_are_looked_for_on_another_host(self):
         """A machine without a member gets no status at all.  It finds the leader, and then the others."""
-        home, leader = self.home_with_leader(others=3)
+        self.home_with_leader(others=3)
         (machine,) = (each for each in self.owner.machines if not each.state.own_members)
         members = dict(machine.state.config.members)
         for member in members:
