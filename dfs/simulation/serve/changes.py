@@ -58,11 +58,13 @@ class ServedState:
 
     :ivar has_key: for each user, whether a key of that user works.
     :ivar epoch: of the leader's term.  It changes with each recovery.
+    :ivar leader: the name of that member.
     """
 
     names: tuple[str, ...]
     has_key: Mapping[str, bool]
     epoch: int
+    leader: str = ""
 
     def lists(self, name: str) -> bool:
         """Whether a file of this name is listed, also as a part of a name in lost+found."""

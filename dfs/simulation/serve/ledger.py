@@ -26,7 +26,15 @@ from dfs.protocol.values import LOST
 from dfs.simulation.checks.audit import compare_audit, deed_of
 from dfs.simulation.serve.changes import AUDITED_AS, RENAMED, Change, Kind, ServedState, StoredFile
 from dfs.simulation.serve.drives import Drive
-from dfs.simulation.serve.holdings import DriveReader, Holdings, gives_chunk, gives_file, is_shut_out, together
+from dfs.simulation.serve.holdings import (
+    DriveReader,
+    Holdings,
+    gives_chunk,
+    gives_file,
+    is_shut_out,
+    record_of,
+    together,
+)
 from dfs.simulation.world.host import World
 
 Found = Mapping[str, bytes | Exception]
@@ -76,6 +84,10 @@ class Ledger:
     def holdings(self, drives: Iterable[Drive]) -> Holdings:
         """Return the pieces and log entries that these drives hold now."""
         return together(map(self._read, drives))
+
+    def drives_of(self, disk: str) -> list[Drive]:
+        """Return the drive of the disk with this name, and its clones."""
+        return [drive for drive in self._drives() if (record := record_of(drive)) and record.name == disk]
 
     def _read(self, drive: Drive) -> Holdings:
         return Holdings() if is_shut_out(drive) else self._reader.read(drive, self.changes)

@@ -211,7 +211,8 @@ class Owner:
         names = tuple([info.name async for info in client.list("")])
         accounts = await client.users.list() if self.users else []
         has_key = {account.user.name: bool(account.keys) for account in accounts}
-        return ServedState(names, has_key, epoch_of((await client.monitor.lineage()).term))
+        leader = await client.monitor.lineage()
+        return ServedState(names, has_key, epoch_of(leader.term), leader.node)
 
     async def inspect_machines(self) -> list[ServedMachine]:
         """Check the state that each machine serves.  Returns the machines that serve anything."""

@@ -26,6 +26,7 @@ from collections.abc import Iterable
 from itertools import permutations
 
 from dfs.metaserver.server import MetaServer
+from dfs.runtime.local_cluster import disk_of
 from dfs.simulation.serve.changes import Change, Kind, ServedState
 from dfs.simulation.serve.drives import Drive
 from dfs.simulation.serve.holdings import record_of
@@ -58,7 +59,7 @@ class ServedCheck:
                 self._report(machine, f"serves a state without {change}, although no past was brought back")
 
         held = self._ledger.holdings(machine.usable_drives()).applied
-        shown = {change for change in changes if _is_proven(change, state)}
+        shown = {change for change in changes if _is_proven(change, state)} - self._deletes_not_made(state)
         forgotten = self._ledger.thinned.keys() | self._missing_on_clones()
         has_returned = (machine, state.epoch) in self._recoveries and self._is_earlier_branch(machine, shown)
         for change, epoch in self._served.get(machine, {}).items():
@@ -69,6 +70,16 @@ class ServedCheck:
 
         self._shown[machine].append(shown)
         self._served[machine] = {each: state.epoch for each in changes if each in held and each in shown}
+
+    def _deletes_not_made(self, state: ServedState) -> set[Change]:
+        """The deletes that an event has taken from the leader's drive.  A state from before the upload lists no such
+        file either, so the missing name does not prove that the delete is served.
+        """
+        deletes = {change for change in self._ledger.thinned if change.kind is Kind.DELETE}
+        if not deletes:
+            return set()
+        drives = self._ledger.drives_of(disk_of(state.leader))
+        return deletes - self._ledger.holdings(drives).entries if drives else set()
 
     def _is_earlier_branch(self, machine: ServedMachine, shown: set[Change]) -> bool:
         """Whether these changes include all of a state that the machine has served, and that its latest one lacked."""

@@ -265,6 +265,21 @@ class ServedTests(CheckCase):
                 served.observe(nas, ServedState(names, {}, epoch), ledger.changes)
             self.assertEqual(len(served.violations), violations)
 
+    def test_deleted_file_returns(self):
+        """That is a step back if the leader had the delete, and none if it was put back to before the upload."""
+        nas = self.machine(2)
+        image = self.owner.take_image()
+        self.store()
+        self.do(self.owner.delete(nas, "files/01"))
+        self.wait()
+        self.owner.put_back(image, nas, [TWO], with_memory=False)
+        ledger = self.owner.ledger
+        for leader, violations in ("nasa-1.m1", 1), ("nasa-2.m1", 0):
+            served = ServedCheck(ledger)
+            served.observe(nas, ServedState(("files/00",), {}, 0, leader), ledger.changes)
+            served.observe(nas, ServedState(("files/00", "files/01"), {}, 7, leader), ledger.changes)
+            self.assertEqual(len(served.violations), violations)
+
     def test_older_clone_stands_in(self):
         """That is like a rollback, but only from when the original is away until the clone has gone."""
         nas = self.machine(2)
