@@ -327,7 +327,8 @@ def _usable_voters(machine: Machine, best: Survivor, current: list[Survivor], ot
     if best.name in barred:
         return set()
 
-    present = {each.name for each in current} | {view.node for view in others}
+    # A member without a term has lost its folder, so the others refuse its vote.
+    present = {each.name for each in current} | {view.node for view in others if view.term}
     return (present - barred).intersection(best.end.configuration.voters)
 
 
