@@ -5,10 +5,11 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
-from attrs import frozen
+from attrs import evolve, frozen
 
+from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, Order, compare, parting
 from dfs.serve.rollback import lacks
 
@@ -47,6 +48,22 @@ def choose_base(lineages: Sequence[Lineage | None], served: Lineage) -> ChosenBa
         if chosen.index in known and compare(known[chosen.index], lineage) is Order.AHEAD:
             chosen = ChosenBase(index, Reason.AHEAD)
     return chosen
+
+
+def lineage_beside(member: MemberLineage, backups: Iterable[Lineage], served: Lineage) -> Lineage:
+    """Return the lineage by which a member is compared with these backups.
+
+    That is its whole log, unless a backup shows that the cluster has gone on without the uncommitted end.  A proposal
+    that was never acknowledged would otherwise make the member look forked, and so outrank the newer backup.
+    """
+    for backup in backups:
+        if not backup.has_runs or compare(member.logged, backup) is not Order.FORKED:
+            continue
+        acknowledged = member.acknowledged(evolve(backup, term=backup.runs[-1].term))  # a position has no term
+        is_end_served = parting(member.logged, served).changes > acknowledged.changes
+        if compare(acknowledged, backup) is Order.AHEAD and not is_end_served:
+            return acknowledged
+    return member.logged
 
 
 def first_id_after_backup(position: Lineage | None, file_id: int) -> int:

@@ -20,7 +20,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.kv.engines import AUTO
 from dfs.kv.errors import StoreCorrupt, StoreError
 from dfs.metaserver.config import open_tables
-from dfs.metaserver.lineage_file import read_member
+from dfs.metaserver.lineage_file import MemberLineage, read_member
 from dfs.metaserver.restored_folder import RestoredFolder, newest_file_id
 from dfs.protocol.backup_file import BackupHead, BackupReader, BadBackup, backup_key, read_head
 from dfs.protocol.lineage import Lineage, have_parted, parting
@@ -30,7 +30,7 @@ from dfs.raft.errors import StorageCorrupt
 from dfs.raft.interfaces import ISnapshotSink
 from dfs.raft.survivor import can_replay
 from dfs.runtime.interfaces import ISerialExecutor
-from dfs.serve.bases import choose_base, first_id_after_backup, first_id_of_better_backups
+from dfs.serve.bases import choose_base, first_id_after_backup, first_id_of_better_backups, lineage_beside
 
 
 @frozen
@@ -56,7 +56,7 @@ class Base:
     """The folder of a stopped member, from which a recovery may start.
 
     :ivar path: what the owner calls it.
-    :ivar lineage: None if it is not known.
+    :ivar member: None if its lineage is not known.
     :ivar lost: the disks of the other voters of its branch.
     :ivar has_every_change: it is one of at most two voters.
     """
@@ -64,9 +64,14 @@ class Base:
     path: str
     disk: IDisk
     folder: str
-    lineage: Lineage | None
+    member: MemberLineage | None
     lost: tuple[str, ...] = ()
     has_every_change: bool = False
+
+    @property
+    def lineage(self) -> Lineage | None:
+        """The lineage up to the end of its log, or None if that is not known."""
+        return self.member.logged if self.member else None
 
 
 @frozen
@@ -127,7 +132,10 @@ class _UntriedBases:
         return left[choose_base([self._lineage(each) for each in left], self._bases.served).index] if left else None
 
     def _lineage(self, base: Base | FoundBackup) -> Lineage | None:
-        return base.lineage if isinstance(base, Base) else self._positions[base.file.file_id]
+        if isinstance(base, FoundBackup):
+            return self._positions[base.file.file_id]
+        backups = filter(None, map(self._lineage, self._backups))
+        return lineage_beside(base.member, backups, self._bases.served) if base.member else None
 
     async def _first_id(self, best: Base | FoundBackup | None) -> int:
         """The lowest id of a backup that could take the place of ``best``."""
@@ -194,6 +202,7 @@ class Loader:
                 raise
             is_foreign = bool(damaged) and not with_log and self._is_foreign(draft.folder.lineage, damaged[0])
             if not is_foreign and (with_log or not passed_over):
+                self._tell_of_unused(passed_over, with_log)
                 return draft._replace(with_log=with_log)
             await run(draft.folder.close)
             if not is_foreign:
@@ -204,6 +213,13 @@ class Loader:
             if (draft := await self._load(base)) is not None:
                 return draft
         return Draft(await self._empty_folder())
+
+    def _tell_of_unused(self, passed_over: Sequence[Base | FoundBackup], with_log: Base | None) -> None:
+        """Log the backups that were passed over for a member's log.  They may have changes that this log lacks."""
+        for backup in passed_over:
+            if with_log is not None and isinstance(backup, FoundBackup):
+                reason = f"the log on {with_log.path} does not go on from it"
+                self._log(f"the backup of the metadata from {when(backup.file.created_ms)} is not used: {reason}")
 
     def _is_foreign(self, lineage: Lineage, member: Base) -> bool:
         """Whether a base with this lineage is passed over for an older one, from which the member's log may go on.  If

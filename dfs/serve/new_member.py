@@ -44,9 +44,8 @@ def base_at(disk: Disk, name: str = METADATA) -> Base:
     """Describe the member's folder with this name as a base for a recovery.  The disk must be present."""
     assert disk.contents is not None and disk.contents.folder is not None
     folder = disk.contents.folder
-    member = disk.lineages.get(name)
     path = disk.path if name == METADATA else f"{disk.path}/{name}"
-    return Base(path, folder.files, f"{folder.root}/{name}", member.logged if member else None)
+    return Base(path, folder.files, f"{folder.root}/{name}", disk.lineages.get(name))
 
 
 def cluster_of(machine: Machine) -> restore.Cluster:

@@ -54,7 +54,7 @@ def held_back(behind: Mapping[str, MemberLineage], running: Mapping[str, MemberL
 def in_the_way(behind: Mapping[str, MemberLineage], running: Mapping[str, MemberLineage]) -> set[str]:
     """Return the running members with empty logs, if a member with entries is held back only because of them.
 
-    The others refuse the vote of a member that has lost its folder.  So they may need that of the waiting member.
+    The others refuse the vote of a member that has lost its folder.  So they may need the waiting member's vote.
     """
     with_entries = {name: member for name, member in running.items() if member.has_entries}
     freed = held_back(behind, running) - held_back(behind, with_entries)

@@ -5,10 +5,13 @@ from itertools import permutations, product
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, Run
-from dfs.serve.bases import Reason, choose_base, first_id_after_backup, first_id_of_better_backups
+from dfs.raft.membership import Configuration
+from dfs.raft.survivor import LogEnd
+from dfs.serve.bases import Reason, choose_base, first_id_after_backup, first_id_of_better_backups, lineage_beside
 from dfs.serve.clones import Clone, goes_before
-from dfs.serve.test.histories import FURTHER_LEFT, LEFT, STATES
+from dfs.serve.test.histories import COMMON, FURTHER_LEFT, IDLE, LEFT, SAME_RUN, STATES
 
 
 class BaseTests(SynchronousTestCase):
@@ -39,6 +42,24 @@ class BaseTests(SynchronousTestCase):
         for state in STATES:
             self.assertEqual(choose_base([None, state.lineage], Lineage()).index, 0)
             self.assertEqual(choose_base([None, state.lineage], state.lineage.position()).index, 1)
+
+
+class DroppedEndTests(SynchronousTestCase):
+    """A member has committed COMMON, and its log ends in one more change."""
+
+    def lineage(self, backup, served=Lineage(), epoch=0):
+        end = LogEnd(1, 7, Configuration(("a", "b", "c")), epoch)
+        return lineage_beside(MemberLineage(COMMON.lineage, SAME_RUN.lineage, end), [backup.lineage.position()], served)
+
+    def test_cluster_has_gone_on_without_it(self):
+        self.assertEqual(self.lineage(LEFT), COMMON.lineage)
+
+    def test_it_may_be_acknowledged(self):
+        """The end counts if the backup has no other change, is of a recovery, or if the machine has served the end."""
+        self.assertEqual(self.lineage(IDLE), SAME_RUN.lineage)
+        self.assertEqual(self.lineage(SAME_RUN), SAME_RUN.lineage)
+        self.assertEqual(self.lineage(LEFT, epoch=5), SAME_RUN.lineage)
+        self.assertEqual(self.lineage(LEFT, served=SAME_RUN.lineage.position()), SAME_RUN.lineage)
 
 
 class SearchTests(SynchronousTestCase):

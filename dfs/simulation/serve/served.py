@@ -72,8 +72,8 @@ class ServedCheck:
         self._served[machine] = {each: state.epoch for each in changes if each in held and each in shown}
 
     def _deletes_not_made(self, state: ServedState) -> set[Change]:
-        """The deletes that an event has taken from the leader's drive.  A state from before the upload lists no such
-        file either, so the missing name does not prove that the delete is served.
+        """The deletes that an event has taken from some drive, and that the leader's drive lacks.  A state from before
+        the upload lists no such file either, so the missing name does not prove that the delete is served.
         """
         deletes = {change for change in self._ledger.thinned if change.kind is Kind.DELETE}
         if not deletes:

@@ -3,6 +3,7 @@
 from contextlib import closing
 
 from attrs import evolve
+from twisted.internet.defer import Deferred
 
 from dfs.metaserver import lineage_file
 from dfs.metaserver.cluster import backup_log, disk_space
@@ -188,7 +189,7 @@ class LostTablesTests(LostTablesCase):
         self.damage()
         self.wait(60.0)
         self.assertEqual(self.ask(self.owner.read_all), {"files/last": b"content"})
-        self.assertEqual(nas.state.config.epoch, 0)
+        self.assertEqual((nas.state.config.epoch, self.count_messages("is not used: the log on /mnt/")), (0, 1))
 
     def test_stale_log_beside_a_newer_backup(self):
         """Neither has all that was served.  The backup is taken, because the log is of an abandoned side (S82)."""
@@ -276,6 +277,48 @@ class LostTablesTests(LostTablesCase):
         self.do(self.owner.recover(nas, f"{THREE}/{METADATA}"))
         self.wait()
         self.assertEqual(self.ask(self.owner.read_all), FILES)
+
+    def test_log_ends_in_a_dropped_proposal(self):
+        """The others went on without it, made a backup, and lost their folders.  They still answer, but make no
+        majority with the old leader.  The recovery takes the backup (S82).
+        """
+        self.backed_up(1, 1, 1)
+        name = self.ask(lambda client: client.membership.members()).leader
+        (leader,) = (each for each in self.owner.machines if name in each.state.own_members)
+        others = [each for each in self.owner.machines if each is not leader]
+
+        async def propose_alone():
+            async with self.owner.client(leader) as client:
+                await client.stat("files/renamed")
+                for machine in others:
+                    machine.cut_power()
+                proposal = Deferred.fromCoroutine(client.folders.set_quota("files/", 1 << 30))
+                await self.owner.sleep(0.2)
+                self.assertNoResult(proposal)
+                leader.cut_power()
+                proposal.cancel()
+                self.failureResultOf(proposal)
+
+        async def go_on():
+            async with self.owner.client(others[0]) as client:
+                await client.rename("files/renamed", "files/last")
+                await client.backups.make()
+
+        self.do(propose_alone())
+        for machine in others:
+            machine.start()
+        self.wait()
+        self.do(go_on())
+
+        for machine in others:
+            machine.cut_power()
+            machine.drives[ONE].files.remove_tree(FOLDER)
+            machine.start()
+        note_damage(leader.drives[ONE].files, FOLDER, "a page fails its check")
+        self.wait(10.0)
+        self.recover(leader)
+        self.wait()
+        self.assertEqual(sorted(self.ask(self.owner.read_all)), ["files/last"])
 
     def test_room_is_made(self):
         """The next try does not wait for the delay, which may have grown to a day (S82)."""
