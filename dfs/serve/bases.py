@@ -7,10 +7,11 @@ from __future__ import annotations
 import enum
 from collections.abc import Iterable, Sequence
 
-from attrs import evolve, frozen
+from attrs import frozen
 
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, Order, compare, parting
+from dfs.raft.survivor import epoch_of
 from dfs.serve.rollback import lacks
 
 
@@ -53,16 +54,18 @@ def choose_base(lineages: Sequence[Lineage | None], served: Lineage) -> ChosenBa
 def lineage_beside(member: MemberLineage, backups: Iterable[Lineage], served: Lineage) -> Lineage:
     """Return the lineage by which a member is compared with these backups.
 
-    That is its whole log, unless a backup shows that the cluster has gone on without the uncommitted end.  A proposal
-    that was never acknowledged would otherwise make the member look forked, and so outrank the newer backup.
+    That is its whole log, unless a backup shows that a later leader has dropped the uncommitted end.  A proposal that
+    was never acknowledged would otherwise make the member look forked, and so outrank the newer backup.  A backup of
+    another epoch shows nothing, because a recovery may have gone on without an acknowledged change.
     """
+    if member.end is None or parting(member.logged, served).changes > member.committed.changes:
+        return member.logged
+
     for backup in backups:
-        if not backup.has_runs or compare(member.logged, backup) is not Order.FORKED:
-            continue
-        acknowledged = member.acknowledged(evolve(backup, term=backup.runs[-1].term))  # a position has no term
-        is_end_served = parting(member.logged, served).changes > acknowledged.changes
-        if compare(acknowledged, backup) is Order.AHEAD and not is_end_served:
-            return acknowledged
+        is_of_its_epoch = backup.has_runs and epoch_of(backup.runs[-1].term) == member.end.epoch
+        has_gone_on = is_of_its_epoch and compare(member.committed, backup) is Order.AHEAD
+        if has_gone_on and compare(member.logged, backup) is Order.FORKED:
+            return member.committed
     return member.logged
 
 

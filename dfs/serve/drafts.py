@@ -218,8 +218,10 @@ class Loader:
         """Log the backups that were passed over for a member's log.  They may have changes that this log lacks."""
         for backup in passed_over:
             if with_log is not None and isinstance(backup, FoundBackup):
-                reason = f"the log on {with_log.path} does not go on from it"
-                self._log(f"the backup of the metadata from {when(backup.file.created_ms)} is not used: {reason}")
+                self._log(
+                    f"the backup of the metadata from {when(backup.file.created_ms)} is not used, because the metadata "
+                    f"on {with_log.path} does not descend from it. Changes that only this backup has are left out"
+                )
 
     def _is_foreign(self, lineage: Lineage, member: Base) -> bool:
         """Whether a base with this lineage is passed over for an older one, from which the member's log may go on.  If

@@ -18,7 +18,7 @@ from dfs.client.errors import DFSError
 from dfs.disk.errors import Locked, NotFound
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, Order, compare, have_parted
-from dfs.protocol.messages import EndForks, LineageReport, Status
+from dfs.protocol.messages import EndForks, LineageReport, ProblemKind, Status
 from dfs.raft.errors import StorageCorrupt
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.concurrency import pause
@@ -327,9 +327,16 @@ def _usable_voters(machine: Machine, best: Survivor, current: list[Survivor], ot
     if best.name in barred:
         return set()
 
-    # A member without a term has lost its folder, so the others refuse its vote.
-    present = {each.name for each in current} | {view.node for view in others if view.term}
+    present = {each.name for each in current} | {view.node for view in others if not _is_empty(view)}
     return (present - barred).intersection(best.end.configuration.voters)
+
+
+def _is_empty(view: Status) -> bool:
+    """Whether a member has neither tables nor a log that waits for them.  A voter is so only if it has lost its folder,
+    and the others then refuse its vote.
+    """
+    alarms = {(alarm.kind, alarm.subject) for alarm in view.typed_alarms}
+    return not view.applied and (ProblemKind.METADATA_BEHIND, view.node) not in alarms
 
 
 def _refuse_if_locked(errors: Mapping[str, Exception]) -> None:

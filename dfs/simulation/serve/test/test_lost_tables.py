@@ -189,7 +189,7 @@ class LostTablesTests(LostTablesCase):
         self.damage()
         self.wait(60.0)
         self.assertEqual(self.ask(self.owner.read_all), {"files/last": b"content"})
-        self.assertEqual((nas.state.config.epoch, self.count_messages("is not used: the log on /mnt/")), (0, 1))
+        self.assertEqual((nas.state.config.epoch, self.count_messages("is not used, because the metadata")), (0, 1))
 
     def test_stale_log_beside_a_newer_backup(self):
         """Neither has all that was served.  The backup is taken, because the log is of an abandoned side (S82)."""
@@ -315,7 +315,9 @@ class LostTablesTests(LostTablesCase):
             machine.drives[ONE].files.remove_tree(FOLDER)
             machine.start()
         note_damage(leader.drives[ONE].files, FOLDER, "a page fails its check")
-        self.wait(10.0)
+        leader.start()
+        self.wait(100.0)
+        self.assertNotIn("No change is missing", " ".join(leader.messages))
         self.recover(leader)
         self.wait()
         self.assertEqual(sorted(self.ask(self.owner.read_all)), ["files/last"])
