@@ -614,8 +614,9 @@ class Machine:
         if not self.is_on_our_branch(record):
             return record
 
-        # Another member has its port if this one was replaced meanwhile, or if its disk was put back.
-        taken = {parse_address(at).port for name, at in self.config.members.items() if name != record.member}
+        # Another member here has its port if this one was replaced meanwhile, or if its disk was put back.
+        others = {name: parse_address(at) for name, at in self.config.members.items() if name != record.member}
+        taken = {at.port for name, at in others.items() if self.is_local(name) or at.host == self.host}
         taken |= {other.member_port for other in in_use if self.is_on_our_branch(other)}
         is_alone = all(map(self.is_local, self.config.members))  # so nobody else has to learn a new port
         if record.member_port in taken or (is_alone and not self._is_free(record.member_port)):

@@ -1,6 +1,7 @@
-"""A clone of a data disk registers from another machine.  The members beside the original must still be found."""
+"""The machines must go on finding the members: beside a clone of a disk, and after a wrong address."""
 
 from dfs.runtime.address import parse_address
+from dfs.serve.machine import Machine
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.owner import record_of
 from dfs.simulation.serve.test.test_recovery import ONE, ServeCase
@@ -71,4 +72,20 @@ class MemberAddressTests(ServeCase):
         self.wait()
         self.assertEqual(machine.state.config.members, members)
         self.assert_all_serve()
+        self.finish()
+
+    def test_same_port_on_two_machines(self):
+        """Machines that add members at the same time may choose one port.  A member keeps it over a restart, because
+        the others would not learn a new one.
+        """
+        _, first, second = (self.machine(1) for _ in range(3))
+        port = record_of(first.drives[ONE]).member_port
+        self.patch(Machine, "_member_port", lambda machine: port)
+        self.ask(lambda client: client.membership.remove(record_of(second.drives[ONE]).member))
+        self.wait()
+        self.assertEqual(record_of(second.drives[ONE]).member_port, port)
+
+        self.patch(Machine, "_member_port", lambda machine: port + 100)
+        self.boot(second, ONE)
+        self.assertEqual(record_of(second.drives[ONE]).member_port, port)
         self.finish()
