@@ -52,6 +52,7 @@ class DroppedEndTests(SynchronousTestCase):
         return lineage_beside(MemberLineage(COMMON.lineage, SAME_RUN.lineage, end), [backup.lineage.position()], served)
 
     def test_cluster_has_gone_on_without_it(self):
+        """The end does not count if a backup of the same epoch has another change in its place."""
         self.assertEqual(self.lineage(LEFT), COMMON.lineage)
 
     def test_it_may_be_acknowledged(self):
