@@ -18,7 +18,7 @@ from dfs.protocol.lineage import Lineage, have_parted
 from dfs.protocol.messages import LineageReport
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.address import parse_address
-from dfs.serve.branches import Branch, best_branch, may_return
+from dfs.serve.branches import Branch, best_branch, choose, may_return
 from dfs.serve.rollback import lacks
 
 
@@ -53,6 +53,7 @@ class Decision:
     :ivar foreign_leaders: their reports, by address.
     :ivar foreign: the addresses at which members of those leaders have answered.
     :ivar to_ask: addresses at which members of another branch may answer.
+    :ivar remembered: the branch that it has served last, if that has another epoch than its leaderless one.
     """
 
     branch: Branch
@@ -62,6 +63,7 @@ class Decision:
     foreign_leaders: Mapping[str, LineageReport]
     foreign: frozenset[str]
     to_ask: tuple[str, ...]
+    remembered: Branch | None = None
 
 
 def decide(seen: Observation) -> Decision:
@@ -72,9 +74,13 @@ def decide(seen: Observation) -> Decision:
     our_address = next((address for address, leader in leaders.items() if _is_ours(leader, seen)), None)
     ours = _without_leader(seen, leaders.values()) if our_address is None else led[our_address]
     others = [branch for address, branch in led.items() if address != our_address]
-    if ours.has_leader:  # otherwise the machine has compared its disks already
+    remembered = None
+    if ours.has_leader:
         led_epochs = {branch.epoch for branch in others}
         others += [branch for branch in seen.other_local if branch.epoch not in led_epochs]
+    else:  # the machine has compared its disks already
+        remembered = _remembered(seen)
+        others = _successors(ours, remembered, others)
 
     best = best_branch(ours, others, seen.last_epoch)
     if seen.is_overdue and not leaders:
@@ -95,6 +101,7 @@ def decide(seen: Observation) -> Decision:
         foreign_leaders=foreign_leaders,
         foreign=frozenset(foreign),
         to_ask=_addresses_to_ask(seen, leaders.values()),
+        remembered=None if best.has_leader else remembered,
     )
 
 
@@ -201,6 +208,31 @@ def _without_leader(seen: Observation, leaders: Collection[LineageReport]) -> Br
         lineages=(*local.lineages, *(MemberLineage(lineage, lineage) for lineage in answering.values())),
         has_majority=(has_answering_majority or has_local_majority) and not seen.is_overdue,
     )
+
+
+def _remembered(seen: Observation) -> Branch | None:
+    """Describe the branch that the machine has served last, if it follows another epoch now.  That is so when its disks
+    were put back to before a recovery.
+    """
+    if seen.last_epoch is None or seen.last_epoch == seen.local.epoch:
+        return None
+    return Branch(seen.last_epoch, {}, (MemberLineage(seen.last_position, seen.last_position),))
+
+
+def _successors(ours: Branch, remembered: Branch | None, led: Collection[Branch]) -> list[Branch]:
+    """Return the branches with a leader that may take the place of our leaderless one, in the order of comparison.
+
+    A leader of our own epoch comes first.  If our members have elected it, this machine's clients reach it already, and
+    the others must have its changes too.  A third epoch must also be one for which the machine would have left the
+    remembered branch.
+    """
+
+    def is_eligible(theirs: Branch) -> bool:
+        if remembered is None or theirs.epoch in (ours.epoch, remembered.epoch):
+            return True
+        return choose(remembered, theirs, remembered.epoch).follows
+
+    return sorted(filter(is_eligible, led), key=lambda theirs: theirs.epoch != ours.epoch)
 
 
 def _waiting_branches(seen: Observation) -> Iterator[Branch]:

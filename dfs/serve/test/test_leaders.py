@@ -92,6 +92,35 @@ class DecideTests(SynchronousTestCase):
         self.assertEqual(set(decision.to_ask), {"a:7001", "x:7001", "y:7001"})
 
 
+class PutBackTests(SynchronousTestCase):
+    """The machine has served LEFT in the epoch 5.  Then its disk was put back to COMMON in the epoch 0."""
+
+    def decision(self, *reports):
+        return on_c(COMMON, *reports, last_epoch=5, last_position=LEFT.lineage.position())
+
+    def test_remembered_branch(self):
+        """The machine returns to it, and also follows a later recovery that has its changes."""
+        for epoch in 5, 9:
+            leader = report("a2", FURTHER_LEFT, ["a2"], epoch=epoch, leads=True)
+            self.assertEqual(self.decision(leader).leader, leader)
+
+    def test_recovery_that_lacks_what_was_served(self):
+        """It has all changes of the disk, but the machine follows it only if the owner has chosen it."""
+        leader = report("a2", RIGHT, ["a2"], epoch=9, leads=True)
+        decision = self.decision(leader)
+        self.assertEqual((decision.leader, decision.foreign, decision.remembered.epoch), (None, {"a:7001"}, 5))
+
+        chosen = evolve(leader, overruled=(5,))
+        self.assertEqual((self.decision(chosen).leader, self.decision(chosen).remembered), (chosen, None))
+
+    def test_our_members_have_a_leader(self):
+        """The machine's clients reach it, so the machine leaves it only for a branch that has its changes."""
+        recovered = report("a2", LEFT, ["a2"], epoch=5, leads=True)
+        leader = report("b", RIGHT, leads=True)
+        self.assertEqual(self.decision(recovered, leader).leader, leader)
+        self.assertEqual(self.decision(recovered, report("b", COMMON.run(9), leads=True)).leader, recovered)
+
+
 class AvoidTests(SynchronousTestCase):
     """Our branch has two members on the host a, which has recovered without a change of ours."""
 

@@ -2,12 +2,13 @@
 
 import re
 
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, succeed
 
 from dfs.client.errors import DFSError
 from dfs.protocol.messages import ProblemKind
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve.branch_search import SEARCH_INTERVAL, BranchSearch
+from dfs.serve.branch_tracker import BranchTracker
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.leaders import branch_of
 from dfs.serve.members import VOTERS
@@ -156,6 +157,55 @@ class RecoveredElsewhereTests(BranchCase):
             each.start()
         self.wait(6 * DEAD_AFTER)
         self.assertEqual([len(self.forks_at(each)) for each in machines], [1, 1])
+
+
+class PutBackBeforeRecoveryTests(BranchCase):
+    """The third machine has served a recovery, and remembers that.  Its disk is put back to before the recovery."""
+
+    def setUp(self):
+        super().setUp()
+        self.first, self.second, self.third = (self.machine(disks) for disks in (2, 1, 1))
+        self.wait()
+        self.image = self.owner.take_image()
+        for each in self.owner.machines:
+            each.cut_power()
+
+    def test_upload_before_the_memory_is_replaced(self):
+        """It forms the old branch with the second machine, and takes an upload.  Then the recovery answers again."""
+        self.recover(self.first)
+        self.third.start()
+        self.wait()
+        self.assertTrue(self.do(self.owner.store(self.third, b"recovered")))
+        self.wait()
+
+        self.cut_off(self.first)
+        self.owner.put_back(self.image, self.third, [ONE], with_memory=False)
+        replacing = self.patch(BranchTracker, "remember", lambda *_, **__: succeed(None))
+        for each in self.second, self.third:
+            each.start()
+        self.wait()
+        self.assertTrue(self.do(self.owner.store(self.third, b"old branch")))
+        self.owner.switch.heal()
+        self.wait(SEARCH_INTERVAL)
+        replacing.restore()
+        self.assertEqual(self.at(self.third, lambda client: client.read("files/04")), b"old branch")
+        self.assertEqual([len(self.forks_at(each)) for each in (self.first, self.third)], [1, 1])
+
+    def test_another_recovery(self):
+        """That one lacks what the machine has served, so the machine follows it only when the owner has chosen it."""
+        self.recover(self.third)
+        self.assertTrue(self.do(self.owner.store(self.third, b"recovered")))
+        self.wait()
+        self.owner.put_back(self.image, self.third, [ONE], with_memory=False)
+        self.recover(self.first)
+        self.assertTrue(self.do(self.owner.store(self.first, b"again")))
+
+        self.third.start()
+        self.wait(4 * DEAD_AFTER)
+        self.assertEqual((self.third.state.config.epoch, self.do(self.owner.health(self.third))), (0, None))
+        self.assertIn(f"were used separately, and {self.first.host.ip} lacks changes", self.third.messages[-1])
+        self.type_advice(self.first, 0, on=self.first)
+        self.assert_one_branch([self.first, self.third])
 
 
 class EqualBranchesTests(BranchCase):
