@@ -50,6 +50,11 @@ class FullDiskTests(full_disks.FullDisksCase):
         self.kind = "btrfs --data dup"
         self.story(1, "berkeleydb", [self.foreign_file], sizes=(1200,))
 
+    def test_btrfs_without_the_ballast(self) -> None:
+        """With two copies Berkeley DB needs free space to open.  The member gives up its spare log files for that."""
+        self.kind = "btrfs --data dup"
+        self.story(1, "berkeleydb", [self.stalled_program], sizes=(1200,))
+
     def test_btrfs_cannot_be_written(self) -> None:
         """With two copies a runaway program leaves the member nothing to start with.  The owner is told to make room,
         not to recover, and then the service goes on by itself."""

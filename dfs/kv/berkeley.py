@@ -18,7 +18,7 @@ log is replayed from there.
 
 The store's reserve lies behind the last page of the tables and behind the end of the engine's log.  Log files that the
 engine has not begun yet are made empty, with all of their space allocated.  Its recovery would delete them, so they are
-called ``spare.N`` meanwhile.
+called ``spare.N`` meanwhile.  They are given up if the disk is too full for that recovery.
 
 The engine shortens the tables whenever their last page becomes free, which would give their reserve away.  So a batch
 that makes them longer ends by putting a record of ours, the *pin*, on the new last page.  Tables of layout 1 have no
@@ -503,8 +503,18 @@ def _recovering(disk: IDisk, folder: str) -> Iterator[None]:
         yield
     except (bdb.DBRunRecoveryError, bdb.DBPageNotFoundError) as error:
         if disk.space(folder).writable < LOG_WATERMARK:
+            _give_up_spares(disk, folder)
             raise DiskFull(folder, "the disk is too full to open the tables", ENOSPC) from error
         raise StoreCorrupt(f"{folder}: {RUINED} ({error})") from error
+
+
+def _give_up_spares(disk: IDisk, folder: str) -> None:
+    """Free the space of the empty log files for the next start.  On a file system that copies on write, the recovery
+    needs new blocks and cannot use theirs.
+    """
+    for name in disk.list_folder(folder):
+        if name.startswith(SPARE):
+            disk.unlink(f"{folder}/{name}")
 
 
 def _recovered(folder: str, cache: int, log_length: int) -> Any:

@@ -167,6 +167,29 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
         self.assertNotIsInstance(error, StoreCorrupt)
         self.assertIn("too full", str(error))
 
+    def test_spare_logs_on_a_full_disk(self) -> None:
+        """They are given up if the recovery fails for want of space, and the next start has all pairs."""
+        from dfs.kv import berkeley
+
+        def give_up(folder: str, cache: int, log_length: int) -> None:
+            raise berkeley.bdb.DBRunRecoveryError(-30973, "Fatal error, run database recovery")
+
+        store = self.opened()
+        store.reserve(4 << 20)
+        store.apply(Batch({b"key": b"value"}))
+        store.sync()
+        folder = self.copied()
+        failing = self.patch(berkeley, "_open_environment", give_up)
+        self.assertRaises(StoreCorrupt, self.opened, folder)
+        self.assertIn("spare.0", os.listdir(folder))
+
+        full = self.patch(self.disk, "space", lambda path: Space(1 << 30, 0))
+        self.assertRaises(StoreFailed, self.opened, folder)
+        self.assertEqual([name for name in os.listdir(folder) if name.startswith("spare.")], [])
+        failing.restore()
+        full.restore()
+        self.assertEqual(self.opened(folder).get(b"key"), b"value")
+
     def test_logs_that_were_made_in_advance(self) -> None:
         """The engine goes on into the empty log files of the reserve, and recovers from them."""
         store = self.opened()
