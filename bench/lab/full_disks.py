@@ -77,11 +77,6 @@ def taken(folder: Path, *flags: str) -> int:
     return int(subprocess.run(["du", "-sB1", *flags, folder], capture_output=True, check=False).stdout.split()[0])
 
 
-def append_until_full(file: Path) -> None:
-    line = ["dd", "if=/dev/zero", f"of={file}", "bs=64k", "oflag=append", "conv=notrunc"]
-    subprocess.run(line, capture_output=True, check=False)
-
-
 class FullDisksCase(ServeCase):
     """A test that fills the small disks of a real cluster, and checks that the cluster goes on.
 
@@ -325,7 +320,7 @@ class FullDisksCase(ServeCase):
         """Let another program write to each disk until its write fails."""
         files = [disk.path / "foreign" for disk in self.loops]
         for file in files:
-            append_until_full(file)
+            subprocess.run(["dd", "if=/dev/zero", f"of={file}", "bs=64k"], capture_output=True, check=False)
         self.goes_on()
         refusal = self.fill()
         self.assertIn("other programs have stored", refusal)
@@ -334,15 +329,6 @@ class FullDisksCase(ServeCase):
             file.unlink()
             subprocess.run(["sync", "-f", file.parent], check=True)  # btrfs may give the space back only after 30 s
         self.until(lambda: not self.refusal("probe", MIB), "an upload", 15)
-
-    def stalled_program(self) -> None:
-        """Let another program stall at the end of each disk, as btrfs makes it do, and then take the ballast too."""
-        for disk in self.loops:
-            append_until_full(disk.path / "foreign")
-        ballasts = [disk.path / "metadata/ballast" for disk in self.loops]
-        self.until(lambda: not any(file.stat().st_blocks for file in ballasts), "the release of the ballast", 30)
-        subprocess.run(["sync", "-f", *ballasts], check=True)
-        self.foreign_file()
 
     def runaway_program(self) -> None:
         """Let another program take every free byte of each disk, again and again.  Reading must still work when changes

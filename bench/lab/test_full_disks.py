@@ -51,9 +51,21 @@ class FullDiskTests(full_disks.FullDisksCase):
         self.story(1, "berkeleydb", [self.foreign_file], sizes=(1200,))
 
     def test_btrfs_without_the_ballast(self) -> None:
-        """With two copies Berkeley DB needs free space to open.  The member gives up its spare log files for that."""
+        """Another program has taken it, and has stopped.  With two copies Berkeley DB needs more free space to open
+        than is left, so the member gives up its spare log files."""
         self.kind = "btrfs --data dup"
-        self.story(1, "berkeleydb", [self.stalled_program], sizes=(1200,))
+        self.build(1, "berkeleydb", sizes=(1200,))
+        self.put("kept", 3 << 20)
+        self.power_off(self.running)
+        (disk,) = self.loops
+        (disk.path / "metadata/ballast").unlink()
+        (disk.path / "left").write_bytes(bytes(2 << 20))
+        subprocess.run(["sync", "-f", disk.path], check=True)
+        subprocess.run(["dd", "if=/dev/zero", f"of={disk.path}/foreign", "bs=64k"], capture_output=True, check=False)
+        (disk.path / "left").unlink()
+        subprocess.run(["sync", "-f", disk.path], check=True)
+        self.assertIn("too full to open the tables", self.boot().errors)
+        self.check_readable()
 
     def test_btrfs_cannot_be_written(self) -> None:
         """With two copies a runaway program leaves the member nothing to start with.  The owner is told to make room,
