@@ -55,14 +55,15 @@ def lineage_beside(member: MemberLineage, backups: Iterable[Lineage], served: Li
     """Return the lineage by which a member is compared with these backups.
 
     That is its whole log, unless a backup shows that a later leader has dropped the uncommitted end.  A proposal that
-    was never acknowledged would otherwise make the member look forked, and so outrank the newer backup.  A backup of
-    another epoch shows nothing, because a recovery may have gone on without an acknowledged change.
+    was never acknowledged would otherwise make the member look forked, and so outrank the newer backup.  That leader
+    must be of the member's epoch, because a recovery may have gone on without an acknowledged change.
     """
     if member.end is None or parting(member.logged, served).changes > member.committed.changes:
         return member.logged
 
     for backup in backups:
-        is_of_its_epoch = backup.has_runs and epoch_of(backup.runs[-1].term) == member.end.epoch
+        later = [run for run in backup.runs if run.index > member.committed.index and run not in member.logged.runs]
+        is_of_its_epoch = bool(later) and epoch_of(later[0].term) == member.end.epoch
         has_gone_on = is_of_its_epoch and compare(member.committed, backup) is Order.AHEAD
         if has_gone_on and compare(member.logged, backup) is Order.FORKED:
             return member.committed

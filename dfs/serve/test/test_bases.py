@@ -55,6 +55,14 @@ class DroppedEndTests(SynchronousTestCase):
         """The end does not count if a backup of the same epoch has another change in its place."""
         self.assertEqual(self.lineage(LEFT), COMMON.lineage)
 
+    def test_recovery_came_later(self):
+        """The leader that has dropped the end decides, and not the epoch in which the backup was made."""
+        recovered = evolve(LEFT, lineage=LEFT.in_epoch(5)).run(9).change("after the recovery")
+        self.assertEqual(self.lineage(recovered), COMMON.lineage)
+
+        recovered_at_once = evolve(COMMON, lineage=COMMON.in_epoch(5)).run(9).change("after the recovery")
+        self.assertEqual(self.lineage(recovered_at_once), SAME_RUN.lineage)
+
     def test_it_may_be_acknowledged(self):
         """The end counts if the backup has no other change, is of a recovery, or if the machine has served the end."""
         self.assertEqual(self.lineage(IDLE), SAME_RUN.lineage)
