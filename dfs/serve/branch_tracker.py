@@ -230,8 +230,7 @@ class BranchTracker:
         machine.avoid(leaders.addresses_to_avoid(decision, reports, machine.avoided, machine.host))
 
         for address, leader in decision.foreign_leaders.items():
-            for ours in filter(None, (decision.branch, decision.remembered)):
-                await fork_evidence.report_to_foreign_leader(machine, self._runtime, ours, address, leader)
+            await fork_evidence.report_to_foreign_leader(machine, self._runtime, decision.branch, address, leader)
 
     # ---- what this machine has served
 

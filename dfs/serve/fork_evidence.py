@@ -94,10 +94,14 @@ async def report_to_foreign_leader(
     if ours.has_leader and is_ahead(ours, theirs):
         return  # their machines follow us by themselves
 
-    evidence = _of_our_branch(machine, ours, theirs)
-    if evidence is not None and _is_news(evidence, leader):
-        with suppress(DFSError):  # it is reported again after the next search
-            await ask(runtime, address, ReportWitness(evidence), Done, machine.login)
+    found = [_of_our_branch(machine, ours, theirs)]
+    if not ours.has_leader and (aside := local_branches.served_aside(machine)):
+        found.append(of_folder(machine, aside.disk, aside.name, leader.lineage))
+
+    for evidence in filter(None, found):
+        if _is_news(evidence, leader):
+            with suppress(DFSError):  # it is reported again after the next search
+                await ask(runtime, address, ReportWitness(evidence), Done, machine.login)
 
 
 def _of_our_branch(machine: Machine, ours: Branch, theirs: Branch) -> Fork | None:

@@ -31,6 +31,7 @@ class Observation:
     :ivar reports: by the address that was asked.
     :ivar last_epoch: of the state that it has last served, or None.  ``last_position`` is how far that had come.
     :ivar is_overdue: our branch has been without a leader for so long that it may never elect one.
+    :ivar served_aside: the lineage of a set-aside folder with served changes that ``local`` lacks, or None.
     """
 
     local: Branch
@@ -40,6 +41,7 @@ class Observation:
     last_epoch: int | None = None
     last_position: Lineage = Lineage()
     is_overdue: bool = False
+    served_aside: Lineage | None = None
 
 
 @frozen
@@ -53,7 +55,6 @@ class Decision:
     :ivar foreign_leaders: their reports, by address.
     :ivar foreign: the addresses at which members of those leaders have answered.
     :ivar to_ask: addresses at which members of another branch may answer.
-    :ivar remembered: the branch that it has served last, if that has another epoch than its leaderless one.
     """
 
     branch: Branch
@@ -63,7 +64,6 @@ class Decision:
     foreign_leaders: Mapping[str, LineageReport]
     foreign: frozenset[str]
     to_ask: tuple[str, ...]
-    remembered: Branch | None = None
 
 
 def decide(seen: Observation) -> Decision:
@@ -74,13 +74,11 @@ def decide(seen: Observation) -> Decision:
     our_address = next((address for address, leader in leaders.items() if _is_ours(leader, seen)), None)
     ours = _without_leader(seen, leaders.values()) if our_address is None else led[our_address]
     others = [branch for address, branch in led.items() if address != our_address]
-    remembered = None
     if ours.has_leader:
         led_epochs = {branch.epoch for branch in others}
         others += [branch for branch in seen.other_local if branch.epoch not in led_epochs]
     else:  # the machine has compared its disks already
-        remembered = _remembered(seen)
-        others = _successors(ours, remembered, others)
+        others = _successors(seen, others)
 
     best = best_branch(ours, others, seen.last_epoch)
     if seen.is_overdue and not leaders:
@@ -101,7 +99,6 @@ def decide(seen: Observation) -> Decision:
         foreign_leaders=foreign_leaders,
         foreign=frozenset(foreign),
         to_ask=_addresses_to_ask(seen, leaders.values()),
-        remembered=None if best.has_leader else remembered,
     )
 
 
@@ -210,29 +207,25 @@ def _without_leader(seen: Observation, leaders: Collection[LineageReport]) -> Br
     )
 
 
-def _remembered(seen: Observation) -> Branch | None:
-    """Describe the branch that the machine has served last, if it follows another epoch now.  That is so when its disks
-    were put back to before a recovery.
-    """
-    if seen.last_epoch is None or seen.last_epoch == seen.local.epoch:
-        return None
-    return Branch(seen.last_epoch, {}, (MemberLineage(seen.last_position, seen.last_position),))
-
-
-def _successors(ours: Branch, remembered: Branch | None, led: Collection[Branch]) -> list[Branch]:
+def _successors(seen: Observation, led: Collection[Branch]) -> list[Branch]:
     """Return the branches with a leader that may take the place of our leaderless one, in the order of comparison.
 
     A leader of our own epoch comes first.  If our members have elected it, this machine's clients reach it already, and
-    the others must have its changes too.  A third epoch must also be one for which the machine would have left the
-    remembered branch.
+    the others must have its changes too.
     """
+    eligible = (theirs for theirs in led if not _would_hide_served_folder(theirs, seen))
+    return sorted(eligible, key=lambda theirs: theirs.epoch != seen.local.epoch)
 
-    def is_eligible(theirs: Branch) -> bool:
-        if remembered is None or theirs.epoch in (ours.epoch, remembered.epoch):
-            return True
-        return choose(remembered, theirs, remembered.epoch).follows
 
-    return sorted(filter(is_eligible, led), key=lambda theirs: theirs.epoch != ours.epoch)
+def _would_hide_served_folder(theirs: Branch, seen: Observation) -> bool:
+    """Whether a branch lacks changes that this machine has served and holds in a set-aside folder, and the owner has
+    not chosen it.  A leader of our epoch, or of the one served last, may have been elected by members that were put
+    back.  It is followed all the same.
+    """
+    if seen.served_aside is None or seen.last_epoch is None or theirs.epoch in (seen.local.epoch, seen.last_epoch):
+        return False
+    served = Branch(seen.last_epoch, {}, (MemberLineage(seen.served_aside, seen.served_aside),))
+    return not choose(served, theirs, seen.last_epoch).follows
 
 
 def _waiting_branches(seen: Observation) -> Iterator[Branch]:

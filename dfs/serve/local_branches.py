@@ -7,8 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from attrs import frozen
+
 from dfs.metaserver.lineage_file import MemberLineage
+from dfs.protocol.lineage import Lineage, Order, compare
 from dfs.protocol.messages import LineageReport
+from dfs.runtime.local_cluster import METADATA
 from dfs.serve.branches import Branch, newly_followed
 from dfs.serve.disk import Disk
 from dfs.serve.leaders import Observation
@@ -16,6 +20,15 @@ from dfs.serve.machine import Machine
 from dfs.serve.record import DiskRecord, MachineConfig
 
 Members = list[tuple[Disk, DiskRecord]]
+
+
+@frozen
+class AsideFolder:
+    """A former member's folder that is set aside on a disk, and what that member had committed."""
+
+    disk: Disk
+    name: str
+    lineage: Lineage
 
 
 def all_members(machine: Machine) -> Members:
@@ -55,6 +68,26 @@ def others(machine: Machine) -> tuple[Branch, ...]:
     return tuple(found)
 
 
+def served_aside(machine: Machine) -> AsideFolder | None:
+    """Return the set-aside folder with the most of what this machine has served in another epoch, if our members lack
+    that.  When disks are put back to before a recovery, the folder that it went on from may be all that is left of it.
+    """
+    memory = machine.last_served
+    if memory.epoch in (None, machine.config.epoch):
+        return None
+
+    folders = [
+        AsideFolder(disk, name, member.committed)
+        for disk, _ in machine.in_use()
+        for name, member in disk.lineages.items()
+        if name != METADATA and member is not None
+    ]
+    followed = ours(machine)
+    served = (each for each in folders if compare(memory.position, each.lineage) is not Order.FORKED)
+    lacking = (each for each in served if not followed.has_changes_of(each.lineage))
+    return max(lacking, key=lambda each: each.lineage.changes, default=None)
+
+
 def _branch(machine: Machine, config: MachineConfig, members: Members) -> Branch:
     lineages = [disk.member_lineage for disk, _ in members if disk.member_lineage is not None]
     if machine.last_served.epoch == config.epoch:
@@ -72,6 +105,7 @@ def observe(machine: Machine, reports: Mapping[str, LineageReport], is_overdue: 
         record.member: disk.member_lineage.committed if disk.member_lineage else None
         for disk, record in our_members(machine)
     }
+    aside = served_aside(machine)
     return Observation(
         local=ours(machine),
         other_local=others(machine),
@@ -80,4 +114,5 @@ def observe(machine: Machine, reports: Mapping[str, LineageReport], is_overdue: 
         last_epoch=machine.last_served.epoch,
         last_position=machine.last_served.position,
         is_overdue=is_overdue,
+        served_aside=aside.lineage if aside else None,
     )

@@ -561,8 +561,8 @@ class Machine:
         self.update_config(disks=others, last_number=self._highest_number([name]))
 
     def _member_port(self) -> int:
-        """Choose a free port for a new member.  Members have different ports even on different machines, so a disk can
-        move to any of them.
+        """Choose a free port for a new member.  It differs from those of the known members on other machines too, so
+        that a disk can move to any of them.
         """
         taken = {parse_address(address).port for address in self.config.members.values()}
         taken |= {record.member_port for _, record in self.in_use()}

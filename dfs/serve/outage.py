@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from attrs import evolve
 
+from dfs.protocol.lineage import contains
 from dfs.protocol.messages import OutageCause as Cause
 from dfs.protocol.messages import ServeOutage
 from dfs.raft.survivor import epoch_of
@@ -155,7 +156,11 @@ class Diagnosis:
     def _foreign_branch(self) -> ServeOutage | None:
         for address, leader in self._reconciler.branches.foreign_leaders.items():
             if epoch_of(leader.term) != self._machine.config.epoch:
-                return self._outage(Cause.FORKED, [parse_address(address).host], needs_proof=True)
+                outage = self._outage(Cause.FORKED, [parse_address(address).host], needs_proof=True)
+                aside = local_branches.served_aside(self._machine)
+                if aside is None or contains(leader.lineage, aside.lineage):
+                    return outage
+                return evolve(outage, base=labels.text(f"{aside.disk.path}/{aside.name}"))
         return None
 
     def _parted(self) -> ServeOutage | None:

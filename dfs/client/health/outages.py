@@ -17,6 +17,7 @@ from dfs.client.health.answer import Advice, Problem, Tone
 from dfs.client.health.words import joined, listed, sentence_of, too_few_answer
 from dfs.protocol.messages import OutageCause as Cause
 from dfs.protocol.messages import ProblemKind, ServeOutage
+from dfs.runtime.local_cluster import METADATA
 
 NOT_SERVED = "No file can be read or stored."
 MAY_LOSE = "It deletes no file. The latest renames, deletes and changes of users or settings may be lost."
@@ -67,7 +68,10 @@ def _bring_back(outage: ServeOutage) -> list[Advice]:
 
 
 def _read_meanwhile(outage: ServeOutage) -> list[Advice]:
-    return [commands.read_only(outage.line, "To read the files meanwhile")] if outage.base else []
+    if not outage.base:
+        return []
+    is_set_aside = not outage.base.endswith(f"/{METADATA}")  # the command finds only a member's folder by itself
+    return [commands.read_only(outage.line, "To read the files meanwhile", outage.base if is_set_aside else "")]
 
 
 def _last_resort(outage: ServeOutage, otherwise: str, reason: str = MAY_LOSE) -> list[Advice]:

@@ -95,8 +95,8 @@ class DecideTests(SynchronousTestCase):
 class PutBackTests(SynchronousTestCase):
     """The machine has served LEFT in the epoch 5.  Then its disk was put back to COMMON in the epoch 0."""
 
-    def decision(self, *reports):
-        return on_c(COMMON, *reports, last_epoch=5, last_position=LEFT.lineage.position())
+    def decision(self, *reports, aside=LEFT.lineage):
+        return on_c(COMMON, *reports, last_epoch=5, last_position=LEFT.lineage.position(), served_aside=aside)
 
     def test_remembered_branch(self):
         """The machine returns to it, and also follows a later recovery that has its changes."""
@@ -105,13 +105,14 @@ class PutBackTests(SynchronousTestCase):
             self.assertEqual(self.decision(leader).leader, leader)
 
     def test_recovery_that_lacks_what_was_served(self):
-        """It has all changes of the disk, but the machine follows it only if the owner has chosen it."""
+        """The machine follows it only if no set-aside folder has that change, or if the owner has chosen it."""
         leader = report("a2", RIGHT, ["a2"], epoch=9, leads=True)
         decision = self.decision(leader)
-        self.assertEqual((decision.leader, decision.foreign, decision.remembered.epoch), (None, {"a:7001"}, 5))
+        self.assertEqual((decision.leader, decision.foreign), (None, {"a:7001"}))
 
+        self.assertEqual(self.decision(leader, aside=None).leader, leader)
         chosen = evolve(leader, overruled=(5,))
-        self.assertEqual((self.decision(chosen).leader, self.decision(chosen).remembered), (chosen, None))
+        self.assertEqual(self.decision(chosen).leader, chosen)
 
     def test_our_members_have_a_leader(self):
         """The machine's clients reach it, so the machine leaves it only for a branch that has its changes."""

@@ -191,19 +191,61 @@ class PutBackBeforeRecoveryTests(BranchCase):
         self.assertEqual(self.at(self.third, lambda client: client.read("files/04")), b"old branch")
         self.assertEqual([len(self.forks_at(each)) for each in (self.first, self.third)], [1, 1])
 
-    def test_another_recovery(self):
-        """That one lacks what the machine has served, so the machine follows it only when the owner has chosen it."""
+    def test_change_that_it_only_remembers(self):
+        """Another recovery lacks that change.  No folder has it any more, so the machine follows, and a fork opens."""
         self.recover(self.third)
-        self.assertTrue(self.do(self.owner.store(self.third, b"recovered")))
+        self.renamed(self.third)
         self.wait()
         self.owner.put_back(self.image, self.third, [ONE], with_memory=False)
         self.recover(self.first)
-        self.assertTrue(self.do(self.owner.store(self.first, b"again")))
+        self.third.start()
+        self.wait(4 * DEAD_AFTER)
+        self.assertEqual(self.third.state.config.epoch, self.first.state.config.epoch)
+        self.assertEqual(len(self.forks_at(self.third)), 1)
 
+    def holds_a_served_folder(self):
+        """Its rename is left only in the folder that it had recovered from.  It does not follow another recovery."""
+        for each in self.owner.machines:
+            each.start()
+        self.wait()
+        name = self.renamed(self.third)
+        self.wait(2.0)
+        for each in self.first, self.second:
+            self.owner.put_back(self.image, each, list(each.drives), with_memory=True)
+        self.third.cut_power()
+        for starting in [self.first, self.second], [self.third]:
+            for each in starting:
+                each.start()
+            self.wait()
+        outvoted = self.owner.take_image()
+
+        for each in self.owner.machines:
+            each.cut_power()
+        self.do(self.owner.recover(self.third, f"{ONE}/{SET_ASIDE}"))
+        self.wait()
+        self.owner.put_back(outvoted, self.third, [ONE], with_memory=False)
+        self.recover(self.first)
         self.third.start()
         self.wait(4 * DEAD_AFTER)
         self.assertEqual((self.third.state.config.epoch, self.do(self.owner.health(self.third))), (0, None))
-        self.assertIn(f"were used separately, and {self.first.host.ip} lacks changes", self.third.messages[-1])
+        return name
+
+    def test_served_folder_is_chosen(self):
+        """The command in its log names that folder, and brings the rename back."""
+        name = self.holds_a_served_folder()
+        self.assertIn(f"--read-only --from {ONE}/{SET_ASIDE} ", self.third.messages[-1])
+        self.do(self.owner.recover(self.third, re.findall(r"--from (\S+)", self.third.messages[-1])[0]))
+        self.wait()
+        self.assert_one_branch([self.first, self.third])
+        self.assertIn(name, self.names_at(self.first))
+
+    def test_served_folder_is_given_up(self):
+        """The machine follows the other recovery once the owner has kept that.  The later changes that it only
+        remembers then open a fork of their own."""
+        name = self.holds_a_served_folder()
+        self.type_advice(self.first, 0, on=self.first)
+        self.assertNotIn(name, self.names_at(self.third))
+        self.assertIn("memory", self.forks_at(self.third)[0].effect)
         self.type_advice(self.first, 0, on=self.first)
         self.assert_one_branch([self.first, self.third])
 
