@@ -58,13 +58,13 @@ def lineage_beside(member: MemberLineage, backups: Iterable[Lineage], served: Li
     was never acknowledged would otherwise make the member look forked, and so outrank the newer backup.  That leader
     must be of the member's epoch, because a recovery may have gone on without an acknowledged change.
     """
-    if member.end is None or parting(member.logged, served).changes > member.committed.changes:
+    end = member.end
+    if end is None or parting(member.logged, served).changes > member.committed.changes:
         return member.logged
 
     for backup in backups:
-        later = [run for run in backup.runs if run.index > member.committed.index and run not in member.logged.runs]
-        is_of_its_epoch = bool(later) and epoch_of(later[0].term) == member.end.epoch
-        has_gone_on = is_of_its_epoch and compare(member.committed, backup) is Order.AHEAD
+        has_later_leader = any(epoch_of(run.term) == end.epoch and run.term > end.term for run in backup.runs)
+        has_gone_on = has_later_leader and compare(member.committed, backup) is Order.AHEAD
         if has_gone_on and compare(member.logged, backup) is Order.FORKED:
             return member.committed
     return member.logged

@@ -47,8 +47,8 @@ class BaseTests(SynchronousTestCase):
 class DroppedEndTests(SynchronousTestCase):
     """A member has committed COMMON, and its log ends in one more change."""
 
-    def lineage(self, backup, served=Lineage(), epoch=0):
-        end = LogEnd(1, 7, Configuration(("a", "b", "c")), epoch)
+    def lineage(self, backup, served=Lineage(), epoch=0, term=1):
+        end = LogEnd(term, 7, Configuration(("a", "b", "c")), epoch)
         return lineage_beside(MemberLineage(COMMON.lineage, SAME_RUN.lineage, end), [backup.lineage.position()], served)
 
     def test_cluster_has_gone_on_without_it(self):
@@ -62,6 +62,10 @@ class DroppedEndTests(SynchronousTestCase):
 
         recovered_at_once = evolve(COMMON, lineage=COMMON.in_epoch(5)).run(9).change("after the recovery")
         self.assertEqual(self.lineage(recovered_at_once), SAME_RUN.lineage)
+
+    def test_earlier_leader(self):
+        """A leader of a lower term has dropped nothing.  The end may have been acknowledged after it had died."""
+        self.assertEqual(self.lineage(LEFT, term=3), SAME_RUN.lineage)
 
     def test_it_may_be_acknowledged(self):
         """The end counts if the backup has no other change, is of a recovery, or if the machine has served the end."""
