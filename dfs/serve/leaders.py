@@ -31,7 +31,7 @@ class Observation:
     :ivar reports: by the address that was asked.
     :ivar last_epoch: of the state that it has last served, or None.  ``last_position`` is how far that had come.
     :ivar is_overdue: our branch has been without a leader for so long that it may never elect one.
-    :ivar served_aside: the lineage of a set-aside folder with served changes that ``local`` lacks, or None.
+    :ivar served_aside: the lineage of :func:`dfs.serve.local_branches.served_aside`, or None.
     """
 
     local: Branch
@@ -220,7 +220,7 @@ def _successors(seen: Observation, led: Collection[Branch]) -> list[Branch]:
 def _would_hide_served_folder(theirs: Branch, seen: Observation) -> bool:
     """Whether a branch lacks changes that this machine has served and holds in a set-aside folder, and the owner has
     not chosen it.  A leader of our epoch, or of the one served last, may have been elected by members that were put
-    back.  It is followed all the same.
+    back, so this rule does not apply to it.
     """
     if seen.served_aside is None or seen.last_epoch is None or theirs.epoch in (seen.local.epoch, seen.last_epoch):
         return False

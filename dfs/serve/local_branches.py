@@ -69,8 +69,10 @@ def others(machine: Machine) -> tuple[Branch, ...]:
 
 
 def served_aside(machine: Machine) -> AsideFolder | None:
-    """Return the set-aside folder with the most of what this machine has served in another epoch, if our members lack
-    that.  When disks are put back to before a recovery, the folder that it went on from may be all that is left of it.
+    """Return the furthest set-aside folder of the history that this machine has served last, if that was in another
+    epoch and our members lack the folder's changes.
+
+    When disks are put back to before a recovery, the folder that it went on from may be all that is left of it.
     """
     memory = machine.last_served
     if memory.epoch in (None, machine.config.epoch):

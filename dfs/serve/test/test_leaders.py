@@ -59,6 +59,14 @@ class DecideTests(SynchronousTestCase):
         decision = on_c(LEFT, leader, report("b", RIGHT), report("c", LEFT), last_position=LEFT.lineage.position())
         self.assertEqual((decision.leader, decision.dismissed), (leader, {"c"}))
 
+    def test_outvoted_beside_a_recovery(self):
+        """The machine's clients may have stored files at its members' new leader.  So it takes that one, although a
+        recovery has the change that it has served."""
+        leader = report("a", RIGHT, leads=True)
+        recovered = report("d2", FURTHER_LEFT, ["d2"], epoch=5, leads=True)
+        decision = on_c(LEFT, recovered, leader, last_epoch=0, last_position=LEFT.lineage.position())
+        self.assertEqual((decision.leader, list(decision.foreign_leaders.values())), (leader, [recovered]))
+
     def test_two_leaders_of_one_epoch(self):
         """The one that the member here follows is ours, although the other has the higher term."""
         ours, theirs = report("b", LEFT, leads=True), report("a", RIGHT.run(8), ["a"], leads=True)
