@@ -29,6 +29,7 @@ OTHER_DELETIONS = {
     "chunkserver/files/startup.py": (1, "temporary files of writes that were never acknowledged"),
     "chunkserver/files/writer.py": (1, "the temporary file of an aborted write"),
     "kv/batch_file.py": (1, "an unfinished replacement"),
+    "kv/berkeley.py": (1, "reserved space: log files that the engine has not begun"),
     "kv/folder.py": (3, "a marker, and stores that are unfinished or that a newer one has replaced"),
     "kv/sqlite_file.py": (1, "reserved space"),
     "metaserver/cluster/ballast.py": (1, "reserved space"),
