@@ -211,10 +211,15 @@ def _successors(seen: Observation, led: Collection[Branch]) -> list[Branch]:
     """Return the branches with a leader that may take the place of our leaderless one, in the order of comparison.
 
     A leader of our own epoch comes first.  If our members have elected it, this machine's clients reach it already, and
-    the others must have its changes too.
+    the others must have its changes too.  Then come the leaders that have what this machine has served, first the one
+    of that epoch, because the machine's memory may be a minute behind.
     """
-    eligible = (theirs for theirs in led if not _would_hide_served_folder(theirs, seen))
-    return sorted(eligible, key=lambda theirs: theirs.epoch != seen.local.epoch)
+
+    def rank(theirs: Branch) -> tuple[bool, bool, bool]:
+        lacks_served = not theirs.has_changes_of(seen.last_position)
+        return theirs.epoch != seen.local.epoch, lacks_served, theirs.epoch != seen.last_epoch
+
+    return sorted((theirs for theirs in led if not _would_hide_served_folder(theirs, seen)), key=rank)
 
 
 def _would_hide_served_folder(theirs: Branch, seen: Observation) -> bool:

@@ -122,6 +122,13 @@ class PutBackTests(SynchronousTestCase):
         chosen = evolve(leader, overruled=(5,))
         self.assertEqual(self.decision(chosen).leader, chosen)
 
+    def test_two_recoveries_serve(self):
+        """The machine goes to the one that has what it has served, whichever has the higher epoch."""
+        for served_epoch, other_epoch in (5, 3), (5, 9), (7, 9):
+            served = report("a2", FURTHER_LEFT, ["a2"], epoch=served_epoch, leads=True)
+            other = report("b2", RIGHT, ["b2"], epoch=other_epoch, leads=True)
+            self.assertEqual(self.decision(served, other, aside=None).leader, served)
+
     def test_our_members_have_a_leader(self):
         """The machine's clients reach it, so the machine leaves it only for a branch that has its changes."""
         recovered = report("a2", LEFT, ["a2"], epoch=5, leads=True)
