@@ -11,7 +11,7 @@ from attrs import frozen
 
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, Order, compare, parting
-from dfs.raft.survivor import epoch_of
+from dfs.raft.survivor import LogEnd, epoch_of
 from dfs.serve.rollback import lacks
 
 
@@ -54,20 +54,29 @@ def choose_base(lineages: Sequence[Lineage | None], served: Lineage) -> ChosenBa
 def lineage_beside(member: MemberLineage, backups: Iterable[Lineage], served: Lineage) -> Lineage:
     """Return the lineage by which a member is compared with these backups.
 
-    That is its whole log, unless a backup shows that a later leader has dropped the uncommitted end.  A proposal that
-    was never acknowledged would otherwise make the member look forked, and so outrank the newer backup.  That leader
-    must be of the member's epoch, because a recovery may have gone on without an acknowledged change.
+    That is its whole log, unless a backup shows that the member's epoch has gone on without the uncommitted end.  A
+    proposal that was never acknowledged would otherwise make the member look forked, and so outrank the newer backup.
     """
     end = member.end
     if end is None or parting(member.logged, served).changes > member.committed.changes:
         return member.logged
 
     for backup in backups:
-        has_later_leader = any(epoch_of(run.term) == end.epoch and run.term > end.term for run in backup.runs)
-        has_gone_on = has_later_leader and compare(member.committed, backup) is Order.AHEAD
+        has_gone_on = _outranks(backup, end) and compare(member.committed, backup) is Order.AHEAD
         if has_gone_on and compare(member.logged, backup) is Order.FORKED:
             return member.committed
     return member.logged
+
+
+def _outranks(backup: Lineage, end: LogEnd) -> bool:
+    """Whether a backup's changes count for more than the uncommitted end of a log.
+
+    All changes in a backup of the same epoch were committed there, whatever their terms.  A recovery may have left out
+    an acknowledged change, so a backup of a later epoch must show a leader that came after that end.
+    """
+    if backup.has_runs and epoch_of(backup.runs[-1].term) == end.epoch:
+        return True
+    return any(epoch_of(run.term) == end.epoch and run.term > end.term for run in backup.runs)
 
 
 def first_id_after_backup(position: Lineage | None, file_id: int) -> int:

@@ -64,8 +64,13 @@ class DroppedEndTests(SynchronousTestCase):
         self.assertEqual(self.lineage(recovered_at_once), SAME_RUN.lineage)
 
     def test_earlier_leader(self):
-        """A leader of a lower term has dropped nothing.  The end may have been acknowledged after it had died."""
-        self.assertEqual(self.lineage(LEFT, term=3), SAME_RUN.lineage)
+        """A recovery may have applied a proposal of that leader.  The end may have been acknowledged in its place."""
+        recovered = evolve(LEFT, lineage=LEFT.in_epoch(5)).run(9).change("after the recovery")
+        self.assertEqual(self.lineage(recovered, term=3), SAME_RUN.lineage)
+
+    def test_members_were_put_back(self):
+        """They use lower terms again.  What their backup has is committed, so it goes before the end."""
+        self.assertEqual(self.lineage(LEFT, term=3), COMMON.lineage)
 
     def test_it_may_be_acknowledged(self):
         """The end counts if the backup has no other change, is of a recovery, or if the machine has served the end."""

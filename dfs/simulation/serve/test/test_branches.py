@@ -159,6 +159,71 @@ class RecoveredElsewhereTests(BranchCase):
         self.assertEqual([len(self.forks_at(each)) for each in machines], [1, 1])
 
 
+class BackupOfOutvotingMembersTests(BranchCase):
+    """Two machines are put back, and elect a leader in a lower term than that of the third.  They take an upload, make
+    a backup and lose their folders.  The owner recovers on the third machine.
+    """
+
+    def setUp(self):
+        super().setUp()
+        machines = [self.machine(1) for _ in range(3)]
+        self.wait()
+        self.image = self.owner.take_image()
+        for _ in range(3):
+            for each in machines:
+                each.cut_power()
+            for each in machines:
+                each.start()
+            self.wait()
+        name = self.ask(lambda client: client.membership.members()).leader
+        (self.leader,) = (each for each in machines if name in each.state.own_members)
+        self.others = [each for each in machines if each is not self.leader]
+
+    def outvote_and_recover(self):
+        self.leader.cut_power()
+        for each in self.others:
+            self.owner.put_back(self.image, each, [ONE], with_memory=True)
+        for each in self.others:
+            each.start()
+        self.wait()
+        self.assertTrue(self.do(self.owner.store(self.others[0], b"new")))
+        self.at(self.others[0], lambda client: client.backups.make())
+        for each in self.others:
+            each.cut_power()
+            each.drives[ONE].files.remove_tree(f"{ROOT}/{METADATA}")
+            each.start()
+        self.leader.start()
+        self.wait(100.0)
+        self.recover(self.leader)
+        self.wait()
+
+    def test_log_ends_in_a_proposal(self):
+        """That was never acknowledged, so the recovery takes the backup."""
+
+        async def propose_alone(client):
+            await client.stat("files/00")
+            for each in self.others:
+                each.cut_power()
+            proposal = Deferred.fromCoroutine(client.rename("files/00", "files/proposed"))
+            await self.owner.sleep(0.2)
+            self.assertNoResult(proposal)
+            self.leader.cut_power()
+            proposal.cancel()
+            self.failureResultOf(proposal)
+
+        self.at(self.leader, propose_alone)
+        self.outvote_and_recover()
+        self.assertEqual(self.names_at(self.leader), ["files/00", "files/01", "files/02", "files/03"])
+
+    def test_both_have_acknowledged_changes(self):
+        """The recovery takes the member.  The other machines hold the upload, so a fork opens."""
+        name = self.renamed(self.leader)
+        self.wait()
+        self.outvote_and_recover()
+        self.assertIn(name, self.names_at(self.leader))
+        self.assertEqual(len(self.forks_at(self.leader)), 1)
+
+
 class PutBackBeforeRecoveryTests(BranchCase):
     """The third machine has served a recovery, and remembers that.  Its disk is put back to before the recovery."""
 
