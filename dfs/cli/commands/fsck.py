@@ -64,6 +64,8 @@ async def fsck(client: Client, options: argparse.Namespace) -> int:
     disks = await _bad_disks(client)
     if options.json:
         print_json({"summary": summary(report) | {"disks": disks}})
+    elif report.uncounted_disks:  # no advice to erase a file that may be sound
+        print(*map(disk_line, disks), closing(report, options.prefix, options.repair), sep="\n")
     else:
         past = {file_id: finding.name for file_id, finding in unreadable.items() if finding.is_past}
         shared = [SHARED] * any(finding.is_shared for finding in unreadable.values())
@@ -121,6 +123,7 @@ def summary(report: Report) -> dict[str, object]:
         "bytes": report.bytes,
         "replicas_read": report.replicas,
         "affected": report.affected,
+        "uncounted_disks": report.uncounted_disks,
         "silent": dict(report.silent),
         "damages": {damage.value: report.damages[damage] for damage in Damage if report.damages[damage]},
     }
@@ -153,6 +156,11 @@ def closing(report: Report, prefix: str, repaired: bool, is_all_past: bool = Fal
 def advice(report: Report, prefix: str, repaired: bool) -> str:
     """Return the next step for the worst kind of damage in the report."""
     damages = report.damages
+    if report.uncounted_disks:
+        return (
+            "next: delete nothing, and run this again later; dfs is still counting the data on "
+            f"{count(report.uncounted_disks, 'disk')}, where it may find the missing copies"
+        )
     if damages[Damage.LOST]:
         return (
             "next: bring back a server that holds the lost chunks; `dfs stat NAME` lists those of a present file, and "

@@ -98,7 +98,7 @@ class RecordCheck:
         scheme = part.scheme(chunk)
         if scheme.is_whole(readable):
             return []
-        recorded = sum(bool(each.nodes) for each in chunk.stripe.shards) if chunk.stripe else len(chunk.nodes)
+        recorded = part.recorded(chunk)
         tolerance = scheme.tolerance(readable)
         if tolerance < 0:
             damage = Damage.LOST if recorded >= scheme.data else Damage.UNSOUND

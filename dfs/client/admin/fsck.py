@@ -17,8 +17,19 @@ from dfs.client.admin.status import failed_servers
 from dfs.client.admin.survey import Part, parts
 from dfs.client.context import Context
 from dfs.protocol.errors import FileNotFound
-from dfs.protocol.messages import ChunkPage, FileInfo, GetFile, GetStatus, ListChunks, Status
+from dfs.protocol.messages import (
+    ChunkPage,
+    FileInfo,
+    GetFile,
+    GetRedundancy,
+    GetStatus,
+    ListChunks,
+    Redundancy,
+    Status,
+    SurveyPage,
+)
 from dfs.protocol.values import FileId, NodeState, When
+from dfs.runtime.concurrency import pause
 
 CORRUPT = frozenset((Damage.UNSOUND, Damage.LOST, Damage.BROKEN, Damage.CORRUPT, Damage.MISSING))
 """The kinds of damage that are worse than a lack of copies."""
@@ -29,6 +40,11 @@ UNCOUNTED = frozenset((NodeState.DEAD, NodeState.DRAINED))
 CHUNKS_PER_READER = 8
 """Chunks for each reader of a deep check, after which the findings are reported."""
 
+INVENTORY_PATIENCE = 30.0
+"""Seconds for which a check waits for inventories.  After a recovery of large disks they can take days."""
+
+POLL_INTERVAL = 0.5
+
 
 @define
 class Report:
@@ -36,6 +52,7 @@ class Report:
     The totals of a check.  ``replicas`` were read, 0 without ``deep``; ``affected`` counts files with a finding.
     ``silent`` counts, by server, replicas that were not read and whose server is silent.  They are no findings.
     ``past`` counts those of the ``files`` that only the trash or the history keeps.
+    ``uncounted_disks`` had not yet reported what they hold, so they may have replicas that seem to be missing.
     """
 
     files: int = 0
@@ -46,6 +63,7 @@ class Report:
     damages: Counter[Damage] = field(factory=Counter)
     silent: Counter[str] = field(factory=Counter)
     past: int = 0
+    uncounted_disks: int = 0
 
     @property
     def exit_code(self) -> int:
@@ -53,6 +71,44 @@ class Report:
         if CORRUPT.intersection(self.damages):
             return 6
         return 1 if self.damages else 0
+
+
+class _InventoryWait:
+    """Waits for the leader's inventories, at the first page that lacks replicas.
+
+    A recovery records files without their places.  They only seem to have no copy until the inventories have come.
+    """
+
+    def __init__(self, context: Context, report: Report) -> None:
+        self._context = context
+        self._report = report
+        self._is_due = False
+
+    async def begin(self) -> None:
+        """Note whether an inventory is owed.  That must be known before the first page is asked for."""
+        self._is_due = await self._owed() > 0
+
+    async def is_outdated(self, page: SurveyPage) -> bool:
+        """Wait if this is that page, and return whether it was."""
+        if not (self._is_due and _lacks_replicas(page)):
+            return False
+        self._is_due = False
+
+        clock = self._context.runtime.reactor
+        deadline = clock.seconds() + INVENTORY_PATIENCE
+        while (owed := await self._owed()) and clock.seconds() < deadline:
+            await pause(clock, POLL_INTERVAL)
+        self._report.uncounted_disks = owed
+        return True
+
+    async def _owed(self) -> int:
+        return (await self._context.ask(GetRedundancy(), Redundancy)).owed_inventories
+
+
+def _lacks_replicas(page: SurveyPage) -> bool:
+    """Whether the metadata knows fewer places of a chunk than it should have."""
+    files = (Part(file.info, file.chunks, {}, last=False) for file in page.files)
+    return any(part.recorded(chunk) < part.scheme(chunk).pieces for part in files for chunk in part.chunks)
 
 
 async def check_files(
@@ -77,7 +133,11 @@ async def check_files(
     last_affected = None
     has_failed: dict[str, bool] = {}  # the disks of suspect servers
 
-    async for part, of_replicas in _read(parts(context, prefix), replicas, CHUNKS_PER_READER * parallel if deep else 0):
+    inventories = _InventoryWait(context, report)
+    await inventories.begin()
+    surveyed = parts(context, prefix, inventories.is_outdated)
+
+    async for part, of_replicas in _read(surveyed, replicas, CHUNKS_PER_READER * parallel if deep else 0):
         findings = record.take(part)
         for finding in [] if deep else on_suspect_servers(part):
             if finding.node not in has_failed:

@@ -5,7 +5,7 @@ A long file comes in several parts, one after the other; nothing here keeps more
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Container, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping
 
 from attrs import evolve, frozen
 
@@ -16,6 +16,8 @@ from dfs.protocol.values import NodeState
 
 PAGE_SIZE = 500
 MAX_SEEN = 200_000  # ids that are remembered, so that shared content is shown once
+
+IsOutdated = Callable[[SurveyPage], Awaitable[bool]]
 
 
 @frozen
@@ -47,6 +49,10 @@ class Part:
             for at, each in shards
         ]
 
+    def recorded(self, chunk: SurveyedChunk) -> int:
+        """Count the copies or shards of a chunk whose place the metadata knows, also on dead nodes."""
+        return sum(bool(each.nodes) for each in chunk.stripe.shards) if chunk.stripe else len(chunk.nodes)
+
     def live(self, chunk: SurveyedChunk, is_lost: Callable[[SurveyedNode], bool] = lambda node: False) -> int:
         """Count the readable copies or shards of a chunk, leaving out the nodes for which ``is_lost`` is true."""
         counts = [sum(not is_lost(node) for node in self.readable(each)) for each in self.stored(chunk)]
@@ -64,18 +70,20 @@ class Part:
         return [node for node in known if node is not None and node.state is not NodeState.DEAD]
 
 
-async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
+async def parts(context: Context, prefix: str = "", is_outdated: IsOutdated | None = None) -> AsyncIterator[Part]:
     """Yield the parts of all files, or of those whose name starts with ``prefix`` and of the content that they share.
 
     A file that is stored or deleted meanwhile may be yielded in part or not at all.  One that is renamed is yielded
     whole or not at all.
+
+    :param is_outdated: says of each page whether it must be asked for again.
     """
     nodes: dict[int, SurveyedNode] = {}
     held: Part | None = None
     seen: set[int] = set()
     current = -1
     shown = False
-    async for page in _pages(context, prefix):
+    async for page in _pages(context, prefix, is_outdated):
         nodes.update({node.number: node for node in page.nodes})
         for file in page.files:
             file_id = file.info.file_id
@@ -96,7 +104,13 @@ async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
         yield evolve(held, last=True)
 
 
-async def _pages(context: Context, prefix: str) -> AsyncIterator[SurveyPage]:
-    yield (page := await context.ask(Survey(b"", PAGE_SIZE, prefix), SurveyPage))
-    while page.next:
-        yield (page := await context.ask(Survey(page.next, PAGE_SIZE, prefix), SurveyPage))
+async def _pages(context: Context, prefix: str, is_outdated: IsOutdated | None) -> AsyncIterator[SurveyPage]:
+    request = Survey(b"", PAGE_SIZE, prefix)
+    while True:
+        page = await context.ask(request, SurveyPage)
+        if is_outdated is not None and await is_outdated(page):
+            continue
+        yield page
+        if not page.next:
+            return
+        request = Survey(page.next, PAGE_SIZE, prefix)

@@ -269,6 +269,9 @@ class FakeMetadata:
         del self.files[info.file_id]
         return info
 
+    def _GetRedundancy(self, request: m.GetRedundancy) -> m.Redundancy:
+        return m.Redundancy(0, 0, 0, 0, 0, False, 0, 0, 0, 0, "", None, ())
+
     def _GetPolicy(self, request: m.GetPolicy) -> m.FolderPolicy:
         return m.FolderPolicy("", None)
 
