@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import os
 import struct
@@ -14,6 +15,11 @@ from bench.lab.network import NotPermitted
 SIZE = 600 << 20
 EXT4_IOC_SHUTDOWN = 0x8004587D
 NO_LOG_FLUSH = 2
+LOOP_SET_STATUS64 = 0x4C04
+LOOP_GET_STATUS64 = 0x4C05
+LOOP_INFO_SIZE = 232
+SIZE_LIMIT_OFFSET = 32  # of lo_sizelimit in struct loop_info64
+SECTOR = 512
 EXT4_OPTIONS = ("-m", "0", "-E", "lazy_itable_init=0")  # or the kernel writes to an idle disk for minutes
 
 
@@ -111,13 +117,29 @@ class LoopDisk:
         return not self._is_mounted
 
     def shut_down(self) -> None:
-        """Shut the file system down, so that every read and write fails with EIO."""
+        """Shut the file system down, so that every read and write fails with EIO.
+
+        Not every kernel can shut btrfs down.  Its device then shrinks to one sector, so that nothing more reaches the
+        image.  What the kernel has cached can still be read.
+        """
         assert self._is_mounted  # or it would hit the file system of the mount point
         descriptor = os.open(self.path, os.O_RDONLY)
         try:
             fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
+        except OSError as error:
+            if error.errno != errno.ENOTTY:
+                raise
+            self._shrink_device()
         finally:
             os.close(descriptor)
+
+    def _shrink_device(self) -> None:
+        """Limit the loop device to its first sector.  Not every losetup can do that to an attached device."""
+        with Path(self.device).open("rb") as device:
+            info = bytearray(LOOP_INFO_SIZE)
+            fcntl.ioctl(device, LOOP_GET_STATUS64, info)
+            struct.pack_into("Q", info, SIZE_LIMIT_OFFSET, SECTOR)
+            fcntl.ioctl(device, LOOP_SET_STATUS64, info)
 
     def make_read_only(self) -> None:
         """Make the file system read-only, as the kernel does after an error.  `mount -o remount,ro` is refused while a
