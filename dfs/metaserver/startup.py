@@ -29,6 +29,7 @@ from dfs.raft.storage.segment import NoSpace
 from dfs.raft.storage.storage import open_storage
 from dfs.runtime.errors import SettingError
 from dfs.runtime.local_cluster import disk_of
+from dfs.runtime.supervisor import OTHERS_GO_ON, OTHERS_PUT_BACK
 
 
 class Removed(Exception):
@@ -54,16 +55,16 @@ REBOOT = "check the disk; unless you replace that, reboot the machine before thi
 ADVICE: tuple[tuple[type[BaseException], str], ...] = (
     (Removed, "its folder cannot be used again; to rejoin, give it a new name and an empty folder"),
     (OtherFolder, f"mount its disk and start it again; if the folder is lost, see {REPLACING}"),
-    (OtherHistory, "the other members were put back to an older state; keep its folder, and see `dfs status`"),
+    (OtherHistory, f"{OTHERS_PUT_BACK}; keep its folder, and see `dfs status`"),
     (FolderGone, f"mount its disk and start the server again; if the folder is lost, see {REPLACING}"),
     (CannotListenError, "stop the program that uses the port, or choose another --listen"),
     (Locked, "stop it, or choose another --data"),
     (ReadOnly, "make the folder writable for this user, or choose another --data"),
     (WrongCluster, "check --key-file, --node-id, --peers and --data"),
     (NoSpace, "free some room on its disk"),
-    (StorageCorrupt, f"any other members go on without it; see {REPLACING}"),
+    (StorageCorrupt, f"{OTHERS_GO_ON}; see {REPLACING}"),
     (StorageFailed, "check the disk, then start the server again; a majority has what it acknowledged"),
-    (MarkerLost, f"any other members go on without it; see {REPLACING}"),
+    (MarkerLost, f"{OTHERS_GO_ON}; see {REPLACING}"),
     (TablesLost, NO_COPY),
     (StoreCorrupt, "check the disk; its next start replaces the tables, or says what to do"),
     (StoreFailed, "check the disk, then start the server again; a majority has what it acknowledged"),

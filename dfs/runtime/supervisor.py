@@ -12,6 +12,11 @@ REMOVED = ("it was removed from the cluster", "belongs to a node that was remove
 """Parts of the exit message of a metadata server after `dfs meta remove`, and of a chunk server after `dfs node
 remove`."""
 
+OTHERS_PUT_BACK = "the other members were put back to an older state"
+OTHERS_GO_ON = "any other members go on without it"
+UNUSABLE_FOLDER = (OTHERS_PUT_BACK, OTHERS_GO_ON)
+"""Parts of the exit message of a metadata server whose folder can never follow the present leader."""
+
 FIRST_DELAY = 1.0
 MAX_DELAY = 30.0
 STEADY_AFTER = 10.0

@@ -79,6 +79,7 @@ class MemberStarts:
         """
         machine = self._machine
         servers = self._servers
+        servers.has_leader = has_leader
         members = local_branches.our_members(machine)
         servers.cleared &= {record.member for _, record in members}
         self._started_behind = {

@@ -37,6 +37,7 @@ class LocalDisk:
     :ivar is_on_our_branch: it has a member, of the branch that this machine follows.
     :ivar is_dismissed: that member is being stopped, so that its folder can be set aside.
     :ivar may_drop_member: if the leader does not list that member, nothing is left to wait for.
+    :ivar has_unusable_member: that member has ended, and its folder can never follow the leader.
     """
 
     path: str
@@ -49,6 +50,7 @@ class LocalDisk:
     is_on_our_branch: bool = False
     is_dismissed: bool = False
     may_drop_member: bool = True
+    has_unusable_member: bool = False
 
     @property
     def name(self) -> str:
@@ -436,17 +438,21 @@ def _may_be_gone(node: NodeInfo, seen: Observation) -> bool:
 
 def _next_member_step(seen: Observation) -> Step:
     prepared = {disk.name for disk in seen.disks if disk.record.member and disk.record.member_epoch == seen.epoch}
-    return next_step(seen.disk_views, seen.member_views, seen.dead_after, prepared) or _member_without_folder(seen)
+    return next_step(seen.disk_views, seen.member_views, seen.dead_after, prepared) or _hopeless_member(seen)
 
 
-def _member_without_folder(seen: Observation) -> Remove | None:
-    """Remove a silent member whose disk is here but does not hold it, as after that disk was restored from a snapshot.
-    It will never answer.
+def _hopeless_member(seen: Observation) -> Remove | None:
+    """Remove a silent member of which only this machine knows that it will never answer.
+
+    Either its disk is here but does not hold it, as after that disk was restored from a snapshot.  Or it is a learner
+    with an unusable folder.  Unlike a voter, a learner is not replaced for its silence alone.
     """
-    here = {disk.name: disk.record.member for disk in seen.disks if disk.is_present}
+    here = {disk.name: disk for disk in seen.disks if disk.is_present}
     for member in seen.member_views:
-        disk = disk_of(member.name)
-        if member.is_silent_beyond(seen.dead_after) and disk in here and here[disk] != member.name:
+        disk = here.get(disk_of(member.name))
+        if disk is None or not member.is_silent_beyond(seen.dead_after):
+            continue
+        if disk.record.member != member.name or (disk.has_unusable_member and not member.is_voter):
             return Remove(member.name)
     return None
 
@@ -488,7 +494,7 @@ def _change_members(seen: Observation, step: Step) -> Iterator[Action]:
         yield step
     elif isinstance(step, Remove):
         is_on_own_metadata_disk = is_metadata_disk(disk_of(step.member)) and seen.is_own_member(step.member)
-        if leads or is_on_own_metadata_disk or step == _member_without_folder(seen):
+        if leads or is_on_own_metadata_disk or step == _hopeless_member(seen):
             yield step
     elif step is None and (member := _better_leader(seen)):
         yield TransferLead(member)

@@ -236,6 +236,7 @@ class Reconciler:
                     is_on_our_branch=is_on_our_branch,
                     is_dismissed=record.member in servers.dismissed,
                     may_drop_member=may_drop,
+                    has_unusable_member=servers.has_unusable_folder(record.member),
                 )
             )
         return tuple(disks)

@@ -13,7 +13,7 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
 from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA
-from dfs.runtime.supervisor import REMOVED, Ending, Supervisor
+from dfs.runtime.supervisor import OTHERS_PUT_BACK, REMOVED, UNUSABLE_FOLDER, Ending, Supervisor
 from dfs.serve import network
 from dfs.serve.disk import Disk
 from dfs.serve.launching import EXIT_TIMEOUT, FURTHER_GATEWAY, MIRROR, STOP_TIMEOUT, IKeyFile, ILauncher, Start
@@ -75,6 +75,7 @@ class Running:
     launcher: ILauncher
     wanted: Wanted
     restarts: Counter[str]
+    has_leader: Callable[[], bool]
     latest: Start | None = None
     kill_at: float | None = None
 
@@ -90,7 +91,11 @@ class Running:
         if self.latest is None or not self.latest.has_ended:
             return None
         disk = self.wanted.disk
-        return Ending(self.latest.exit_message, is_final=self.is_removed or (disk is not None and not disk.is_present))
+        is_disk_gone = disk is not None and not disk.is_present
+
+        # Such a member answers the leader once at each start.  It would never be silent long enough to be replaced.
+        is_outvoted = OTHERS_PUT_BACK in self.latest.exit_message and self.has_leader()
+        return Ending(self.latest.exit_message, is_final=self.is_removed or is_disk_gone or is_outvoted)
 
     @property
     def is_removed(self) -> bool:
@@ -125,6 +130,7 @@ class Servers:
 
     :ivar has_gateway: the gateway is held back until the reconciler has seen the cluster.
     :ivar has_members: the members are held back while one of them is made the survivor.
+    :ivar has_leader: the branch that this machine follows has one.
     :ivar cleared: the members that may run.  Those that are ``held_back`` were put back to an older state.
     :ivar dismissed: members that are stopped, so that their folders can be set aside.
     :ivar restarts: how often each server has ended by itself and was started again, since this was cleared.
@@ -147,6 +153,7 @@ class Servers:
         self.ledger = Ledger()
         self.has_gateway = False
         self.has_members = True
+        self.has_leader = False
         self.cleared: set[str] = set()
         self.held_back: set[str] = set()
         self.dismissed: set[str] = set()
@@ -194,6 +201,10 @@ class Servers:
         """Whether this server has ended for good, because the cluster has removed it."""
         return name in self._running and self._running[name].is_removed
 
+    def has_unusable_folder(self, member: str) -> bool:
+        """Whether this member has ended because its folder is damaged, or has another history than the leader."""
+        return any(text in self.exit_message(member) for text in UNUSABLE_FOLDER)
+
     def exit_message(self, name: str) -> str:
         """Why a server does not run, or "" if it does."""
         ending = self._running[name].ending() if name in self._running else None
@@ -233,7 +244,7 @@ class Servers:
                 running.stop(now)
 
         for name in [name for name in wanted if name not in self._running]:
-            self._running[name] = Running(self._launcher, wanted[name], self.restarts)
+            self._running[name] = Running(self._launcher, wanted[name], self.restarts, lambda: self.has_leader)
             self._running[name].start()
         self._supervisor.keep(each for each in self._running.values() if each.kill_at is None)
 
