@@ -168,8 +168,9 @@ def advice(report: Report, prefix: str, repaired: bool) -> str:
         )
     if damages[Damage.UNSOUND]:
         return (
-            "next: if the result is the same in a minute, restore the file from a backup; `dfs explain NAME` "
-            "names the nodes that may have damaged bytes of it in quarantine"
+            "next: bring back any missing disk first, because it may hold copies that a recovery has not seen; if the "
+            "result is the same a minute later, restore the file from a backup; `dfs explain NAME` names the nodes "
+            "that may have damaged bytes of it in quarantine"
         )
     if damages[Damage.CORRUPT] or damages[Damage.MISSING]:
         if repaired:

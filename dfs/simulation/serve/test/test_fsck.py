@@ -4,9 +4,11 @@ from dfs.cli.commands.fsck import closing
 from dfs.client.admin import fsck
 from dfs.client.admin.check import Damage
 from dfs.metaserver.leader import inventories
+from dfs.protocol.redundancy import Scheme
 from dfs.runtime.local_cluster import METADATA
 from dfs.simulation.serve.drives import ROOT
-from dfs.simulation.serve.test.test_recovery import ServeCase
+from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.test.test_recovery import ONE, ServeCase
 
 
 class CountingTests(ServeCase):
@@ -33,3 +35,25 @@ class CountingTests(ServeCase):
         self.assertEqual(report.damages, {Damage.UNSOUND: 1})
         self.assertIn("delete nothing", closing(report, "", False))
         self.assertIn("still counting the data on 3 disks", closing(report, "", False))
+
+
+class MissingDiskTests(ServeCase):
+    def test_copy_is_on_a_machine_that_is_off(self):
+        """The restored backup does not know that, so the advice is to bring the disk back.  That makes it whole."""
+        nas, other = self.machine(1), self.machine(1)
+        self.ask(lambda client: client.folders.set_redundancy("later/", Scheme.copies(1)))
+        for number in range(8):
+            self.write(f"later/{number}", b"later" * 1000)
+        self.ask(lambda client: client.backups.make())
+        other.cut_power()
+        nas.kill()
+        nas.drives[ONE].files.remove_tree(f"{ROOT}/{METADATA}")
+        self.recover(nas)
+        self.assertIn("bring back any missing disk first", closing(self.check(), "", False))
+
+        other.start()
+        self.wait(10 * DEAD_AFTER)
+        self.assertEqual(self.check().damages, {})
+
+    def check(self):
+        return self.ask(lambda client: client.check("later/", lambda finding: None))
