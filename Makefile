@@ -22,7 +22,7 @@ IMAGE =
 
 help:
 	@echo 'make demo             dfs serve stores files, is killed, loses a disk, heals and undoes'
-	@echo 'make test             5 to 10 minutes: lint, documents, unit tests, the README and a story on a real dfs serve'
+	@echo 'make test             3 to 10 minutes: lint, documents, unit tests, the README and a story on a real dfs serve'
 	@echo 'make test-rest        simulations, the other tests on real processes, browser, lab, mount, planted bugs, counts'
 	@echo 'make test ONLY=WORDS  only these groups, or the tests with these words in their names, of either target'
 	@echo '                      groups: lint documents units simulated functional browser lab mount planted counts seeds'
