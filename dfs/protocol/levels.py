@@ -62,7 +62,10 @@ ERASING_LEVEL = LEVEL_8
 """From this level on, a chunk server is told of open forks and of garbage that is in doubt, and the end of a fork adds
 files that are unfinished uploads in the served branch."""
 
-LEVEL = LEVEL_8
+LEVEL_9 = 9
+"""0.7.0, which is not released yet: all that is new since 0.6.0."""
+
+LEVEL = LEVEL_9
 """This program's feature level: no ``Since`` in its messages is higher."""
 
 OLDEST_LEVEL = LEVEL_7
@@ -75,5 +78,6 @@ RELEASE_OF_LEVEL = {
     LEVEL_6: "0.4.0",
     LEVEL_7: "0.5.0",
     LEVEL_8: "0.6.0",
+    LEVEL_9: "0.7.0",
 }
 """The first release of each level, for messages."""
