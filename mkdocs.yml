@@ -65,6 +65,7 @@ nav:
       - internals/health.md
       - internals/failures.md
       - internals/testing.md
+      - internals/benchmarks.md
       - internals/scale.md
       - internals/terms.md
       - adr/README.md

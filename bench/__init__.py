@@ -1,7 +1,7 @@
 """Benchmarks, and the tests that need root or other people's programs.  dfs.test.harness starts their clusters.
 
 s3.compare, files, failover   the tables of doc/performance.md
-scale                         those of doc/limits.md and doc/internals/scale.md
+scale                         those of doc/internals/scale.md
 sides, rounds                 the systems that are compared, and how they take turns
 events                        bucket notifications through kills, and what they cost small PUTs
 years                         what a large cluster costs over the years

@@ -1,8 +1,8 @@
 """Phantom objects: rows in the tables and in the saved indexes of a stopped cluster, without bytes.
 
-The mix is that of doc/limits.md.  Of five objects, three are small and have three copies, and two have one chunk that
-is coded 4+2.  That makes 9.6 records and 4.2 replicas an object.  Each is a copy of a real model that holds only zeros,
-so :mod:`bench.years.stand_in` can make up any replica from its id.
+The mix is that of doc/internals/scale.md.  Of five objects, three are small and have three copies, and two have one
+chunk that is coded 4+2.  That makes 9.6 records and 4.2 replicas an object.  Each is a copy of a real model that holds
+only zeros, so :mod:`bench.years.stand_in` can make up any replica from its id.
 
     with PhantomDfs(disks=12) as side:
         side.begin()

@@ -1,8 +1,8 @@
 """Counts the rows that the leader's routine jobs read, with phantom objects at two sizes.  Prints a table.
 
 The questions of each job run on the tables of a stopped member.  The bytes that they read are then scaled to the 300
-million records of doc/limits.md, and turned into the time of a spinning disk in the worst case: nothing is cached, and
-each page costs a seek.
+million records of doc/internals/scale.md, and turned into the time of a spinning disk in the worst case: nothing is
+cached, and each page costs a seek.
 """
 
 from __future__ import annotations

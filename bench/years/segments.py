@@ -1,6 +1,6 @@
 """Measures the memory and the longest reactor turn of a process whose chunk stores have very many segments.
 
-`python -m bench.years.segments` prints the figures of doc/limits.md, for twelve disks of 12 TB.
+`python -m bench.years.segments` prints the figures of doc/internals/scale.md, for twelve disks of 12 TB.
 
 A *phantom segment* is a name in the listing of its folder and a row in the saved index, and has no bytes.  Real stores
 start on such folders, take puts and removals, save their indexes and compact.  The reactor is a fake clock and a queue

@@ -1,7 +1,7 @@
 """Measures the space and write amplification of replacing small objects on a disk that is 85 % full.
 
-`python -m bench.years.space --kind xfs --piece 65536` prints a row of the table in doc/limits.md.  It needs root, for a
-loop device.
+`python -m bench.years.space --kind xfs --piece 65536` prints a row of the table in doc/internals/scale.md.  It needs
+root, for a loop device.
 
 A real store with the real marks is filled with pieces of one length.  Then 30 % of them are replaced at random, ten
 times.  Its timers run on a fake clock, so compaction never falls behind.

@@ -18,7 +18,7 @@ class MemoryTests(SynchronousTestCase):
         self.assertEqual(found, [58, 55, 512])
 
     def test_left_for_indexes(self):
-        """The 120 million pieces of doc/limits.md fit into 4 GiB, but not into 3."""
+        """The 120 million pieces of doc/internals/scale.md fit into 4 GiB, but not into 3."""
         fits = [needed(120_000_000, 0) < WARN_FROM * index_memory(gib << 30, 2, 12, 512 * MIB) for gib in (3, 4)]
         self.assertEqual(fits, [False, True])
 
