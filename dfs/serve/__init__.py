@@ -36,30 +36,11 @@ frozen values; the other modules observe those values, and act on the result.
     backups           has the metadata backed up when that is due
     stopwatches       for how long a condition has held (pure)
 
-    Forks
-    branch_tracker    keeps the machine on the right branch
-    local_branches    the branches on its disks
-    branch_search     asks for those on other machines
-    leaders           which of the leaders that answer is its own (pure)
+    After a rollback, a clone or the loss of a majority
+    forks/            keeps the machine on the right branch, and reports the others
+    recovery/         `--recover`, failover and `--read-only`
     branches          when a machine leaves its branch (pure)
-    rollback          which members may start after some were put back (pure)
-    member_starts     lets those start
-    fork_evidence     reports to leaders the changes that they lack
-    set_aside         what becomes of the folder of a former member
     namesakes         renames one of two disks that two branches have given one name
-    split_brain       finds a machine that serves by itself
-
-    Recovery
-    recover           `--recover`: whether it is needed, and from which states
-    owner_choice      `--recover --from`: the owner ends a fork
-    bases             which member or backup is the base (pure)
-    drafts            loads that base, or the next one if it is damaged
-    new_member        runs a restore on this machine's disks
-    restore           makes the only member from another one, or from a backup
-    requests          how `--recover` and `dfs meta discard` reach a `dfs serve` that runs
-    survivors         the stopped members; one of a pair goes on by itself (failover)
-    lost_tables       when no member has tables, has them made anew if that loses nothing
-    read_only         serves a copy of a member and the chunks, and changes nothing
 
     Other machines, and the system
     joining           a new machine joins a cluster

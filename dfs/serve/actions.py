@@ -15,8 +15,9 @@ from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address
 from dfs.runtime.local_cluster import disk_of, is_metadata_disk
-from dfs.serve import plan, set_aside
+from dfs.serve import plan
 from dfs.serve.disk import Disk
+from dfs.serve.forks import set_aside
 from dfs.serve.machine import Machine
 from dfs.serve.members import Promote, Remove
 from dfs.serve.metadata_disk import MetadataDisks

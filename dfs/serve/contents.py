@@ -58,7 +58,7 @@ class FolderContents:
     :ivar has_metadata: the folder of a member is there.
     :ivar has_damaged_tables: that member has found damage, and has no proven tables since.
     :ivar set_aside: the names of folders with metadata that the cluster went on without.
-    :ivar requests: the names of the files that commands have left; see :mod:`dfs.serve.requests`.
+    :ivar requests: the names of the files that commands have left; see :mod:`dfs.serve.recovery.requests`.
     :ivar is_sealed: its cluster key is sealed with a disk key. Without a ``key`` that is not the one that was given.
     :ivar identity: of its chunk server's folder; None if that is not formatted, or cannot be read.
     :ivar is_unwritable: it has nothing in it, and this user may not write it.

@@ -25,8 +25,8 @@ from dfs.runtime.local_cluster import BESIDE_MINIO
 from dfs.serve import unsafe_folders
 from dfs.serve.contents import FolderContents
 from dfs.serve.folder_trouble import ON_HOST, Cause, Trouble
+from dfs.serve.forks.set_aside import KeptFolder, Standing
 from dfs.serve.machine import Machine
-from dfs.serve.set_aside import KeptFolder, Standing
 from dfs.serve.volumes import goes_with_container
 
 KEPT = "holds old metadata that dfs has set aside. It may have changes that the cluster lacks"

@@ -492,7 +492,7 @@ class Machine:
 
     def drop_member(self, disk: Disk) -> None:
         """Remove the member from a disk's record, after it has ended and the cluster no longer lists it.  See
-        :mod:`dfs.serve.set_aside` for its folder.
+        :mod:`dfs.serve.forks.set_aside` for its folder.
         """
         assert disk.record is not None
         disk.record = evolve(disk.record, member_port=0, recovery=None, config=self.config)

@@ -12,11 +12,12 @@ from dfs.protocol.messages import ServeOutage
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.address import parse_address
 from dfs.runtime.local_cluster import METADATA, disk_of, machine_of
-from dfs.serve import labels, local_branches
+from dfs.serve import labels
 from dfs.serve.disk import Disk
-from dfs.serve.lost_tables import LostTables
+from dfs.serve.forks import local_branches
 from dfs.serve.machine import Machine
 from dfs.serve.reconciler import Reconciler
+from dfs.serve.recovery.lost_tables import LostTables
 from dfs.serve.servers import Servers
 
 

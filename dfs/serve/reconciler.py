@@ -2,7 +2,7 @@
 
 The reconciler is an ordinary client that is logged in as admin.  Each round has three steps.  It observes what the
 cluster and the disks say, has :mod:`dfs.serve.plan` decide, and has :mod:`dfs.serve.actions` carry that out.  Before
-that, :mod:`dfs.serve.branch_tracker` makes sure that the leader is of the branch that this machine follows.
+that, :mod:`dfs.serve.forks.branch_tracker` makes sure that the leader is of the branch that this machine follows.
 """
 
 from __future__ import annotations
@@ -26,11 +26,13 @@ from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
 from dfs.runtime.timeout import deadline
-from dfs.serve import fork_evidence, labels, set_aside
+from dfs.serve import labels
 from dfs.serve.actions import Actor
 from dfs.serve.backups import BackupSchedule
-from dfs.serve.branch_tracker import BranchTracker
 from dfs.serve.cluster_status import ClusterStatus, status_of
+from dfs.serve.forks import fork_evidence, set_aside
+from dfs.serve.forks.branch_tracker import BranchTracker
+from dfs.serve.forks.split_brain import SplitBrainSearch
 from dfs.serve.index_memory import IndexMemory
 from dfs.serve.machine import Machine
 from dfs.serve.member_addresses import hint_from_leader, locate
@@ -47,7 +49,6 @@ from dfs.serve.plan import (
     nodes_by_name,
 )
 from dfs.serve.servers import Servers
-from dfs.serve.split_brain import SplitBrainSearch
 from dfs.serve.stopwatches import Stopwatches
 
 REQUEST_TIMEOUT = 3.0

@@ -157,7 +157,7 @@ async def backup(client: Client, options: argparse.Namespace) -> int:
 
 
 async def discard(runtime: Runtime, options: argparse.Namespace) -> int:
-    from dfs.serve.requests import send_discard  # here, because it would delay every status
+    from dfs.serve.recovery.requests import send_discard  # here, because it would delay every status
 
     outcome = await send_discard(options.folder, runtime)
     if options.json:

@@ -52,11 +52,12 @@ from dfs.runtime.options import (
 from dfs.runtime.owners import check_owner
 from dfs.runtime.settings import Settings
 from dfs.runtime.supervisor import stop_signals
-from dfs.serve import labels, network, requests
+from dfs.serve import labels, network
 from dfs.serve.joining import join
 from dfs.serve.machine import MAX_NAME, Machine, ServeOptions
 from dfs.serve.outage_report import wait_for_disks
 from dfs.serve.peers import MIN_SECRET, Peers
+from dfs.serve.recovery import requests
 from dfs.serve.servers import GatewayAddresses, Servers
 from dfs.serve.service import Service
 

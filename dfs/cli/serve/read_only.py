@@ -25,7 +25,7 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.supervisor import stop_signals
 from dfs.serve import network
 from dfs.serve.machine import ServeOptions
-from dfs.serve.read_only import ReadOnlyCluster
+from dfs.serve.recovery.read_only import ReadOnlyCluster
 from dfs.serve.servers import GatewayAddresses
 from dfs.serve.system import RealSystem
 

@@ -42,10 +42,10 @@ OTHER_DELETIONS = {
     "raft/storage/segment.py": (2, "a new segment that could not be written"),
     "raft/storage/storage.py": (1, "what an interrupted creation of the log has left"),
     "serve/disk.py": (1, "the reserved space of a member that is set aside"),
-    "serve/read_only.py": (4, "its own copy of a member, in a temporary folder"),
+    "serve/recovery/read_only.py": (4, "its own copy of a member, in a temporary folder"),
     "serve/record.py": (2, "admin's login and drafts of the key, once the key is sealed"),
-    "serve/requests.py": (7, "the request of a command, and its answer"),
-    "serve/restore.py": (2, "the draft of a recovery, and its note of progress"),
+    "serve/recovery/requests.py": (7, "the request of a command, and its answer"),
+    "serve/recovery/restore.py": (2, "the draft of a recovery, and its note of progress"),
 }
 """By module: how many such calls it has, and what they delete."""
 

@@ -32,11 +32,12 @@ from dfs.protocol.lineage import LINEAGE_CODEC, Lineage, Run
 from dfs.protocol.messages import Fork, LineageReport
 from dfs.runtime.local_cluster import KEY_FILE, METADATA
 from dfs.serve import disk as disk_module
-from dfs.serve import labels, mounts, record, set_aside
+from dfs.serve import labels, mounts, record
 from dfs.serve.branches import Branch
 from dfs.serve.contents import RECOVER_FILE, SET_ASIDE, read_folder
 from dfs.serve.disk import Disk
 from dfs.serve.folder_trouble import Cause
+from dfs.serve.forks import set_aside
 from dfs.serve.machine import RELEASE_AFTER, Machine, ServeOptions
 from dfs.serve.outage_report import wait_for_disks
 from dfs.serve.system import RealSystem

@@ -24,8 +24,8 @@ from dfs.protocol.errors import ClusterFull, InternalError, PermissionDenied, Un
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.security.logins import Login
 from dfs.protocol.values import TAG, Properties
-from dfs.serve import restore
-from dfs.serve.drafts import Destination
+from dfs.serve.recovery import restore
+from dfs.serve.recovery.drafts import Destination
 from dfs.simulation.checks.sharing import sharing_problem
 from dfs.simulation.cluster.cluster import DATA, KEY_FILE, PORT, ClusterSettings
 from dfs.simulation.cluster.inspection import leader_of, machine_of, store_of

@@ -14,7 +14,8 @@ from typing import Any
 from attrs import frozen
 
 from dfs.erasing import rule
-from dfs.serve import bases, branches
+from dfs.serve import branches
+from dfs.serve.recovery import bases
 
 
 @frozen

@@ -29,7 +29,7 @@ from dfs.runtime.errors import CommandFailed
 from dfs.runtime.local_cluster import disk_of
 from dfs.serve.outage_report import ANSWERS_AGAIN
 from dfs.serve.record import DiskRecord
-from dfs.serve.restore import NOT_FINISHED
+from dfs.serve.recovery.restore import NOT_FINISHED
 from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.serve.changes import RENAMED, Change, Kind, ServedState, StoredFile
 from dfs.simulation.serve.drives import ROOT, Drive

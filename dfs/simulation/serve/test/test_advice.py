@@ -32,10 +32,11 @@ from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.redundancy import Scheme
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.local_cluster import BESIDE_MINIO, METADATA
-from dfs.serve import index_memory, lost_tables
+from dfs.serve import index_memory
 from dfs.serve.backups import BackupSchedule
 from dfs.serve.outage_report import STUCK_AFTER
 from dfs.serve.record import Recovery
+from dfs.serve.recovery import lost_tables
 from dfs.simulation.cluster.inspection import store_of
 from dfs.simulation.serve.drives import CAPACITY
 from dfs.simulation.serve.events import YEAR

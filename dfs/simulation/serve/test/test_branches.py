@@ -7,10 +7,10 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 from dfs.client.errors import DFSError
 from dfs.protocol.messages import ProblemKind
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve.branch_search import SEARCH_INTERVAL, BranchSearch
-from dfs.serve.branch_tracker import BranchTracker
 from dfs.serve.contents import SET_ASIDE
-from dfs.serve.leaders import branch_of
+from dfs.serve.forks.branch_search import SEARCH_INTERVAL, BranchSearch
+from dfs.serve.forks.branch_tracker import BranchTracker
+from dfs.serve.forks.leaders import branch_of
 from dfs.serve.members import VOTERS
 from dfs.simulation.cluster.disk_view import clone
 from dfs.simulation.serve.drives import ROOT

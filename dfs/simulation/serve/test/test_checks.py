@@ -10,10 +10,10 @@ from dfs.metaserver.cluster.descent import Descent
 from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.database import Database
 from dfs.runtime.local_cluster import CHUNKS, METADATA
-from dfs.serve import recover
 from dfs.serve.branches import Branch
 from dfs.serve.last_served import WRITE_INTERVAL, LastServed
 from dfs.serve.record import KEY_FILES
+from dfs.serve.recovery import recover
 from dfs.simulation.serve import decisions, images
 from dfs.simulation.serve.changes import ServedState
 from dfs.simulation.serve.drives import ROOT

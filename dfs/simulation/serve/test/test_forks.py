@@ -16,8 +16,8 @@ from dfs.protocol.messages import ProblemKind
 from dfs.raft.storage.log_format import SECTOR
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve import labels
-from dfs.serve.branch_search import SEARCH_INTERVAL
 from dfs.serve.contents import SET_ASIDE
+from dfs.serve.forks.branch_search import SEARCH_INTERVAL
 from dfs.simulation.cluster.disk_view import clone, paths, peek, remove_file, write_file
 from dfs.simulation.serve.changes import RENAMED
 from dfs.simulation.serve.drives import ROOT

@@ -16,8 +16,9 @@ from dfs.raft.messages import EntryKind
 from dfs.raft.storage.storage import Write
 from dfs.raft.survivor import end_of, open_log
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import drafts, lost_tables, reconciler, restore
-from dfs.serve.branch_search import SEARCH_INTERVAL
+from dfs.serve import reconciler
+from dfs.serve.forks.branch_search import SEARCH_INTERVAL
+from dfs.serve.recovery import drafts, lost_tables, restore
 from dfs.simulation.cluster.disk_view import clone, peek
 from dfs.simulation.faults.tables import fail_a_check
 from dfs.simulation.serve.drives import ROOT

@@ -12,10 +12,11 @@ from dfs.raft.survivor import log_end
 from dfs.runtime.address import Address
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.local_cluster import CHUNKS
-from dfs.serve import namesakes, network, read_only
+from dfs.serve import namesakes, network
 from dfs.serve import record as records
 from dfs.serve.launching import Start
 from dfs.serve.machine import ServeOptions
+from dfs.serve.recovery import read_only
 from dfs.simulation.cluster.disk_view import clone, paths, peek, write_file
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase

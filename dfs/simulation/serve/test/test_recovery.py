@@ -21,10 +21,11 @@ from dfs.protocol.messages import MetaMember, NodeChange, ProblemKind
 from dfs.protocol.redundancy import Scheme
 from dfs.raft.apply import Applier
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import reconciler, recover, restore, survivors
+from dfs.serve import reconciler
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.disk import HANGS_AFTER
 from dfs.serve.launching import Start
+from dfs.serve.recovery import recover, restore, survivors
 from dfs.serve.service import CALM_INTERVAL
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.cluster.disk_view import write_file

@@ -19,13 +19,14 @@ from dfs.protocol.values import CHUNK_SIZE, NodeState
 from dfs.runtime import supervisor
 from dfs.runtime.address import NO_PORT
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import drafts, reconciler, restore
+from dfs.serve import reconciler
 from dfs.serve.contents import SET_ASIDE
+from dfs.serve.forks.member_starts import AWAITS_MOUNTS
 from dfs.serve.last_served import WRITE_INTERVAL
 from dfs.serve.launching import Start
-from dfs.serve.member_starts import AWAITS_MOUNTS
 from dfs.serve.network import LIKELY_MEMBER_PORTS
 from dfs.serve.record import RECORD_FILES, encode
+from dfs.serve.recovery import drafts, restore
 from dfs.simulation.cluster.disk_view import clone, write_file
 from dfs.simulation.serve.drives import CAPACITY, ROOT
 from dfs.simulation.serve.holdings import record_of

@@ -44,13 +44,13 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import CHUNKS, METADATA, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve import namesakes, network
-from dfs.serve.bases import choose_base
 from dfs.serve.contents import FolderContents, read_folder
 from dfs.serve.disk import HANGS_AFTER
 from dfs.serve.folder_trouble import Cause, Trouble
 from dfs.serve.launching import STOP_TIMEOUT, IKeyFile, ILauncher, Start
 from dfs.serve.machine import ServeOptions
 from dfs.serve.record import DiskRecord
+from dfs.serve.recovery.bases import choose_base
 from dfs.serve.servers import GATEWAY, GatewayAddresses
 from dfs.serve.system import Folder, ISystem
 

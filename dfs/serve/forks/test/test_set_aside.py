@@ -9,7 +9,7 @@ from dfs.metaserver.lineage_file import NOTHING, MemberLineage
 from dfs.protocol.messages import Fork, LineageReport
 from dfs.raft.membership import Configuration
 from dfs.raft.survivor import LogEnd
-from dfs.serve.set_aside import Standing, discard_proof, folder_proof, standing_of
+from dfs.serve.forks.set_aside import Standing, discard_proof, folder_proof, standing_of
 from dfs.serve.test.histories import COMMON, LEFT, RIGHT, STATES
 
 

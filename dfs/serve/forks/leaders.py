@@ -19,7 +19,7 @@ from dfs.protocol.messages import LineageReport
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.address import parse_address
 from dfs.serve.branches import Branch, best_branch, choose, may_return
-from dfs.serve.rollback import lacks
+from dfs.serve.forks.rollback import lacks
 
 
 @frozen
@@ -31,7 +31,7 @@ class Observation:
     :ivar reports: by the address that was asked.
     :ivar last_epoch: of the state that it has last served, or None.  ``last_position`` is how far that had come.
     :ivar is_overdue: our branch has been without a leader for so long that it may never elect one.
-    :ivar served_aside: the lineage of :func:`dfs.serve.local_branches.served_aside`, or None.
+    :ivar served_aside: the lineage of :func:`dfs.serve.forks.local_branches.served_aside`, or None.
     """
 
     local: Branch

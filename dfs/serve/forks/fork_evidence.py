@@ -20,10 +20,10 @@ from dfs.protocol.messages.forks import MAX_WHERE, with_evidence
 from dfs.raft.survivor import EPOCH
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import local_branches
 from dfs.serve.branches import Branch, is_ahead
 from dfs.serve.disk import Disk
-from dfs.serve.leaders import branch_of
+from dfs.serve.forks import local_branches
+from dfs.serve.forks.leaders import branch_of
 from dfs.serve.machine import Machine
 
 

@@ -1,7 +1,8 @@
 """Inspects this machine's members while they are stopped, and fails over to the survivor when one of two members is
 lost (failover).
 
-That loses no change, so its log is continued where it lies.  A `--recover` may, and is :mod:`dfs.serve.recover`.
+That loses no change, so its log is continued where it lies.  A `--recover` may, and is
+:mod:`dfs.serve.recovery.recover`.
 """
 
 from __future__ import annotations
@@ -23,9 +24,9 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA, disk_of, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve.disk import Disk
+from dfs.serve.forks.rollback import lacks
 from dfs.serve.machine import Machine
 from dfs.serve.record import Recovery
-from dfs.serve.rollback import lacks
 from dfs.serve.servers import Servers
 from dfs.serve.system import Folder
 

@@ -1,5 +1,5 @@
 """Runs a recovery on this machine: chooses the disk for the new only member, and takes the steps of
-:mod:`dfs.serve.restore` there.
+:mod:`dfs.serve.recovery.restore` there.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA, member_name
 from dfs.runtime.timeout import deadline
-from dfs.serve import restore
 from dfs.serve.disk import HANGS_AFTER, Disk
-from dfs.serve.drafts import Base, Bases, Destination
 from dfs.serve.machine import POLL_INTERVAL, Machine
 from dfs.serve.record import DiskRecord
+from dfs.serve.recovery import restore
+from dfs.serve.recovery.drafts import Base, Bases, Destination
 from dfs.serve.servers import Servers
 
 T = TypeVar("T")

@@ -39,7 +39,7 @@ from dfs.protocol.values import LOST
 from dfs.raft.errors import RaftError
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
-from dfs.serve.drafts import Base, Bases, Destination, Loader, log_goes_on, when
+from dfs.serve.recovery.drafts import Base, Bases, Destination, Loader, log_goes_on, when
 
 UNFINISHED = "restore.json"
 REQUEST_TIMEOUT = 30.0

@@ -1,8 +1,9 @@
 """`dfs serve --recover`: whether the cluster needs a recovery, and from which states it may go on.
 
 A recovery may lose the latest changes, so it is refused while the members can go on as they are, or while a better one
-may be left somewhere.  :mod:`dfs.serve.bases` chooses among the states, and :mod:`dfs.serve.new_member` makes a member
-from that one.  With --from the owner chooses; see :mod:`dfs.serve.owner_choice`.
+may be left somewhere.  :mod:`dfs.serve.recovery.bases` chooses among the states, and
+:mod:`dfs.serve.recovery.new_member` makes a member from that one.  With --from the owner chooses; see
+:mod:`dfs.serve.recovery.owner_choice`.
 """
 
 from __future__ import annotations
@@ -26,14 +27,15 @@ from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA, disk_of
 from dfs.runtime.timeout import deadline
-from dfs.serve import fork_evidence, leaders, local_branches, new_member, owner_choice, survivors
-from dfs.serve.branch_search import ask_widely
 from dfs.serve.disk import HANGS_AFTER, Disk
-from dfs.serve.drafts import Base, Bases
+from dfs.serve.forks import fork_evidence, leaders, local_branches
+from dfs.serve.forks.branch_search import ask_widely
+from dfs.serve.forks.rollback import held_back, is_behind, lacks
 from dfs.serve.machine import Machine
-from dfs.serve.rollback import held_back, is_behind, lacks
+from dfs.serve.recovery import new_member, owner_choice, survivors
+from dfs.serve.recovery.drafts import Base, Bases
+from dfs.serve.recovery.survivors import POLL_INTERVAL, Survivor
 from dfs.serve.servers import Servers
-from dfs.serve.survivors import POLL_INTERVAL, Survivor
 
 NOT_NEEDED = "nothing was changed; leave out --recover"
 CANNOT_FINISH = "an earlier recovery can be finished only when its metadata server answers"

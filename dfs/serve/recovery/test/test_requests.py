@@ -13,9 +13,9 @@ from dfs.cli.serve import command
 from dfs.protocol.connecting import floor
 from dfs.runtime.errors import CommandFailed, SettingError
 from dfs.runtime.local_cluster import DISK_FILE
-from dfs.serve import requests
 from dfs.serve.contents import DISCARD_FILE, RECOVER_FILE, SET_ASIDE
 from dfs.serve.machine import LOCK_TIMEOUT, Machine, ServeOptions
+from dfs.serve.recovery import requests
 from dfs.serve.test.test_machine import MachineCase
 
 SERVICE_USER = 65534 if os.getuid() == 0 else os.getuid()

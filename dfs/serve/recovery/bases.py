@@ -12,7 +12,7 @@ from attrs import frozen
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, Order, compare, parting
 from dfs.raft.survivor import LogEnd, epoch_of
-from dfs.serve.rollback import lacks
+from dfs.serve.forks.rollback import lacks
 
 
 class Reason(enum.Enum):

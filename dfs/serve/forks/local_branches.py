@@ -15,7 +15,7 @@ from dfs.protocol.messages import LineageReport
 from dfs.runtime.local_cluster import METADATA
 from dfs.serve.branches import Branch, newly_followed
 from dfs.serve.disk import Disk
-from dfs.serve.leaders import Observation
+from dfs.serve.forks.leaders import Observation
 from dfs.serve.machine import Machine
 from dfs.serve.record import DiskRecord, MachineConfig
 
@@ -102,7 +102,7 @@ def _branch(machine: Machine, config: MachineConfig, members: Members) -> Branch
 
 
 def observe(machine: Machine, reports: Mapping[str, LineageReport], is_overdue: bool) -> Observation:
-    """Combine the members' reports with the branches on the disks, as the input of :func:`dfs.serve.leaders.decide`."""
+    """Combine the members' reports with the branches on the disks, for :func:`dfs.serve.forks.leaders.decide`."""
     own_members = {
         record.member: disk.member_lineage.committed if disk.member_lineage else None
         for disk, record in our_members(machine)

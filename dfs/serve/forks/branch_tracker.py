@@ -1,6 +1,6 @@
 """Keeps this machine on the right branch of the cluster's history.
 
-It observes the branches on the disks and those that answer on the network, has :mod:`dfs.serve.leaders` and
+It observes the branches on the disks and those that answer on the network, has :mod:`dfs.serve.forks.leaders` and
 :mod:`dfs.serve.branches` decide, and acts on that.  A foreign branch is told what it lacks, so that it shows the fork
 too, and this machine's servers are kept away from its members.
 """
@@ -18,14 +18,14 @@ from dfs.protocol.lineage import contains, have_parted
 from dfs.protocol.messages import LineageReport
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.interfaces import Runtime
-from dfs.serve import fork_evidence, leaders, local_branches
-from dfs.serve.branch_search import BranchSearch, ask_at
 from dfs.serve.branches import Branch, best_branch, is_ahead
 from dfs.serve.cluster_status import ClusterStatus
 from dfs.serve.disk import Disk
+from dfs.serve.forks import fork_evidence, leaders, local_branches
+from dfs.serve.forks.branch_search import BranchSearch, ask_at
+from dfs.serve.forks.member_starts import MemberStarts
+from dfs.serve.forks.rollback import lacks
 from dfs.serve.machine import Machine
-from dfs.serve.member_starts import MemberStarts
-from dfs.serve.rollback import lacks
 from dfs.serve.servers import Servers
 from dfs.serve.stopwatches import Stopwatches
 

@@ -24,15 +24,16 @@ from dfs.runtime.concurrency import gather, pause
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import fork_evidence, leaders, local_branches, new_member, restore, survivors
-from dfs.serve.branch_search import ask_widely
 from dfs.serve.disk import HANGS_AFTER, Disk
-from dfs.serve.drafts import Bases
+from dfs.serve.forks import fork_evidence, leaders, local_branches
+from dfs.serve.forks.branch_search import ask_widely
 from dfs.serve.machine import Machine
 from dfs.serve.plan import host_of
-from dfs.serve.restore import REQUEST_TIMEOUT
+from dfs.serve.recovery import new_member, restore, survivors
+from dfs.serve.recovery.drafts import Bases
+from dfs.serve.recovery.restore import REQUEST_TIMEOUT
+from dfs.serve.recovery.survivors import POLL_INTERVAL
 from dfs.serve.servers import Servers
-from dfs.serve.survivors import POLL_INTERVAL
 
 LEADER_TIMEOUT = 20.0  # seconds for the served branch to elect its leader
 ASK_INTERVAL = 0.5

@@ -5,7 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.messages import LineageReport, MetaMember
 from dfs.serve.branches import Branch
-from dfs.serve.leaders import Observation, addresses_to_avoid, decide
+from dfs.serve.forks.leaders import Observation, addresses_to_avoid, decide
 from dfs.serve.test.histories import COMMON, FURTHER_LEFT, LEFT, RIGHT
 
 MEMBERS = {name: f"{name}:7001" for name in "abc"}

@@ -8,7 +8,7 @@ from dfs.metaserver.lineage_file import NOTHING, MemberLineage
 from dfs.protocol.lineage import Lineage
 from dfs.raft.membership import Configuration
 from dfs.raft.survivor import LogEnd
-from dfs.serve.rollback import held_back, in_the_way
+from dfs.serve.forks.rollback import held_back, in_the_way
 
 
 def member(*voters):

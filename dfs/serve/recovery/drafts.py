@@ -1,7 +1,7 @@
 """Loads the base of a recovery into the folder of a new member, which is called the *draft* until it is installed.
 
-:mod:`dfs.serve.bases` says which base is the best.  This module finds the backups among the stored data, and goes on to
-the next base when one is damaged.
+:mod:`dfs.serve.recovery.bases` says which base is the best.  This module finds the backups among the stored data, and
+goes on to the next base when one is damaged.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from dfs.raft.errors import StorageCorrupt
 from dfs.raft.interfaces import ISnapshotSink
 from dfs.raft.survivor import can_replay
 from dfs.runtime.interfaces import ISerialExecutor
-from dfs.serve.bases import choose_base, first_id_after_backup, first_id_of_better_backups, lineage_beside
+from dfs.serve.recovery.bases import choose_base, first_id_after_backup, first_id_of_better_backups, lineage_beside
 
 
 @frozen

@@ -9,8 +9,14 @@ from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.lineage import Lineage, Run
 from dfs.raft.membership import Configuration
 from dfs.raft.survivor import LogEnd
-from dfs.serve.bases import Reason, choose_base, first_id_after_backup, first_id_of_better_backups, lineage_beside
 from dfs.serve.clones import Clone, goes_before
+from dfs.serve.recovery.bases import (
+    Reason,
+    choose_base,
+    first_id_after_backup,
+    first_id_of_better_backups,
+    lineage_beside,
+)
 from dfs.serve.test.histories import COMMON, FURTHER_LEFT, IDLE, LEFT, SAME_RUN, STATES
 
 

@@ -1,4 +1,4 @@
-"""Lets this machine's members start, after their folders have been compared by :mod:`dfs.serve.rollback`."""
+"""Lets this machine's members start, after their folders have been compared by :mod:`dfs.serve.forks.rollback`."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from attrs import evolve
 
 from dfs.metaserver.lineage_file import MemberLineage
 from dfs.runtime.local_cluster import METADATA
-from dfs.serve import local_branches
 from dfs.serve.disk import Disk
+from dfs.serve.forks import local_branches
+from dfs.serve.forks.rollback import held_back, in_the_way, is_behind, lacks
 from dfs.serve.machine import Machine
-from dfs.serve.rollback import held_back, in_the_way, is_behind, lacks
 from dfs.serve.servers import Servers
 from dfs.serve.stopwatches import Stopwatches
 

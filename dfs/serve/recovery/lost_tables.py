@@ -10,10 +10,10 @@ from collections.abc import Callable
 from dfs.protocol.values import NodeState
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
-from dfs.serve import recover
 from dfs.serve.machine import Machine
 from dfs.serve.plan import host_of
 from dfs.serve.reconciler import Reconciler
+from dfs.serve.recovery import recover
 from dfs.serve.servers import Servers
 
 ANSWER_TIMEOUT = 3.0
