@@ -41,6 +41,7 @@ nav:
       - security.md
       - monitoring.md
       - healing.md
+      - recovery.md
       - configuration.md
       - by-hand.md
   - Reference:
@@ -49,7 +50,7 @@ nav:
       - performance.md
       - reference/commands.md
       - reference/python.md
-      - glossary.md
+      - reference/glossary.md
       - CHANGELOG.md
   - Internals:
       - internals/architecture.md

@@ -33,7 +33,7 @@ KEPT = "holds old metadata that dfs has set aside. It may have changes that the 
 KEPT_CLONE = "Do not erase it yet: it may hold the only copy of some files"
 TRY_CLONE = (
     "dfs has not compared the two. If files are missing or cannot be read, keep both, "
-    "and follow `dfs manual something-is-wrong a-disk-and-its-clone`"
+    "and follow `dfs manual recovery a-disk-and-its-clone`"
 )
 
 

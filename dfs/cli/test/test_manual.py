@@ -17,6 +17,22 @@ from dfs.test.pieces import ROOT
 NAMED = re.compile(r"dfs manual ([a-z][^`\\]*)")
 """The arguments of the command in a message.  A script of the shell writes a backslash before the backtick."""
 
+RELEASED = (
+    "by-hand messages",
+    "by-hand remove-or-replace-a-metadata-server",
+    "configuration",
+    "containers files-that-go-with-the-container",
+    "containers if-minios-image-is-gone",
+    "index",
+    "security convert-a-running-cluster",
+    "security policies-and-groups",
+    "serve put-the-metadata-on-an-ssd",
+    "something-is-wrong a-disk-and-its-clone",
+    "something-is-wrong files-cannot-be-read",
+    "upgrades",
+)
+"""The addresses that the messages of released versions name."""
+
 CHECKOUT_ONLY = re.compile(r"\bdoc/[\w/-]+\.md")
 
 
@@ -55,6 +71,14 @@ class CommandTests(SynchronousTestCase):
         wanted = "## One\n```\n# comment\n```\n### Within\ntext\n"
         self.assertEqual(pages.section(f"# Title\n{wanted}\n## Two\n", "one"), wanted)
 
+    def test_moved(self):
+        """A page or a section that has moved is shown under its former address too."""
+        self.assertEqual(read("glossary"), read("reference/glossary"))
+        self.assertEqual(read("something-is-wrong.md#after-a-recovery"), read("recovery", "after-a-recovery"))
+        self.assertIn("# Something is wrong", read("something-is-wrong"))
+        refusal = self.assertRaises(CommandFailed, read, "something-is-wrong", "nothing")
+        self.assertIn("the-disks-are-full", refusal.hint)
+
     def test_unknown(self):
         """A wrong page or section is refused with what exists, and no name leads out of the manual."""
         self.assertIn("did you mean grow?", self.assertRaises(CommandFailed, read, "grwo").hint)
@@ -65,10 +89,17 @@ class CommandTests(SynchronousTestCase):
 
 class MessageTests(SynchronousTestCase):
     def test_named_pages_exist(self):
-        """Each `dfs manual PAGE SECTION` in a message shows something."""
+        """Each `dfs manual PAGE SECTION` in a message names the page that has the section today."""
         named = {words for _, text in messages() for words in NAMED.findall(text)}
         self.assertGreater(len(named), 10)
         for words in sorted(named):
+            page, *_ = words.split()
+            text = (ROOT / "doc" / f"{page}.md").read_text("utf-8")
+            self.assertIn(printed(*words.split()).strip(), text, words)
+
+    def test_released_addresses(self):
+        """What a released message names is still shown."""
+        for words in RELEASED:
             self.assertTrue(printed(*words.split()), words)
 
     def test_no_path_of_the_checkout(self):
