@@ -20,9 +20,10 @@ HOSTS = ["10.0.0.1", "10.0.0.2", "storage3", "fd00::4"]
 
 
 def started(unit, key):
-    """The words that a unit gives to its daemon, with a key that is there."""
+    """The words that a unit gives to its daemon, with a key that is there, and with the data beside that key."""
     text = unit.partition("ExecStart=")[2].partition("\nRestart")[0].replace("\\\n", " ")
-    return shlex.split(text.replace("/etc/dfs/cluster.key", key))[4:]
+    text = text.replace("/etc/dfs/cluster.key", key).replace("/var/lib/dfs", os.path.dirname(key))
+    return shlex.split(text)[4:]
 
 
 class UnitTests(SynchronousTestCase):
