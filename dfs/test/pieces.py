@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Iterator
-from functools import cache
+from functools import cache, cached_property
 from pathlib import Path
 
 from attrs import frozen
@@ -13,7 +13,7 @@ ROOT = Path(__file__).resolve().parents[2]
 FOLDERS = ("dfs", "twisted", "bench", "tools")
 
 
-@frozen
+@frozen(slots=False)
 class Module:
     """One source file.
 
@@ -23,6 +23,11 @@ class Module:
     name: str
     text: str
     tree: ast.Module
+
+    @cached_property
+    def nodes(self) -> list[ast.AST]:
+        """Every node of the tree.  To walk all trees takes seconds, so it is done once."""
+        return list(ast.walk(self.tree))
 
     @property
     def of_tests(self) -> bool:
@@ -38,20 +43,20 @@ class Module:
 
         :param module_level: leave out what functions import, and what only a type checker sees.
         """
-        for node in at_module_level(self.tree) if module_level else ast.walk(self.tree):
+        for node in at_module_level(self.tree) if module_level else self.nodes:
             if isinstance(node, ast.Import):
                 yield from ((node.lineno, alias.name) for alias in node.names)
             elif isinstance(node, ast.ImportFrom):
                 yield from ((node.lineno, f"{node.module}.{alias.name}") for alias in node.names)
 
     def functions(self) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
-        for node in ast.walk(self.tree):
+        for node in self.nodes:
             if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
                 yield node
 
     def calls(self) -> Iterator[tuple[int, str]]:
         """Line and name, as written, of each call."""
-        for node in ast.walk(self.tree):
+        for node in self.nodes:
             if isinstance(node, ast.Call):
                 yield node.lineno, ast.unparse(node.func)
 
@@ -65,9 +70,9 @@ class Module:
 
 
 def at_module_level(tree: ast.AST) -> Iterator[ast.AST]:
-    """Every node that runs when the module is imported."""
+    """Every statement that runs when the module is imported."""
     for node in ast.iter_child_nodes(tree):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda):
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.expr):  # no expression holds an import
             continue
         if isinstance(node, ast.If) and "TYPE_CHECKING" in ast.unparse(node.test):
             continue

@@ -101,10 +101,7 @@ class StyleTests(SynchronousTestCase):
     def test_no_error_is_swallowed(self) -> None:
         """No bare except, and no catch-all that neither tells nor raises."""
         handlers = (
-            (module, node)
-            for module in modules()
-            for node in ast.walk(module.tree)
-            if isinstance(node, ast.ExceptHandler)
+            (module, node) for module in modules() for node in module.nodes if isinstance(node, ast.ExceptHandler)
         )
         self.nowhere(
             (
