@@ -7,8 +7,11 @@ COPY pyproject.toml README.md CHANGELOG.md LICENSE /src/
 COPY doc /src/doc
 COPY twisted /src/twisted
 COPY dfs /src/dfs
+# `make release` gives the versions of the libraries that were tested, as NAME==VERSION with spaces between them.
+ARG VERSIONS=
 # Twisted writes its list of plugins at its first run, which a read-only root would not allow.
-RUN python3 -m venv /opt/dfs && /opt/dfs/bin/pip install --no-cache-dir "/src[berkeleydb,s3]" \
+RUN printf '%s\n' $VERSIONS > /src/versions.txt && python3 -m venv /opt/dfs \
+    && /opt/dfs/bin/pip install --no-cache-dir --constraint /src/versions.txt "/src[berkeleydb,s3]" \
     && /opt/dfs/bin/twistd --help > /dev/null
 
 FROM $BASE

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import argparse
 import hashlib
+import importlib.metadata
 import re
 import shlex
 import shutil
@@ -111,11 +112,18 @@ def build_chart(image: str | None) -> None:
         run(helm, "package", "--destination", DIST, chart)
 
 
+def tested_versions() -> str:
+    """Return the versions of the libraries in this environment, which `make test` runs in, as pip's constraints."""
+    pins = {f"{each.name}=={each.version}" for each in importlib.metadata.distributions() if each.name != "dfs-twisted"}
+    return " ".join(sorted(pins))
+
+
 def build_image(image: str, version: str, architecture: str) -> None:
     """Build the image for one processor, see that dfs starts in it, and save it."""
     name = f"{image}:{version}-{architecture}"
     platform = f"--platform=linux/{architecture}"
-    run("docker", "build", platform, f"--tag={name}", f"--label=org.opencontainers.image.version={version}", ROOT)
+    label = f"--label=org.opencontainers.image.version={version}"
+    run("docker", "build", platform, f"--tag={name}", label, f"--build-arg=VERSIONS={tested_versions()}", ROOT)
     run("docker", "run", "--rm", "--network=none", platform, name, "dfs", "--version")
     run("docker", "save", "--output", DIST / f"dfs-image-{version}-{architecture}.tar", name)
 
