@@ -3,8 +3,9 @@ skipped.
 
     python tools/extras.py [--system]
 
-Playwright goes into .venv, and axe-core, an OpenID provider, MinIO, Traefik, Helm and Kubernetes' API server into
-.build/.  There dfs also gets an environment with the lowest versions that pyproject.toml allows.
+Playwright and the clients from PyPI go into .venv, and axe-core, an OpenID provider, MinIO, Traefik, Helm and
+Kubernetes' API server into .build/.  There dfs also gets two more environments: one with the lowest versions that
+pyproject.toml allows, and one with the newest, which users get.
 With --system, Debian's packages are installed too, its reverse proxies are unpacked into .build/, and root
 gets a small system there.  The laboratory boots it, and builds the container image on it, with the Docker of
 tools/engine.sh if the machine has none.
@@ -23,8 +24,9 @@ import tempfile
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
-from bootstrap import APT_TIMEOUT, LOG, ROOT, apt_install, fingerprint, install, run, say
+from bootstrap import APT_TIMEOUT, LOG, ROOT, VENV, apt_install, fingerprint, give_up, install, run, say
 
 AXE = ROOT / ".build" / "axe"
 OIDC = ROOT / ".build" / "oidc"
@@ -34,6 +36,7 @@ PROXIES = ROOT / ".build" / "proxies"
 TRAEFIK = ROOT / ".build" / "traefik"
 SYSTEM = ROOT / ".build" / "system"
 LOWEST = ROOT / ".build" / "lowest"
+NEWEST = ROOT / ".build" / "newest"
 ENGINE = ROOT / "tools" / "engine.sh"
 PACKAGES = {
     "cc": "gcc libc6-dev",
@@ -97,27 +100,56 @@ def unpack_proxies() -> None:
             could_not(" and ".join(missing))
 
 
+def read_project() -> dict[str, Any]:
+    return dict(tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"])
+
+
+def is_current(stamp: Path) -> bool:
+    """Whether this stamp was written for the present pyproject.toml."""
+    return stamp.exists() and stamp.read_text(encoding="utf-8") == fingerprint()
+
+
+def install_python_clients() -> None:
+    """Install the clients from PyPI.  Their tests do not skip, so a failure ends the setup."""
+    stamp = VENV / "clients.stamp"
+    if not is_current(stamp):
+        say("installing the clients that the tests run")
+        if not install("--editable", ".[test,test-clients]"):
+            raise give_up("the clients could not be installed. Check the network, then run it again.")
+        stamp.write_text(fingerprint(), encoding="utf-8")
+
+
 def install_playwright() -> None:
     if not importlib.util.find_spec("playwright"):
-        project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
-        if not install(*project["optional-dependencies"]["test-browser"]):
+        if not install(*read_project()["optional-dependencies"]["test-browser"]):
             could_not("Playwright")
 
 
-def install_lowest_versions() -> None:
-    """Make a separate environment in which each dependency of the product has the lowest version that is allowed."""
-    stamp = LOWEST / "setup.stamp"
-    if stamp.exists() and stamp.read_text(encoding="utf-8") == fingerprint():
+def make_environment(folder: Path, what: str, *packages: str) -> None:
+    """Make a separate environment with this checkout and these packages."""
+    stamp = folder / "setup.stamp"
+    if is_current(stamp):
         return
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
-    optional = project["optional-dependencies"]
-    pins = [each.replace(">=", "==", 1) for each in (*project["dependencies"], *optional["s3"], *optional["fsspec"])]
-
-    is_made = run([sys.executable, "-m", "venv", "--clear", "--without-pip", str(LOWEST)], APT_TIMEOUT)
-    if is_made and install("--editable", ".", *pins, python=LOWEST / "bin" / "python"):
+    is_made = run([sys.executable, "-m", "venv", "--clear", "--without-pip", str(folder)], APT_TIMEOUT)
+    if is_made and install("--editable", ".", *packages, python=folder / "bin" / "python"):
         stamp.write_text(fingerprint(), encoding="utf-8")
     else:
-        could_not("the lowest versions of the dependencies")
+        could_not(what)
+
+
+def install_lowest_versions() -> None:
+    """Make an environment in which each dependency of the product has the lowest version that is allowed."""
+    project = read_project()
+    optional = project["optional-dependencies"]
+    pins = [each.replace(">=", "==", 1) for each in (*project["dependencies"], *optional["s3"], *optional["fsspec"])]
+    make_environment(LOWEST, "the lowest versions of the dependencies", *pins)
+
+
+def install_newest_versions() -> None:
+    """Make an environment with what `pip install ".[s3]"` gives a user today.  `make clean` has it made anew."""
+    optional = read_project()["optional-dependencies"]
+    hypothesis = [each for each in optional["test"] if each.startswith("hypothesis")]
+    make_environment(NEWEST, "the newest versions of the dependencies", *optional["s3"], *hypothesis)
 
 
 def install_by_npm(package: str, version: int, folder: Path) -> None:
@@ -174,8 +206,10 @@ def main() -> None:
         unpack_proxies()
     with ThreadPoolExecutor(1) as beside:
         system = beside.submit(install_engine if options.system else lambda: None)
+        install_python_clients()
         install_playwright()
         install_lowest_versions()
+        install_newest_versions()
         install_by_npm("axe-core", 4, AXE)
         install_by_npm("oidc-provider", 8, OIDC)  # the last that runs on Debian 12's Node.js
         if not shutil.which("minio"):

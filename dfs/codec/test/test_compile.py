@@ -7,13 +7,13 @@ from typing import Annotated, Any, NewType
 
 from attrs import frozen
 from construct import ConstructError
-from hypothesis import given, settings
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.codec.compile import Codec, Malformed, UnknownVersion
 from dfs.codec.declare import declared
 from dfs.codec.fields import U8, U16, U32, U64, Absent, AtMost, Bit, Blob, Bytes16, Since, Text
 from dfs.codec.test.values import values
+from dfs.test.properties import given, settings
 
 Number = NewType("Number", U64)
 Name = Annotated[str, Text(8)]
@@ -116,7 +116,7 @@ class CodecTests(SynchronousTestCase):
     def check_values(self, cls: type[Any]) -> None:
         codec, layout = Codec(cls), declared(cls)
 
-        @settings(max_examples=200, deadline=None, derandomize=True, database=None)
+        @settings(max_examples=200)
         @given(values(codec.layout))
         def check(value: Any) -> None:
             data = codec.encode(value)

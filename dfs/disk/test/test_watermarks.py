@@ -1,17 +1,16 @@
 """The marks of a disk."""
 
 from attrs import astuple
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.watermarks import LOG_SEGMENT, MIB, Fullness, watermarks_of
+from dfs.test.properties import given
 
 TOTALS = st.integers(64 * MIB, 100 * 10**12)
 
 
 class WatermarksTests(SynchronousTestCase):
-    @settings(derandomize=True, database=None, deadline=None)
     @given(TOTALS, st.integers(0, 100 << 30))
     def test_order(self, total, tables):
         """On a disk of any size each mark comes before the next, and the member has room for its log."""
@@ -21,14 +20,12 @@ class WatermarksTests(SynchronousTestCase):
         self.assertGreater(watermarks.member, watermarks.log + 2 * LOG_SEGMENT)
         self.assertGreaterEqual(watermarks.uploads - watermarks.healing, 16 * MIB)
 
-    @settings(derandomize=True, database=None, deadline=None)
     @given(TOTALS, st.integers(0, 1000))
     def test_tables(self, total, permille):
         """The member's part has room for the growth of the tables and for a second copy."""
         tables = total // 8 * permille // 1000
         self.assertEqual(watermarks_of(total, tables).member - watermarks_of(total).member, 2 * tables)
 
-    @settings(derandomize=True, database=None, deadline=None)
     @given(TOTALS, st.integers(0, 100 << 30))
     def test_reserve(self, total, tables):
         """Its parts are as large as the member's part together, and the ballast alone lets the log go on."""

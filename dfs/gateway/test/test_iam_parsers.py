@@ -4,7 +4,6 @@ from fnmatch import fnmatchcase
 from itertools import product
 
 from attrs import evolve
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -23,6 +22,7 @@ from dfs.protocol.messages import BUILT_IN, Action, Facts, Layer, Public, User
 from dfs.protocol.rights.actions import NAMES
 from dfs.protocol.rights.evaluation import Principal, Rules
 from dfs.protocol.rights.statements import of_public
+from dfs.test.properties import given, settings
 
 FROM_MC = bytes.fromhex(
     "a6eaecb171ad7197b9c64e656976c91832c493da1507e7c77699df60f3f6e09800ee14546cf9c9d34662aa4d951e65646483c0853c0e2785"

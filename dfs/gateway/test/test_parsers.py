@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 from botocore.auth import HmacV1QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from hypothesis import HealthCheck, given, settings
+from hypothesis import HealthCheck
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -20,8 +20,9 @@ from dfs.gateway.s3.forms.policy import parse_form_policy
 from dfs.gateway.test import fuzz
 from dfs.protocol.messages import PublicPolicy, Right, Rule
 from dfs.protocol.messages.public import MAX_POLICY, merged
+from dfs.test.properties import given, settings
 
-seeded = settings(max_examples=80, derandomize=True, deadline=None, database=None, suppress_health_check=HealthCheck)
+seeded = settings(max_examples=80, suppress_health_check=HealthCheck)
 WORDS = st.text("abc-", min_size=1, max_size=4)
 TEXTS = st.text('ab /+%é"\\$&', max_size=8)
 EDITS = st.lists(

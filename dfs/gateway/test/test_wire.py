@@ -1,12 +1,13 @@
 """Our parser of plain requests and our framing of responses, each compared with h11."""
 
 import h11
-from hypothesis import example, given, settings
+from hypothesis import example
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway import wire
 from dfs.gateway.wire import HttpError, RequestParser, ResponseFramer
+from dfs.test.properties import given, settings
 
 FIELDS = st.sampled_from(
     [
@@ -54,7 +55,7 @@ def parsed(pieces):
 
 
 class RequestTests(SynchronousTestCase):
-    @settings(max_examples=600, deadline=None, database=None, derandomize=True)
+    @settings(max_examples=600)
     @given(requests())
     @example([b"GET / HTTP/1.1\r\nA: b\r\n\r\n"])
     @example([b"PUT / HTTP/1.1\r\nHost: h\r\nContent-Length: " + b"1" * 30 + b"\r\n\r\n"])

@@ -6,7 +6,7 @@ import os
 import shutil
 from typing import Any
 
-from hypothesis import HealthCheck, given, settings
+from hypothesis import HealthCheck
 from hypothesis import strategies as st
 from twisted.trial.unittest import SkipTest
 from zope.interface.verify import verifyObject
@@ -15,6 +15,7 @@ from dfs.disk.preallocation import preallocate
 from dfs.disk.real import RealDisk
 from dfs.kv.errors import LimitExceeded, SnapshotOpen, StoreClosed
 from dfs.kv.interfaces import MAX_BATCH, MAX_KEY, MAX_VALUE, Batch, IKeyValueStore, IStoreSnapshot, prefix_end, scan_all
+from dfs.test.properties import given, settings
 
 KEYS = st.binary(min_size=1, max_size=3)
 CHANGES = st.dictionaries(KEYS, st.one_of(st.none(), st.binary(max_size=40)), max_size=6)

@@ -8,7 +8,6 @@ import subprocess
 import sys
 from typing import Any
 
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -22,6 +21,7 @@ from dfs.protocol.messages.chunks import AddReplicas, CommitChunks
 from dfs.protocol.messages.files import AbortUpload, DeleteFile
 from dfs.protocol.values import FileId, Generation, NodeNumber
 from dfs.raft.interfaces import Command
+from dfs.test.properties import given, settings
 
 _FIRST = 1 << 48
 
@@ -141,7 +141,7 @@ class AgreementTests(SynchronousTestCase):
     def test_batches_leave_no_trace(self) -> None:
         """However the same entries are cut into batches: same answers, same tables, same hash (R34, S38)."""
 
-        @settings(max_examples=25, deadline=None, derandomize=True, database=None)
+        @settings(max_examples=25)
         @given(st.integers(0, 2**32), st.lists(st.integers(1, 40), min_size=1, max_size=5))
         def holds(seed: int, cuts: list[int]) -> None:
             entries = random_entries(seed, 150)

@@ -10,7 +10,6 @@ from typing import Any
 
 from attrs import evolve
 from construct import ConstructError
-from hypothesis import given, settings
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.codec.compile import Codec, Malformed, UnknownVersion
@@ -26,6 +25,7 @@ from dfs.protocol.messages import KeyInfo, KeyTerms, User, UserTerms
 from dfs.protocol.messages.permits import Condition, NamedPolicy, Statement
 from dfs.protocol.test.samples import sample
 from dfs.raft.interfaces import Command
+from dfs.test.properties import given, settings
 
 GOLDEN = Path(__file__).parent / "golden" / "stored.hex"
 """Running this module adds the lines of new records, commands and answers.  No line is ever changed."""
@@ -162,7 +162,7 @@ class StoredBytesTests(SynchronousTestCase):
             self.check_values(codec, declared(codec.cls, codec.forms))
 
     def check_values(self, codec: Codec[Any], layout: Any) -> None:
-        @settings(max_examples=15, deadline=None, derandomize=True, database=None)
+        @settings(max_examples=15)
         @given(values(codec.layout))
         def check(value: Any) -> None:
             data = codec.encode(value)

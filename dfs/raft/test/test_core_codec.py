@@ -7,7 +7,6 @@ from typing import Any
 import attrs
 from attrs import evolve
 from crc32c import crc32c
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -40,6 +39,7 @@ from dfs.raft.messages import (
     VoteRequest,
 )
 from dfs.raft.test import layout
+from dfs.test.properties import given, settings
 
 u64 = st.integers(0, 2**64 - 1)
 u32 = st.integers(0, 2**32 - 1)
@@ -138,7 +138,7 @@ def declared(message: Message) -> bytes:
 class MessageCodecTests(SynchronousTestCase):
     """encode_message and decode_message."""
 
-    @settings(max_examples=300, deadline=None)
+    @settings(max_examples=300)
     @given(messages)
     def test_equals_the_declared_layout(self, message: Message) -> None:
         """The fast path writes exactly the declared bytes and reads them back."""
@@ -197,7 +197,7 @@ class MessageCodecTests(SynchronousTestCase):
 class EntryCodecTests(SynchronousTestCase):
     """encode_entry and decode_entry."""
 
-    @settings(max_examples=200, deadline=None)
+    @settings(max_examples=200)
     @given(entries, short)
     def test_equals_the_declared_layout(self, entry: Entry, before: bytes) -> None:
         """R30: an entry's bytes are those declared, at any offset."""

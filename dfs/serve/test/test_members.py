@@ -1,7 +1,6 @@
 """Where metadata members go."""
 
 from attrs import evolve
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -9,6 +8,7 @@ from dfs.disk.watermarks import Fullness
 from dfs.runtime.local_cluster import disk_of
 from dfs.serve.member_addresses import host_of_member
 from dfs.serve.members import MACHINE_TIMEOUT, Add, DiskView, MemberView, Promote, Remove, Wait, next_step
+from dfs.test.properties import given, settings
 
 DEAD_AFTER = 30.0
 
@@ -138,7 +138,7 @@ class PlanTests(SynchronousTestCase):
         self.assertIsNone(next_step(disks(a=1) | {"a-2": overfull}, views("a-1"), DEAD_AFTER))
         self.assertIsNone(next_step(disks(a=3), [*views("a-1"), MemberView("meta-9")], DEAD_AFTER))
 
-    @settings(max_examples=150, deadline=None, derandomize=True, database=None)
+    @settings(max_examples=150)
     @given(st.lists(st.integers(1, 3), min_size=1, max_size=4), st.data())
     def test_any_cluster(self, counts, data):
         """From anywhere, members come to rest on as many disks and machines as there are, up to three."""

@@ -6,7 +6,6 @@ import os
 
 from attrs import evolve
 from crc32c import crc32c
-from hypothesis import given
 from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
@@ -25,6 +24,7 @@ from dfs.disk.errors import DiskError
 from dfs.protocol.messages import DamageKind
 from dfs.protocol.values import PIECE, ChunkRef, FileId, Generation
 from dfs.simulation.world.disk import SimulatedDisk
+from dfs.test.properties import given
 
 PERIOD = 1000.0
 U64 = st.integers(0, 2**64 - 1)

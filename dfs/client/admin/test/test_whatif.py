@@ -6,7 +6,6 @@ from collections import Counter
 from itertools import combinations
 
 from attrs import evolve
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -14,6 +13,7 @@ from dfs.client.admin.survey import Part
 from dfs.client.admin.whatif import AllLosses, Losses, WhatIf
 from dfs.protocol.messages import BACKUP_NAME, FileInfo, SurveyedChunk, SurveyedNode
 from dfs.protocol.values import FileId, Generation, NodeState
+from dfs.test.properties import given, settings
 
 NODES = 5
 DEAD = 5  # the number of the node that is dead already
@@ -94,7 +94,7 @@ class WhatIfTests(SynchronousTestCase):
     def test_any_layout(self) -> None:
         """Whatever lies where: counts are those of a walk over every chunk."""
 
-        @settings(max_examples=150, deadline=None)
+        @settings(max_examples=150)
         @given(files, st.frozensets(st.integers(1, NODES)))
         def check(layout: list[list[frozenset[int]]], lost: frozenset[int]) -> None:
             found = losses(layout, lost)
@@ -115,7 +115,7 @@ class SurveyTests(SynchronousTestCase):
     def test_as_one_by_one(self) -> None:
         """The pass over all losses gives what asking for each node and each pair gives."""
 
-        @settings(max_examples=150, deadline=None)
+        @settings(max_examples=150)
         @given(files)
         def check(layout: list[list[frozenset[int]]]) -> None:
             fold = AllLosses()

@@ -6,12 +6,12 @@ import random
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.placement.policy import NodePool, NodeView, has_free_space
 from dfs.protocol.values import MAX_CHUNK_SIZE, NodeState
+from dfs.test.properties import given, settings
 
 GIB = 1 << 30
 
@@ -54,7 +54,7 @@ class PlacementTests(SynchronousTestCase):
         """Never two on one node, never an excluded, full, dead or retired one; as many as there is room for; a rack
         twice only when every placeable one is used (S20)."""
 
-        @settings(max_examples=300, deadline=None, derandomize=True, database=None)
+        @settings(max_examples=300)
         @given(
             st.lists(views, unique_by=lambda v: v.number), st.integers(0, 5), st.sets(st.integers(1, 8)), st.integers()
         )

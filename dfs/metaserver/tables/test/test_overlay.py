@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from hypothesis import given, settings
 from hypothesis import strategies as some
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.interfaces import Batch
 from dfs.kv.memory import MemoryStore
 from dfs.metaserver.tables.overlay import GROUP_PREFIX_LENGTH, Overlay
+from dfs.test.properties import given, settings
 
 _PREFIXES = (b"T", b"C" + b"f" * (GROUP_PREFIX_LENGTH - 1))
 _keys = some.builds(lambda prefix, end: prefix + bytes([end]), some.sampled_from(_PREFIXES), some.integers(0, 30))
@@ -16,7 +16,7 @@ _steps = some.lists(some.tuples(some.sampled_from(["put", "delete", "mark", "und
 
 
 class OverlayTests(SynchronousTestCase):
-    @settings(max_examples=200, deadline=None)
+    @settings(max_examples=200)
     @given(some.frozensets(_keys), _steps)
     def test_first(self, stored: frozenset[bytes], steps: list[tuple[str, bytes]]) -> None:
         """Whatever is put, deleted and undone between, the first key under a prefix is what a look at all of them

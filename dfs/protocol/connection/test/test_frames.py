@@ -5,7 +5,6 @@ from __future__ import annotations
 from itertools import pairwise
 
 from crc32c import crc32c
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -24,6 +23,7 @@ from dfs.protocol.errors import BadRequest, DFSError, VersionMismatch
 from dfs.protocol.interfaces import Block
 from dfs.protocol.limits import MAX_BLOCK_BODY, MAX_BODY
 from dfs.protocol.values import BLOCK, PIECE
+from dfs.test.properties import given, settings
 
 
 def block_of(data: bytes, offset: int = 0) -> Block:
@@ -75,7 +75,7 @@ class DecoderTests(SynchronousTestCase):
         expected = [plain(frame) for frame in frames_of(whole)]
         self.assertEqual(len(expected), len(FRAMES))
 
-        @settings(max_examples=40, deadline=None, database=None)
+        @settings(max_examples=40)
         @given(st.lists(st.integers(0, len(stream)), max_size=40))
         def check(cuts: list[int]) -> None:
             decoder = open_decoder()
@@ -184,7 +184,7 @@ class DecoderTests(SynchronousTestCase):
     def test_noise(self) -> None:
         """Random bytes give a clean error or nothing, never a crash (S43)."""
 
-        @settings(max_examples=200, deadline=None, database=None)
+        @settings(max_examples=200)
         @given(st.binary(max_size=200))
         def check(noise: bytes) -> None:
             decoder = open_decoder()

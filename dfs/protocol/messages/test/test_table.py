@@ -6,7 +6,7 @@ from typing import Any
 
 import attrs
 from construct import ConstructError
-from hypothesis import HealthCheck, given, settings
+from hypothesis import HealthCheck
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -24,8 +24,9 @@ from dfs.protocol.messages.metrics import UploadLoad
 from dfs.protocol.messages.table import TABLE
 from dfs.protocol.test.samples import golden, samples
 from dfs.protocol.values import FileId, Generation, Purpose, Role
+from dfs.test.properties import given, settings
 
-FEW = settings(max_examples=25, deadline=None, database=None)
+FEW = settings(max_examples=25)
 
 
 def interpreted(code: int, data: bytes) -> Any:
@@ -180,7 +181,7 @@ class TableTests(SynchronousTestCase):
         self.assertEqual(wire.for_level(answer, 7), former)
 
     def check_for_level(self, layout: Any) -> None:
-        @settings(max_examples=4, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
+        @settings(max_examples=4, suppress_health_check=list(HealthCheck))
         @given(values(layout))
         def check(answer: object) -> None:
             older = wire.for_level(answer, 4)
@@ -259,7 +260,7 @@ class EqualityTests(SynchronousTestCase):
     def test_noise(self) -> None:
         """Any bytes are taken for the same value, or refused, by both."""
 
-        @settings(max_examples=300, deadline=None, database=None)
+        @settings(max_examples=300)
         @given(st.sampled_from(sorted(TABLE)), st.binary(max_size=120))
         def check(code: int, data: bytes) -> None:
             self.assertEqual(compiled(code, data), interpreted(code, data))

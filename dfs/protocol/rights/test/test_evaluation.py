@@ -3,7 +3,6 @@
 import re
 from itertools import product
 
-from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -15,8 +14,9 @@ from dfs.protocol.patterns import Pattern, escaped
 from dfs.protocol.rights.conditions import ADDRESS, DELIMITER, PREFIX, SECURE, TAG, TIME, Test, values_of
 from dfs.protocol.rights.evaluation import Principal, Rules
 from dfs.protocol.rights.statements import as_permits, check_limits
+from dfs.test.properties import given, settings
 
-seeded = settings(max_examples=300, deadline=None, derandomize=True, database=None)
+seeded = settings(max_examples=300)
 PATTERNS = ["*", "a/", "a/*", "a/d/*", "a/d*", "a/*.jpg", "a/d/x", "a/?/*", "*b/*", "b*", "b/", "*/d/*", "ab/"]
 NAMES = ["a/x", "a/d/x", "a/d/y.jpg", "a/dd", "a/e/z", "ab/x", "ab/d/x", "b/d/x", "b/y.jpg"]
 PREFIXES = ["", "a", "a/", "a/d", "a/d/", "a/e/", "ab/", "b/", "b/d/"]
