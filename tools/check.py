@@ -21,7 +21,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from groups import Group, all_groups, chosen_plants, quick
+from groups import QUICK_GROUPS, Group, all_groups, chosen_plants, quick
 from jobs import Done, Job, run_jobs
 from planted import evaluate_proofs
 from trials import BUILD, ROOT, Outcome, import_product
@@ -30,6 +30,10 @@ MAX_FAILED_TWICE = 5
 """After so many tests have failed alone too, no more are run again: the run has failed, and each may take minutes."""
 DEAREST = 10
 """So many tests are printed with their CPU time, if it is a second or more."""
+
+
+SLOW_SECONDS = 1.0
+"""A unit test that takes more CPU time is named, so that somebody marks it."""
 
 
 def failures(outcomes: Iterable[Outcome]) -> list[Outcome]:
@@ -147,6 +151,9 @@ def count(finished: Sequence[Done], proofs: Sequence[str]) -> list[Outcome]:
         lines["planted"] = evaluate_proofs(chosen_plants(proofs), reported, elsewhere)
         report("FAILED", [line for line in failures(lines["planted"]) if line not in reported])
     lines = {name: check_skips(found) for name, found in lines.items()}
+    for line in lines.get("units", []):
+        if line.cpu > SLOW_SECONDS:
+            print(f"{line.test} took {line.cpu:.1f} s of CPU time; mark it with dfs.test.marks.slow")
     for name, jobs in groups.items():
         cpu = sum(done.cpu for done in jobs)
         seconds = sum(done.seconds for done in jobs)
@@ -181,8 +188,10 @@ def main() -> int:
         try:
             if options.words:
                 chosen |= named(groups, options.words)
+            elif options.rest:
+                chosen |= filtered(groups, lambda group, member: not quick(group, member))
             else:
-                chosen |= filtered(groups, lambda group, member: quick(group, member) != options.rest)
+                chosen |= filtered({name: groups[name] for name in QUICK_GROUPS}, quick)
         except LookupError as error:
             parser.error(f"{error} is no part of the name of a test, and none of the groups {', '.join(groups)}")
         if options.list:

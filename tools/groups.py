@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import importlib.util
 import os
+import shutil
 import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -21,10 +22,10 @@ from jobs import Job
 from trials import BUILD, ROOT, Outcome, execute, execute_module, list_tests, run_tests, unwind_at_timeout
 
 BIN = Path(sys.executable).parent
-A_JOB = 12  # simulated tests in one process
+A_JOB = 12  # simulated or slow tests in one process
 UNITS_TIMEOUT = 600.0  # seconds, one job
 TIMEOUTS = {
-    "lint": 300.0, "counts": 600.0, "seeds": 600.0,
+    "lint": 300.0, "counts": 600.0, "seeds": 600.0, "newest": 900.0,
     "functional": 400.0, "browser": 900.0, "lab": 900.0, "mount": 900.0,
 }  # fmt: skip
 """Seconds for one command, or one test on real processes, by group."""
@@ -45,6 +46,11 @@ STORIES = ("ReadmeTests.test_readme", "StoryTests.test_short_story")
 """The ends of the names of the tests on real processes that `make test` runs."""
 SIMULATED = ("dfs.simulation.", "dfs.raft.test.simulator.", "dfs.test.crash.")
 """The packages of the group `simulated`."""
+WITH_NEWEST = (
+    "dfs.gateway.test.test_headers", "dfs.client.sync", "dfs.test.functional.test_mirror",
+    "dfs.test.functional.test_sync_s3",
+)  # fmt: skip
+"""The tests that depend on what boto3 does and on its model of S3.  They also run with the newest libraries."""
 
 
 @dataclass(frozen=True)
@@ -112,6 +118,22 @@ def seeds() -> Group:
     return checks("seeds", commands("seeds", lines))
 
 
+def newest() -> Group:
+    """Make the group that runs tests again in the environment with the newest libraries."""
+
+    def run(name: str) -> list[Outcome]:
+        label = f"newest {name}"
+        if not (extras.NEWEST / "setup.stamp").exists():
+            return [Outcome(label, "skipped", 0.0, "the newest versions are not installed")]
+        folder = BUILD / "trial" / f"newest-{name}"
+        shutil.rmtree(folder, ignore_errors=True)
+        trial = [str(extras.NEWEST / "bin" / "python"), "-m", "twisted.trial", "--temp-directory", str(folder), name]
+        return command(label, TIMEOUTS["newest"], trial, execute)
+
+    runs = {f"newest {name}": partial(run, name) for name in WITH_NEWEST}
+    return Group(runs.keys, lambda names: [Job("newest", runs[name], "waiting") for name in names if name in runs])
+
+
 def modules(pattern: str, without: str = "") -> list[str]:
     """Return the dotted names of the files that match the pattern, except those below a folder named ``without``."""
     paths = sorted(path.relative_to(ROOT) for path in ROOT.glob(pattern))
@@ -123,16 +145,23 @@ def unit_modules(simulated: bool) -> list[str]:
     return [name for name in names if name != DOCUMENTS and name.startswith(SIMULATED) == simulated]
 
 
+def marked_tests() -> list[str]:
+    """Return the unit tests that a mark leaves to `make test-rest`.  Only modules that import a mark are loaded."""
+    texts = {name: (ROOT / f"{name.replace('.', '/')}.py").read_text("utf-8") for name in unit_modules(False)}
+    return list_tests([name for name, text in texts.items() if "dfs.test.marks" in text], only_marked=True)
+
+
 def module_jobs(group: str, names: Sequence[str]) -> list[Job]:
-    """Make one job for each module of tests."""
-    return [Job(group, partial(run_tests, name, [name], UNITS_TIMEOUT)) for name in names]
+    """Make one job for each module of tests.  Of the unit tests, the marked ones are left to the group `slow`."""
+    run = partial(run_tests, timeout=UNITS_TIMEOUT, without_marked=group == "units")
+    return [Job(group, partial(run, name, [name])) for name in names]
 
 
-def simulated_jobs(names: Sequence[str]) -> list[Job]:
-    """Split the tests of these modules into jobs of a few tests each, since some modules take minutes."""
+def split_jobs(group: str, names: Sequence[str]) -> list[Job]:
+    """Split these tests, and those of these modules, into jobs of a few tests each, since some modules take minutes."""
     tests = list_tests(names)
     parts = [tests[start : start + A_JOB] for start in range(0, len(tests), A_JOB)]
-    return [Job("simulated", partial(run_tests, part[0], part, UNITS_TIMEOUT)) for part in parts]
+    return [Job(group, partial(run_tests, f"{group}-{part[0]}", part, UNITS_TIMEOUT)) for part in parts]
 
 
 def run_on_processes(name: str, timeout: float, suffix: str = "") -> list[Outcome]:
@@ -174,7 +203,7 @@ def all_groups(scratch: Path, chosen: Mapping[str, Sequence[str]]) -> dict[str, 
     def planted_jobs(names: Sequence[str]) -> list[Job]:
         plants = chosen_plants(names)
         healthy = planted.healthy_tree(scratch)
-        anyway = [name for members in chosen.values() for name in members]
+        anyway = [name for group in chosen.keys() - {"units"} for name in chosen[group]]  # units run in part
         unproven = [plant for plant in plants if not any(planted.covers(name, plant.red) for name in anyway)]
         return [*planted.without_bugs(unproven, healthy), *planted.proofs(plants, healthy)]
 
@@ -186,13 +215,19 @@ def all_groups(scratch: Path, chosen: Mapping[str, Sequence[str]]) -> dict[str, 
         "mount": on_processes("mount", "bench/mount/**/test_*.py"),
         "browser": browser(),
         "functional": on_processes("functional", "dfs/**/test/**/functional/**/test_*.py"),
+        "newest": newest(),
         "counts": checks("counts", commands("counts", {"bench.counts": ["bench.counts", "--check"]})),
-        "simulated": Group(partial(unit_modules, True), simulated_jobs),
+        "simulated": Group(partial(unit_modules, True), partial(split_jobs, "simulated")),
+        "slow": Group(marked_tests, partial(split_jobs, "slow")),
         "planted": Group(lambda: [plant.proof for plant in planted.read_plants()], planted_jobs),
         "seeds": seeds(),
     }
 
 
+QUICK_GROUPS = ("lint", "documents", "units", "functional")
+"""The groups of which `make test` runs something."""
+
+
 def quick(group: str, member: str) -> bool:
     """Whether this check or test is part of `make test`."""
-    return group in ("lint", "documents", "units") or (group == "functional" and member.endswith(STORIES))
+    return group in QUICK_GROUPS and (group != "functional" or member.endswith(STORIES))

@@ -18,7 +18,8 @@ from typing import IO
 
 from trials import Outcome, start
 
-EXECUTORS = {"computing": 2, "waiting": 4}
+CORES = len(os.sched_getaffinity(0))
+EXECUTORS = {"computing": CORES, "waiting": max(4, CORES)}
 """How many jobs of each executor run at once."""
 COMPUTE_NICENESS = 6
 """The niceness of what computes: tests that measure time go first, and other work of the machine does not stop it."""

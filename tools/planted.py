@@ -22,7 +22,7 @@ from itertools import takewhile
 from pathlib import Path
 
 from imported import Imported
-from jobs import Job
+from jobs import CORES, Job
 from trials import BUILD, ROOT, Outcome, execute, run_tests
 
 TIMEOUT = 240.0  # seconds, one test, also beside others
@@ -88,7 +88,7 @@ def healthy_tree(scratch: Path) -> Path:
     """Copy the unpatched source tree, and compile its byte code, since hundreds of runs import the same modules."""
     tree = scratch / "as-it-is"
     copy_tree(tree)
-    command = [sys.executable, "-m", "compileall", "-q", "-j", "2", "dfs", "twisted"]
+    command = [sys.executable, "-m", "compileall", "-q", "-j", str(CORES), "dfs", "twisted"]
     subprocess.run(command, cwd=tree, capture_output=True, check=False)  # a file that does not compile fails its test
     return tree
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, TextIO
 
 from twisted.trial.reporter import Reporter
-from twisted.trial.runner import ErrorHolder, TestLoader, TrialRunner
+from twisted.trial.runner import ErrorHolder, TestLoader, TestSuite, TrialRunner
 from twisted.trial.unittest import TestCase
 
 WORST = ("passed", "skipped", "failed")
@@ -124,7 +124,13 @@ def leaves(suite: Any) -> Iterator[Any]:
         yield suite
 
 
-def find(module: str) -> list[str]:
+def is_marked(test: Any) -> bool:
+    """Whether this test, or its class, has a mark of dfs.test.marks that stands in the module of that class."""
+    method = getattr(test, getattr(test, "_testMethodName", ""), None)
+    return any(getattr(each, "marked_in", None) == type(test).__module__ for each in (method, type(test)))
+
+
+def find(module: str, only_marked: bool = False) -> list[str]:
     """The names of the tests that trial finds in a module, inherited ones too.
 
     A module that cannot be imported or has no test stands for itself, so that its run tells what is wrong.
@@ -132,10 +138,10 @@ def find(module: str) -> list[str]:
     tests = list(leaves(TestLoader().loadByNames([module])))
     if not tests or any(isinstance(test, ErrorHolder) for test in tests):
         return [module]
-    return [test.id() for test in tests]
+    return [test.id() for test in tests if is_marked(test) or not only_marked]
 
 
-def run(out: Path, folder: Path, names: list[str]) -> None:
+def run(out: Path, folder: Path, names: list[str], without_marked: bool = False) -> None:
     """Run the named tests, which are imported from the current folder.  A name without a test is a failed line.
 
     :param out: takes the lines.
@@ -144,7 +150,8 @@ def run(out: Path, folder: Path, names: list[str]) -> None:
     with out.open("w", encoding="utf-8") as lines:
         LineReporter.out = lines
         runner = TrialRunner(LineReporter, stream=sys.stdout, workingDirectory=str(folder.absolute()))
-        result: Any = runner.run(TestLoader().loadByNames(names))
+        tests = leaves(TestLoader().loadByNames(names))
+        result: Any = runner.run(TestSuite(test for test in tests if not (without_marked and is_marked(test))))
         for name in names:
             if not list(leaves(TestLoader().loadByNames([name]))):
                 line = {"test": f"run of {name}", "outcome": "failed", "seconds": 0.0, "detail": "no test was found"}

@@ -171,12 +171,12 @@ def unwind_at_timeout() -> None:
     signal.signal(signal.SIGALRM, unwind)
 
 
-def list_tests(modules: Sequence[str]) -> list[str]:
+def list_tests(modules: Sequence[str], only_marked: bool = False) -> list[str]:
     """The names of the tests in these modules.  A fork imports them, since this process must stay without them."""
 
     def work() -> None:
         settle(BUILD / "list.txt", UNWIND_TIMEOUT, ROOT)
-        json.dump([name for module in modules for name in run_trial.find(module)], found)
+        json.dump([name for module in modules for name in run_trial.find(module, only_marked)], found)
         found.flush()
 
     with tempfile.TemporaryFile("w+", encoding="utf-8") as found:
@@ -266,17 +266,23 @@ def execute_module(argv: Sequence[str], log: Path, timeout: float) -> int | None
 
 
 def run_tests(
-    label: str, names: list[str], timeout: float, cwd: Path = ROOT, prepare: Callable[[], None] = lambda: None
+    label: str,
+    names: list[str],
+    timeout: float,
+    cwd: Path = ROOT,
+    prepare: Callable[[], None] = lambda: None,
+    without_marked: bool = False,
 ) -> list[Outcome]:
     """Run tests in one process, in the tree at ``cwd``; a run that dies or hangs is one more failed line.
 
     :param prepare: called in the fork before the tests are imported.
+    :param without_marked: leave out the tests that have a mark of dfs.test.marks.
     """
 
     def work() -> None:
         os.environ["KEEP_LOGS_IN"] = str(folder / "servers")  # for dfs.test.harness
         prepare()
-        run_trial.run(out, folder / "temp", names)
+        run_trial.run(out, folder / "temp", names, without_marked)
 
     folder = BUILD / "trial" / label
     shutil.rmtree(folder, ignore_errors=True)

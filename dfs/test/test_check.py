@@ -18,6 +18,7 @@ from twisted.python.reflect import namedAny
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.test.functional.served import is_running
+from dfs.test.marks import as_root
 from dfs.test.pieces import ROOT
 
 HEAD = """\
@@ -170,6 +171,35 @@ class RunnerTests(TreeCase):
         out = self.ends(self.check("units"), 1, "1 passed, 2 failed, 0 skipped")
         self.assertIn("test_coroutine is a coroutine", out)
         self.assertEqual(self.notes(), ["awaited"])
+
+    def test_marks(self) -> None:
+        """A marked unit test runs in the group `slow`, and any other in `units`.  A mark holds in its module only."""
+        self.write("dfs/test/marks.py", (ROOT / "dfs/test/marks.py").read_text())
+        more = """\
+            from dfs.test.marks import slow
+            class Some(SynchronousTestCase):
+                def test_quick(self): note('quick')
+                @slow
+                def test_marked(self): note(type(self).__name__)
+            @slow
+            class All(SynchronousTestCase):
+                def test_it(self): note('All')
+        """
+        self.module("dfs/room/test/test_new.py", dedent(more), a="pass")
+        heir = "from dfs.room.test import test_new\nclass Heir(test_new.Some): pass"
+        self.module("dfs/test/test_heir.py", heir, a="pass")
+
+        self.ends(self.check("units"), 0, "5 passed, 0 failed, 0 skipped")
+        self.assertEqual(sorted(self.notes()), ["Heir", "quick", "quick"])
+        self.ends(self.check("slow"), 0, "2 passed, 0 failed, 0 skipped")
+        self.assertEqual(sorted(self.notes()[3:]), ["All", "Some"])
+        self.ends(self.check("test_new"), 0, "4 passed, 0 failed, 0 skipped")
+
+    def test_unmarked_slow_test(self) -> None:
+        """A slow unit test without a mark is named, and passes."""
+        self.module("dfs/room/test/test_new.py", a="pass")
+        out = self.ends(self.check_after("check.SLOW_SECONDS = -1", "units"), 0, "1 passed, 0 failed, 0 skipped")
+        self.assertRegex(out, "test_a took .* mark it")
 
     def test_printed_names(self) -> None:
         """A name of several words can be given to ONLY as it is printed, and chooses nothing else."""
@@ -326,7 +356,26 @@ class ScriptTests(TreeCase):
         """Run .ci/run with these recipes for its two targets, on a machine where nothing can be installed."""
         shutil.copytree(ROOT / ".ci", self.tree / ".ci", dirs_exist_ok=True)
         self.write("Makefile", f"setup-system:\n\t@false\ntest:\n\t@{test}\ntest-rest:\n\t@{rest}\n")
+        for words in (["init"], ["add", "."], ["-c", "user.name=a", "-c", "user.email=a@b", "commit", "-m", "all"]):
+            run(self.tree, "git", *words)
         return run(self.tree, "bash", ".ci/run", MAKEFLAGS="")
+
+    @as_root
+    def test_newcomer(self) -> None:
+        """`make test` runs in a clone, and never as root."""
+        self.write(".gitignore", "untracked\n")
+        self.write("untracked", "")
+        test = "test `id -u` != 0 && test ! -e untracked && touch own && echo 5 passed, 0 failed, 0 skipped"
+        self.ends(self.ci(test, "echo 2 passed, 0 failed, 0 skipped"), 0, "7 passed, 0 failed, 0 skipped")
+        self.assertFalse((self.tree / "own").exists())
+
+    def test_files_left_outside(self) -> None:
+        """A file that `make test` leaves in the home, or among the temporary files, is named and fails the run."""
+        for folder in ("$$HOME", "$$TMPDIR"):
+            done = self.ci(
+                f"touch {folder}/stray; echo 5 passed, 0 failed, 0 skipped", "echo 0 passed, 0 failed, 0 skipped"
+            )
+            self.assertIn("/stray", self.ends(done, 1, "5 passed, 1 failed, 0 skipped"))
 
     def test_sum(self) -> None:
         """The last line counts both targets."""

@@ -12,11 +12,13 @@ from dfs.protocol.security.keys import key_file_text
 from dfs.protocol.security.logins import admin_login
 from dfs.protocol.security.ring import Ring
 from dfs.runtime.errors import CommandFailed
+from dfs.test.marks import as_root
 
 SOMEBODY = 4321
 
 
 class RenewalTests(SynchronousTestCase):
+    @as_root
     def test_login_on_the_disk(self):
         """admin.login gets the new key.  It keeps its addresses, its mode and its owner, also under sudo."""
         folder = Path(self.mktemp()).absolute()

@@ -13,6 +13,7 @@ from dfs.disk.direct import BUFFER_BYTES, MIN_DIRECT_BYTES, DirectDisk
 from dfs.disk.encrypted import EncryptedDisk
 from dfs.disk.errors import DiskError, DiskFull
 from dfs.disk.real import PAGE
+from dfs.test.marks import as_root
 
 CONTENT = Random(1).randbytes(2 * BUFFER_BYTES + PAGE + 77)
 
@@ -104,6 +105,7 @@ class DirectTests(SynchronousTestCase):
 
 
 class RefusingTests(SynchronousTestCase):
+    @as_root
     def test_ramfs(self):
         """On a real file system without O_DIRECT the bytes are written in the ordinary way."""
         os.mkdir(folder := os.path.abspath(self.mktemp()))

@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.runtime import owners
 from dfs.runtime.errors import SettingError
 from dfs.runtime.owners import check_owner, open_key, warn_of_open_key
+from dfs.test.marks import as_root
 
 SOMEBODY = 65534
 
@@ -22,6 +23,7 @@ class OwnerTests(SynchronousTestCase):
         with open(self.file, "w", encoding="utf-8"):
             pass
 
+    @as_root
     def test_root_in_the_folder_of_another(self) -> None:
         """Root does not start a server in a folder that another user works with; in a new one, or its own, it does, and
         where the mount gives that user what root writes."""

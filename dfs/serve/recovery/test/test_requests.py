@@ -17,6 +17,7 @@ from dfs.serve.contents import DISCARD_FILE, RECOVER_FILE, SET_ASIDE
 from dfs.serve.machine import LOCK_TIMEOUT, Machine, ServeOptions
 from dfs.serve.recovery import requests
 from dfs.serve.test.test_machine import MachineCase
+from dfs.test.marks import as_root
 
 SERVICE_USER = 65534 if os.getuid() == 0 else os.getuid()
 
@@ -36,6 +37,7 @@ class RequestTests(MachineCase):
         self.wait(self.machine.find_disks())
         return Deferred.fromCoroutine(requests.send_recover(self.machine, self.runtime))
 
+    @as_root
     def test_request_belongs_to_the_service(self):
         """The service writes its answer into that file, also after `sudo dfs meta discard`."""
         Path(self.a, SET_ASIDE).mkdir()
