@@ -22,10 +22,10 @@ IMAGE =
 
 help:
 	@echo 'make demo             dfs serve stores files, is killed, loses a disk, heals and undoes'
-	@echo 'make test             3 to 10 minutes: lint, documents, unit tests, the README and a story on a real dfs serve'
-	@echo 'make test-rest        simulations, the other tests on real processes, browser, lab, mount, planted bugs, counts'
+	@echo 'make test             about 3 minutes: lint, documents, unit tests, the README and a story on a real dfs serve'
+	@echo 'make test-rest        slow unit tests, simulations, the other tests on real processes, browser, lab, mount, planted bugs, counts'
 	@echo 'make test ONLY=WORDS  only these groups, or the tests with these words in their names, of either target'
-	@echo '                      groups: lint documents units simulated functional browser lab mount planted counts seeds'
+	@echo '                      groups: lint documents units slow simulated functional browser lab mount newest planted counts seeds'
 	@echo 'make setup-system     install the Debian packages without which some tests are skipped (root or sudo)'
 	@echo 'make lint             ruff, mypy and the layers of imports'
 	@echo 'make docs             write the references and the man page, build the site in .build/site, check the documents'
