@@ -53,7 +53,6 @@ INDEX_LEVEL = LEVEL_8  # a chunk server lists its index, and footers up to a pos
 OUTAGE_LEVEL = LEVEL_8  # `dfs serve` reports its outages
 READMISSION_LEVEL = LEVEL_8  # a forgotten folder that registers is taken in again
 REOPEN_LEVEL = LEVEL_8  # a member's state opens a fork again that was given up as a mere position
-SALVAGE_LEVEL = LEVEL_8  # a chunk server makes a lost replica from a stale one
 SUPERSEDED_LEVEL = LEVEL_8  # ReportDisks names superseded folders
 TALLY_LEVEL = LEVEL_8  # the lineage has tallies of its changes
 UNSAFE_LEVEL = LEVEL_8  # ReportDisks names unsafe folders
@@ -68,7 +67,7 @@ LEVEL_9 = 9
 LEVEL = LEVEL_9
 """This program's feature level: no ``Since`` in its messages is higher."""
 
-OLDEST_LEVEL = LEVEL_7
+OLDEST_LEVEL = LEVEL_8
 """The floor: servers of a lower level are refused, clients are not.  See doc/adr/floor.md."""
 
 RELEASE_OF_LEVEL = {

@@ -107,7 +107,7 @@ class OutageReporter:
         self._next_send = self._now() + REPORT_INTERVAL
 
         async def send_to(address: str) -> None:
-            with suppress(DFSError):  # it has just stopped, or is of an older release
+            with suppress(DFSError):  # it has just stopped
                 await ask(self._runtime, address, ReportOutage(outage), Done, self._machine.login)
 
         await gather(self._runtime.reactor, map(send_to, members))

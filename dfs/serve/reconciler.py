@@ -18,7 +18,6 @@ from dfs.client.admin.status import ask
 from dfs.client.api import Client, connect
 from dfs.client.errors import DFSError, Unavailable
 from dfs.client.health import Health
-from dfs.protocol.levels import SUPERSEDED_LEVEL, UNSAFE_LEVEL
 from dfs.protocol.messages import Backups, GetStatus, LineageReport, Members, NodeInfo, Status
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
@@ -291,10 +290,7 @@ class Reconciler:
         own = (seen.nodes[disk.record.name] for disk in seen.disks if disk.record.name in seen.nodes)
         shortage = self._servers.shortage or self._index_memory.warning(self._machine.name, own)
         report = labels.report(self._machine, self._metadata.too_small, kept, shortage)
-        if served.level >= SUPERSEDED_LEVEL:
-            report = evolve(report, superseded=labels.superseded(self._machine, kept))
-        if served.level >= UNSAFE_LEVEL:
-            report = evolve(report, unsafe=labels.unsafe(self._machine))
+        report = evolve(report, superseded=labels.superseded(self._machine, kept), unsafe=labels.unsafe(self._machine))
         await client.monitor.report_disks(evolve(report, stray=await self._split_brain.find(seen.nodes)))
 
     # ---- where the members are

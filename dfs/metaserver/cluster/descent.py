@@ -72,11 +72,7 @@ class Descent:
         if self._announced.get(connection) != standing:
             status = self._raft.status()
             announcement = Announcement(self._lineage(), status.term, status.role == "leader", status.last_index)
-            announcement = (
-                at_level(_CODEC.layout, announcement, connection.peer.level)
-                if announcement.lineage.tallies
-                else announcement
-            )
+            announcement = at_level(_CODEC.layout, announcement, connection.peer.level)
             if not connection.send(MARK + _CODEC.encode(announcement)):
                 return False
             self._announced[connection] = standing

@@ -55,7 +55,6 @@ from dfs.metaserver.tables import conversions, expiry, import_notes, queries, sc
 from dfs.metaserver.tables.records import Head, NodeAdminRecord
 from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.errors import NotReady, Unavailable
-from dfs.protocol.levels import REOPEN_LEVEL, TALLY_LEVEL
 from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportDisks, ReportWitness
 from dfs.protocol.messages.chunks import MAX_PIECES
 from dfs.protocol.messages.forks import with_evidence
@@ -211,10 +210,8 @@ class Leader:
         """Open a fork if this evidence shows changes that the tables lack.  Raises DFSError."""
         machine = self.services.machine
         evidence = evolve(evidence, lineage=evidence.lineage.tail())
-        if not self.feature_level.has(TALLY_LEVEL):
-            evidence = evidence.without_tallies()
         forks = machine.lineage_record.forks
-        if with_evidence(forks, machine.lineage, evidence, self.feature_level.has(REOPEN_LEVEL)) != forks:
+        if with_evidence(forks, machine.lineage, evidence) != forks:
             await self.services.database.propose(ReportWitness(evidence), Changed)
             self.check()
             self.wake(PeriodicJob.FORKS)

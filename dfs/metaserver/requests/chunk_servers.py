@@ -42,7 +42,6 @@ from dfs.metaserver.tables.records import NodeRecord, Standing
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import Forbidden, NotReady, Unavailable
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import SALVAGE_LEVEL
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.lineage import Lineage, contains
 from dfs.protocol.messages import Fork, Heartbeat, HeartbeatAnswer, JobKind, ProblemKind, Register, Registered
@@ -254,8 +253,7 @@ class ChunkServerRequests:
         leader.jobs.heard(node, beat.running, [result.job for result in beat.results], services.seconds())
         if beat.results and self._may_repair(leader):
             await leader.run(PeriodicJob.REPAIR)  # so that the node has its next jobs in this very answer
-        if peer.level >= SALVAGE_LEVEL:
-            _order_salvage(leader, node)
+        _order_salvage(leader, node)
         return self._answer(leader, beat)
 
     def _may_repair(self, leader: Leader) -> bool:

@@ -72,7 +72,7 @@ class JobKind(enum.IntEnum):
     TRIM = 4
     RESTORE = 5
     RECODE = 6
-    SALVAGE = 7  # only for servers of SALVAGE_LEVEL
+    SALVAGE = 7
 
 
 PROBE_FILE = FileId(0)

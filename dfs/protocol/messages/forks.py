@@ -56,7 +56,7 @@ class Fork:
         return self.has_member, self.lineage.changes, "/" in self.where
 
     def without_tallies(self) -> Fork:
-        """The fork as members below TALLY_LEVEL can store it."""
+        """The fork without the tallies of its lineage, which only an open fork needs."""
         return evolve(self, lineage=evolve(self.lineage, tallies=()))
 
     def settles(self, witness: Fork, may_reopen: bool = True) -> bool:

@@ -61,8 +61,7 @@ def standing_of(member: MemberLineage | None, served: LineageReport) -> Standing
 
     evidence = Fork(member.acknowledged(served.lineage).tail(), "", has_member=True)
     if not contains(served.lineage, evidence.lineage):
-        # Beside members of the previous release no fork opens again, and then status must name the folder.
-        is_given_up = any(fork.settles(evidence, may_reopen=bool(served.open_forks)) for fork in served.forks)
+        is_given_up = any(fork.settles(evidence) for fork in served.forks)
         return Standing.DOUBTFUL if is_given_up else Standing.FORKED
 
     # A damaged log may have had more.  The end of a sound one may be committed, if the other members were put back.

@@ -8,7 +8,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver import database
 from dfs.metaserver.apply.commands import Command, RegisterNode
 from dfs.metaserver.apply.table import encode_command
-from dfs.metaserver.cluster import feature_level
 from dfs.metaserver.test.cluster import Chunk, Cluster
 from dfs.protocol import messages as m
 from dfs.protocol.lineage import Lineage, Run
@@ -210,20 +209,6 @@ class ForgottenFolderTests(SynchronousTestCase):
         self.cluster.done(m.EndForks((fork,)), m.Done)
         self.cluster.world.run(5.0)
         self.assertEqual(len(chunk.taken), 1)
-
-    def test_half_upgraded(self) -> None:
-        """At level 7 a live node is removed as before, and one that was forgotten dead is not refused (S39)."""
-        self.patch(feature_level, "LEVEL", 7)
-        chunk = self.started()
-        self.forget_live(chunk)
-        self.assertFalse(self.is_readmitted(chunk))
-
-        chunk.boot = b"started again..."
-        self.cluster.world.run(1.0)
-        chunk.refused.clear()
-        self.cluster.world.run(5.0)
-        self.assertEqual(chunk.refused, [])
-        self.assertIn("was forgotten, and waits", "".join(chunk.put_off))
 
     def test_name_is_only_borrowed(self) -> None:
         """A forgotten folder takes its name from a silent successor, which gets it back afterwards."""

@@ -163,7 +163,7 @@ class RefusedTests(SynchronousTestCase):
             self.assertRaises(VersionMismatch, shake_without_noise, dialer, sides(CHUNK, META)[1], purpose)
         for dialer in (CLIENT, CHUNK):
             error = self.assertRaises(VersionMismatch, shake, *sides(dialer, meta))
-            self.assertIn("meta-1 runs dfs 0.4.0", error.message)
+            self.assertIn("meta-1 runs dfs 0.5.0", error.message)
 
     def test_too_old_without_the_key(self) -> None:
         """A stranger cannot pass for a server that is too old, whose member would then never be replaced (S43)."""

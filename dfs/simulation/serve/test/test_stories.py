@@ -9,11 +9,9 @@ from dfs.client.admin import status
 from dfs.disk.errors import DiskError, Locked
 from dfs.disk.watermarks import watermarks_of
 from dfs.metaserver.damaged_tables import note_damage
-from dfs.metaserver.leader import leader as leader_module
 from dfs.metaserver.leader.liveness import Liveness
 from dfs.metaserver.server import MetaServer
 from dfs.protocol.errors import Unavailable
-from dfs.protocol.levels import LEVEL
 from dfs.protocol.messages import NodeChange, ProblemKind
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 from dfs.runtime import supervisor
@@ -1008,17 +1006,9 @@ class AbsentDiskTests(ServeCase):
         return voter, recovered
 
     def test_choice_against_a_memory(self):
-        """The owner could not have kept that branch.  So the fork opens again when its member returns, once all
-        members can record that.
-        """
+        """The owner could not have kept that branch.  So the fork opens again when its member returns."""
         voter, recovered = self.choose_against_a_memory()
-        older_members = self.patch(leader_module, "REOPEN_LEVEL", LEVEL + 1)
         voter.start()
-        self.wait()
-        self.assertEqual(self.do(self.owner.problems(ProblemKind.FORKED, recovered)), [])
-        problems = self.do(self.owner.health(recovered)).problems
-        self.assertIn(f"{ONE}/{SET_ASIDE}", "".join(each.message for each in problems))
-        older_members.restore()
         self.wait()
         [fork] = self.do(self.owner.problems(ProblemKind.FORKED, recovered))
         self.assertIn(f"{ONE}/{SET_ASIDE} on nasa holds changes", fork.message)
