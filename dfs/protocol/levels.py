@@ -48,7 +48,6 @@ STATEMENTS_LEVEL = LEVEL_7  # policy statements, and the public access block
 
 LEVEL_8 = 8
 """0.6.0: the audit log in the tables; mirrors of all buckets; tallies; folders exempt from backups; skipped events."""
-AUDIT_LEVEL = LEVEL_8  # the tables hold the changes of the audit log
 INDEX_LEVEL = LEVEL_8  # a chunk server lists its index, and footers up to a position
 OUTAGE_LEVEL = LEVEL_8  # `dfs serve` reports its outages
 READMISSION_LEVEL = LEVEL_8  # a forgotten folder that registers is taken in again

@@ -17,7 +17,6 @@ from dfs.client.context import Context
 from dfs.client.errors import DFSError, PermissionDenied
 from dfs.protocol import messages as m
 from dfs.protocol.audit_lines import Line, lines_of, time_text
-from dfs.protocol.errors import UnknownRequest
 
 PAGE_TIMEOUT = 20.0
 MAX_LINE = 8 << 20  # bytes; a longer one was damaged
@@ -119,8 +118,6 @@ class AuditReader:
         for member in members:
             try:
                 spans.append((member, await self._page(member, END_POSITION)))
-            except UnknownRequest:  # an older release
-                spans.append((member, m.AuditedChangePage((), 0, 0, 0, m.GapCause.NOT_RECORDED)))
             except DFSError as error:
                 self._miss(member, error)
         return spans

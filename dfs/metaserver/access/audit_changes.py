@@ -22,11 +22,9 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.audit import Proposal
 from dfs.metaserver.apply.commands import Attribution, Command, Writer
 from dfs.metaserver.apply.table import is_change, with_attribution
-from dfs.metaserver.cluster.feature_level import has_level
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.audit_lines import Line, lines_of
-from dfs.protocol.levels import AUDIT_LEVEL
 from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS
 from dfs.protocol.messages.rights import Rights
 from dfs.protocol.security.logins import access_key_id
@@ -75,7 +73,6 @@ class ChangeAuditor:
         self._max_length = min(services.config.audit_size // TABLES_SHARE, MAX_IN_TABLES)
         self._serving: dict[int, ClientRequest] = {}
         self._granted: OrderedDict[int, bytes] = OrderedDict()
-        self._has_level = False
         self._length_when_full = 0
         self._late: dict[Proposal, IDelayedCall] = {}
 
@@ -117,15 +114,13 @@ class ChangeAuditor:
 
         asked = self._serving.get(id(request or getattr(command, "operation", command)))
         attribution = self._of_request(command, asked) if asked else self._of_cluster(command)
-        self._has_level = self._has_level or has_level(self._services.identities, AUDIT_LEVEL)
-        if self._has_level:
-            payload = with_attribution(attribution, payload)
-            if len(payload) > MAX_PAYLOAD:
-                raise Malformed(f"a log entry has at most {MAX_PAYLOAD} bytes")
+        payload = with_attribution(attribution, payload)
+        if len(payload) > MAX_PAYLOAD:
+            raise Malformed(f"a log entry has at most {MAX_PAYLOAD} bytes")
 
         if asked is not None:
             asked.is_proposed = True
-        proposal = Proposal(payload, attribution)
+        proposal = Proposal(payload)
         self._services.machine.proposals[payload] = proposal
         return proposal
 
@@ -137,7 +132,7 @@ class ChangeAuditor:
         self._services.machine.proposals.pop(proposal.payload, None)
         is_full = self._services.disk_space.is_short
         for position, change in proposal.changes:
-            if position is None or not is_full:  # copies must not use up the reserve that deletes need
+            if not is_full:  # copies must not use up the reserve that deletes need
                 for line in lines_of(change, position):
                     self._log.note(line)
             for name in change.names if self._granted else ():

@@ -25,13 +25,11 @@ class Proposal:
     """A command that this member has proposed.  Applying it fills ``changes`` with its audit records.  This is not part
     of the replicated state.
 
-    :ivar attribution: below AUDIT_LEVEL it is only here, and not in the entry.
-    :ivar changes: each with its position, or with None if the tables do not have it.
+    :ivar changes: each with its position in the tables.
     """
 
     payload: bytes
-    attribution: Attribution
-    changes: list[tuple[int | None, AuditedChange]] = Factory(list)
+    changes: list[tuple[int, AuditedChange]] = Factory(list)
 
 
 def record(
@@ -48,15 +46,10 @@ def record(
         proposal.changes += zip(positions, changes, strict=True)
 
 
-def pass_over(state: Transaction, command: Command, answer: object, proposal: Proposal | None) -> None:
-    """Handle a successful command whose log entry does not say who asked: note a gap in the stored audit log.  Only its
-    proposer gets its lines.
-    """
-    if proposal is not None:
-        proposal.changes += [(None, each) for each in _changes_of(state, proposal.attribution, answer)]
-
+def pass_over(state: Transaction, command: Command) -> None:
+    """Handle a successful command whose log entry does not say who asked: note a gap in the stored audit log."""
     head = state.head
-    if not head.audit_end:  # the tables must stay those of the older members.  The first row tells of the gap.
+    if not head.audit_end:  # the first row will tell of the gap
         return
     if isinstance(command, SkipIds | BeginRebuild | RecoverFile | RecoverRecipe):
         head.audit_gap = GapCause.RECOVERY

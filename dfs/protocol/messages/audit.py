@@ -111,7 +111,7 @@ class GapCause(enum.IntEnum):
     """Why the tables may lack the lines of some changes."""
 
     NONE = 0
-    NOT_RECORDED = 1  # a member was below AUDIT_LEVEL, or the leader's audit log was off
+    NOT_RECORDED = 1  # a member was older than 0.6.0, or the leader's audit log was off
     RECOVERY = 2  # the metadata went on from a state that may have lacked changes
 
 

@@ -258,20 +258,17 @@ class SurvivalTests(ChangeCase):
         self.upload("g")
         self.assert_lines("abcdefg", [])
 
-    def test_older_member(self):
-        """While entries cannot say who asked, the leader's file has the lines, and the log admits a gap."""
+    def test_log_was_off(self):
+        """A change whose entry does not say who asked leaves a gap, which the next line closes."""
         self.upload("a")
-        auditor = self.services().database.auditor
-        auditor._has_level = False
-        patch = self.patch(audit_changes, "has_level", lambda identities, level: False)
+        patch = self.patch(self.services().database, "auditor", None)
         self.upload("b")
-        self.assert_lines("ab", [GapKind.NOT_RECORDED])
+        self.assert_lines("a", [GapKind.NOT_RECORDED])
 
         patch.restore()
         self.upload("c")
-        self.assert_lines("abc", [GapKind.NOT_RECORDED])
+        self.assert_lines("ac", [GapKind.NOT_RECORDED])
         self.assertLess(self.gaps[0].start, self.gaps[0].end)
-        self.assertEqual(["position" in line for line in self.lines()], [True, False, True])
 
     def test_recovery(self):
         """The entry with which a survivor goes on marks a gap."""
