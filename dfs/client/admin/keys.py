@@ -17,7 +17,7 @@ from dfs.client.errors import LocalFileError
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.connecting.leader import LeaderCaller
-from dfs.protocol.errors import BadRequest, Unavailable, VersionMismatch
+from dfs.protocol.errors import BadRequest, Unavailable
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import GetRing, SpreadRing
 from dfs.protocol.security.keys import KeyRing, key_file_text, new_cluster_key, replace_file
@@ -96,8 +96,6 @@ class Rotation:
                 await self._save(Ring.decode(newer))
             ring = self._keys.ring
             found = await self._ask(SpreadRing(ring.encode() if ring.steps else b""))
-            if found.outdated:
-                raise VersionMismatch(f"an older release runs on {', '.join(found.outdated)}", hint="upgrade it first")
             late = [holder.name for holder in found.holders if holder.version not in (None, ring.version)]
             if not late and found.resealed:
                 return KeyState(ring, tuple(holder.name for holder in found.holders if holder.version is None))

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
-from attrs import evolve
-
 from dfs.client.context import Context
 from dfs.protocol.messages import (
     ChangeNode,
@@ -74,19 +72,9 @@ class Operator:
             if after == 0 and len(page.events) == PAGE_SIZE < limit:  # so many begin further back
                 after = max(page.events[-1].sequence - limit, page.oldest - 1, 1)
                 continue
-            for event in await self._with_wall_times(page.events):
+            for event in page.events:
                 yield event
             if not page.events or after == 0:
                 return
             limit -= len(page.events)
             after = page.events[-1].sequence
-
-    async def _with_wall_times(self, events: tuple[Event, ...]) -> tuple[Event, ...]:
-        """Add the wall time to events of a 0.5.0 leader, which have only cluster time.
-
-        It is counted back from now, so it is late by the length of each outage since.
-        """
-        if all(event.wall_ms for event in events):
-            return events
-        offset_ms = int(1000 * self._context.runtime.wall_time()) - await self.cluster_time_ms()
-        return tuple(evolve(event, wall_ms=offset_ms + event.at_ms) for event in events)

@@ -28,7 +28,6 @@ from dfs.client.admin.compositions import ComposedFile
 from dfs.client.admin.recovery import MAX_REPORTED, Candidate, Finding, Verdict, lost_name, shortage
 from dfs.client.admin.replica_lists import (
     ALL_IDS,
-    FOOTER_PAGE,
     Footers,
     ProgressLog,
     ReplicaLists,
@@ -39,7 +38,7 @@ from dfs.client.errors import DFSError, FileExists, Unavailable, WrongCluster
 from dfs.codec.compile import Malformed
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
-from dfs.protocol.errors import BadRequest, FileNotFound, UnknownRequest
+from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.limits import MAX_RECOVERED
 from dfs.protocol.lineage import Lineage, contains, parting
 from dfs.protocol.messages import (
@@ -336,12 +335,10 @@ class Rebuild:
         if first is not None:  # any newer file may have its name
             await self._read_footers(catalog, range(first, ALL_IDS.stop))
 
-        try:
+        if self._known.below:
             async for lists in self._pages(catalog.new_lists()):
-                for extents in lists if self._known.below else ():
+                for extents in lists:
                     await self._read_older_rows(metadata, catalog, extents)
-        except UnknownRequest:  # a leader of 0.5.0 does not tell where the older recipes are
-            await self._read_footers(catalog, range(ALL_IDS.stop if first is None else first))
 
         async for lists in self._pages(catalog.new_lists()):
             for extents in lists:
@@ -353,7 +350,7 @@ class Rebuild:
         oldest = None
         async for file in self._compared(metadata, range(self._known.first_unknown, ALL_IDS.stop)):
             if oldest is None and file.needs_footers:
-                found = await self._read_file(catalog, file.file_id, len(file.rows))
+                found = await self._read_file(catalog, file.file_id)
                 is_whole = any(each.whole and each.part != BACKUP_PART for each in found)
                 if is_whole and file.recorded is None and not self._known(file.file_id):
                     oldest = file.file_id
@@ -367,7 +364,7 @@ class Rebuild:
             return
         async for file in self._compared(metadata, range(self._known.first_unknown)):
             if file.recorded is None:
-                async for footers in self._footers_of(file.file_id, len(file.rows)):
+                async for footers in self._footers_of(file.file_id):
                     for candidate in footers.files:
                         if candidate.part == BACKUP_PART:
                             await self._recover_backup(metadata, candidate)
@@ -396,15 +393,15 @@ class Rebuild:
         for file_id in await self._executor.run(catalog.lacking_content, extents):
             await self._read_file(catalog, file_id)
 
-    def _footers_of(self, file_id: int, replicas: int = FOOTER_PAGE) -> AsyncIterator[Footers]:
-        return self._lists.footers(range(file_id, file_id + 1), min(replicas, FOOTER_PAGE))
+    def _footers_of(self, file_id: int) -> AsyncIterator[Footers]:
+        return self._lists.footers(range(file_id, file_id + 1))
 
-    async def _read_file(self, catalog: Catalog, file_id: int, replicas: int = FOOTER_PAGE) -> list[Candidate]:
+    async def _read_file(self, catalog: Catalog, file_id: int) -> list[Candidate]:
         """Read the footers of one file id into the catalog.  Returns its candidates: one for each history that used the
         id.
         """
         found: list[Candidate] = []
-        async for footers in self._footers_of(file_id, replicas):
+        async for footers in self._footers_of(file_id):
             await self._note(catalog, footers)
             found += footers.files
         return found

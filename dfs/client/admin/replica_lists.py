@@ -10,7 +10,6 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 from itertools import chain, groupby
 from operator import attrgetter, itemgetter
 from typing import Generic, NamedTuple, TypeVar
@@ -25,7 +24,6 @@ from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.pool import BulkPool
 from dfs.protocol.errors import Advice, BadRequest
 from dfs.protocol.interfaces import IConnection, Identity
-from dfs.protocol.levels import INDEX_LEVEL, OLDEST_LEVEL
 from dfs.protocol.limits import MAX_INDEX_PAGE
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import (
@@ -125,7 +123,6 @@ class Server:
         self._identity = identity
         self._retry_timeout = retry_timeout
         self._connection: IConnection | None = None
-        self._level = OLDEST_LEVEL
         self.address = address
         self.name = address
         self.incarnation = b""
@@ -148,7 +145,6 @@ class Server:
                         Purpose.CONTROL,
                         timeout=min(5.0, self._retry_timeout),
                     )
-                    self._level = self._connection.peer.level
                     self.incarnation = self._connection.peer.incarnation
                 return await self._connection.call(request, CALL_TIMEOUT)
             except DFSError as error:
@@ -169,7 +165,7 @@ class Server:
 
     async def footers(self, after: int, upto: int, limit: int = FOOTER_PAGE) -> tuple[list[DescribedReplica], int]:
         """A page of the replicas above ``after`` and up to ``upto``, and the last position that it covers."""
-        has_end = upto != _bounds(ALL_IDS)[1] and self._level >= INDEX_LEVEL
+        has_end = upto != _bounds(ALL_IDS)[1]
         page = await self.ask(ListReplicas(after.to_bytes(12), limit, upto.to_bytes(12) if has_end else None))
         if not isinstance(page, ReplicaPage) or int.from_bytes(page.upto) <= after:
             raise BadRequest(f"{self.address} does not list its replicas: is it a chunk server?")
@@ -178,17 +174,10 @@ class Server:
         self.position = page.position
         self.remaining = page.remaining
         self.unreadable += page.unreadable
-        wanted = [replica for replica in page.replicas if _position_of_footer(replica) <= upto]
-        return wanted, min(upto, int.from_bytes(page.upto))
+        return list(page.replicas), int.from_bytes(page.upto)
 
     async def index(self, after: int, upto: int) -> tuple[list[IndexRow], int]:
-        """Like :meth:`footers`, but returns rows of the server's index.  A server of 0.5.0 has to read footers for
-        that.
-        """
-        if self._level < INDEX_LEVEL:
-            replicas, covered = await self.footers(after, upto)
-            fields = attrgetter(*IndexRow._fields)
-            return [IndexRow(*fields(replica.held)) for replica in replicas], covered
+        """Like :meth:`footers`, but returns rows of the server's index."""
         page = await self.ask(ListIndex(after.to_bytes(12), upto.to_bytes(12), INDEX_PAGE))
         if not isinstance(page, IndexPage) or int.from_bytes(page.upto) <= after or len(page.rows) % INDEX_ROW.size:
             raise BadRequest(f"{self.address} does not list its index: is it a chunk server?")
@@ -346,17 +335,14 @@ class ReplicaLists:
 
     # ---- the footers
 
-    async def footers(self, ids: range, page: int = FOOTER_PAGE) -> AsyncIterator[Footers]:
-        """Read the footers of these files, and put each file together.
-
-        :param page: how many replicas a server is asked for at once.  One of 0.5.0 reads so many, also beyond ``ids``.
-        """
+    async def footers(self, ids: range) -> AsyncIterator[Footers]:
+        """Read the footers of these files, and put each file together."""
         after = _bounds(ids)[0]
-        cursors = {server: _Cursor(partial(server.footers, limit=page), after) for server in self.servers}
+        cursors = {server: _Cursor(server.footers, after) for server in self.servers}
         replicas: list[tuple[Server, DescribedReplica]] = []
         files: list[Candidate] = []
         histories = None
-        async for span in self._merged(cursors, ids, page, _position_of_footer):
+        async for span in self._merged(cursors, ids, FOOTER_PAGE, _position_of_footer):
             for chunk in _by_position(span):
                 held = chunk[0][1].held
                 if histories is None or histories.file_id != held.file_id:

@@ -6,8 +6,6 @@ from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.files.reader import ChunkReader
 from dfs.client.admin import rebuild, replica_lists
-from dfs.metaserver.requests import multipart
-from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.values import LOST
 from dfs.runtime.concurrency import gather
 from dfs.runtime.local_cluster import METADATA
@@ -109,13 +107,13 @@ class CostTests(ServeCase):
         self.lose_members()
         self.assert_files(self.recover_counting(), old)
 
-    def composed_across_the_backup(self, has_old):
+    def composed_across_the_backup(self):
         self.put("log")
         for _ in range(2):
             self.put("log", append=True)
         upload = self.ask(lambda client: client.multipart.begin("parts"))
         part = self.ask(lambda client: client.multipart.upload_part(upload, 1, b"part"))
-        old = self.put_old() if has_old else []
+        old = self.put_old()
         self.back_up()
 
         self.put("newer")
@@ -129,20 +127,8 @@ class CostTests(ServeCase):
     def test_from_a_backup(self):
         """Neither the search for the backup, nor the rebuild, nor the inventories read the older files.  But a newer
         recipe finds the older recipes and the older content that it builds on."""
-        old = self.composed_across_the_backup(has_old=True)
+        old = self.composed_across_the_backup()
         self.assert_files(self.recover_counting(), old)
-
-    def test_older_servers(self):
-        """Servers of 0.5.0 list neither their index nor recipes.  The same files come back from all footers."""
-
-        def unknown(*arguments):
-            raise UnknownRequest("this node knows no such message")
-
-        self.composed_across_the_backup(has_old=False)
-        self.patch(replica_lists, "INDEX_LEVEL", 99)
-        self.patch(multipart, "_recipes_of_list", unknown)
-        self.recover(self.nas)
-        self.assert_files()
 
     def test_upload_across_the_backup(self):
         """It is found, and gives way to a file of its name with a higher id, even if the backup has that renamed."""
