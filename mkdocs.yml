@@ -54,6 +54,7 @@ nav:
       - CHANGELOG.md
   - Internals:
       - internals/architecture.md
+      - internals/reading-the-code.md
       - internals/data-path.md
       - internals/raft.md
       - internals/protocol.md

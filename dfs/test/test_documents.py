@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import re
 from pathlib import Path
 
@@ -34,6 +35,15 @@ def broken_links(path: Path) -> list[str]:
     return broken
 
 
+def defined_in(path: Path) -> set[str]:
+    """The functions and classes of a module, and the methods as ``Class.method``."""
+    kinds = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
+    found = [each for each in ast.parse(path.read_text(encoding="utf-8")).body if isinstance(each, kinds)]
+    classes = [each for each in found if isinstance(each, ast.ClassDef)]
+    methods = {f"{owner.name}.{each.name}" for owner in classes for each in owner.body if isinstance(each, kinds)}
+    return {each.name for each in found} | methods
+
+
 class LinkTests(SynchronousTestCase):
     """The pages at the top of the repository, and everything under doc/."""
 
@@ -62,6 +72,21 @@ class FailureTests(SynchronousTestCase):
         names = re.findall(r"`(dfs[.\w]*?\.test_\w+)", text)
         self.assertTrue(names)
         self.assertEqual([name for name in names if not (ROOT / f"{name.replace('.', '/')}.py").exists()], [])
+
+
+class GuideTests(SynchronousTestCase):
+    """doc/internals/reading-the-code.md."""
+
+    def test_named_functions_exist(self) -> None:
+        """Each line that links a module names only functions and classes which that module defines."""
+        guide = ROOT / "doc" / "internals" / "reading-the-code.md"
+        text = guide.read_text(encoding="utf-8")
+        steps = re.findall(r"^- \[\S+\]\((\S+\.py)\): (`.+)$", text, re.MULTILINE)
+        self.assertTrue(steps)
+        self.assertEqual(len(steps), text.count(".py)"))
+        for link, names in steps:
+            missing = set(re.findall(r"`([^`]+)`", names)) - defined_in(guide.parent / link)
+            self.assertEqual(missing, set(), link)
 
 
 class SizeTests(SynchronousTestCase):

@@ -1,11 +1,15 @@
 """The rules of the state machine for files, their names and their history.
 
-::
+The file system::
 
-    uploads commit ranges multipart   how a file is written
-    files rename trash folders        copies and properties; renames; deletes and restores; removal
-    expiry due                        files and versions are deleted by age; when each name is due
+    uploads commit ranges             how a file is written
     names past extents                the one place where names change; files without a name; shared bytes
+    files rename trash folders        copies and properties; renames; deletes and restores; removal
+
+The features that are built on it::
+
+    multipart                         files that are uploaded in parts
+    expiry due                        files and versions are deleted by age; when each name is due
     snapshots versions locks feed     the past of a folder
     provenance                        the time and the age that a version had at another service
     mirrors                           how far a copy in another place is
