@@ -3,7 +3,10 @@ encrypts.
 
 A request is passed on as soon as its headers are there.  Its body is read only as fast as the application takes it,
 and ``100 Continue`` is sent only when the application asks for the body.  A failure after the first byte of a response
-cuts the connection, so a short body never looks whole.
+resets the connection, so a short body never looks whole.
+
+The kernel may hold megabytes of a response that the gateway has sent, and a reset would drop them.  So a client is not
+idle while it acknowledges bytes, and a connection ends with a reset only in the middle of a response.
 
 Rejected: twisted.web, which stores each body in a temporary file and answers ``100 Continue`` before the application
 has seen the request.  Changing that takes its private attributes.
@@ -51,6 +54,7 @@ IDLE_TIMEOUT = 60.0  # seconds that a client may take for its headers, or send a
 STALL_TIMEOUT = 10.0  # the same for a client whose request holds memory or a connection that another one needs
 POLL_INTERVAL = 1.0  # seconds between two checks of a client that the gateway waits for
 LINGER_TIMEOUT = 10.0  # seconds that a refused client may go on sending: closing at once would hide the answer from it
+UNCHECKED = -1
 
 Write = Callable[..., Awaitable[None]]  # of some pieces of bytes
 T = TypeVar("T")
@@ -234,7 +238,7 @@ class HttpServer:
             return True
         spare = [each for each in self.connections if not each.share.is_trusted or each.is_stalled]
         if spare:
-            min(spare, key=lambda each: each.began).cut()
+            min(spare, key=lambda each: each.began).close()
         return bool(spare)
 
     @property
@@ -276,6 +280,9 @@ class HttpConnection(protocol.Protocol):
         self.share = Share(server.memory)
         self._writable = True
         self._gone = False
+        self._is_amid_response = False
+        self._queued = 0  # the bytes that the client had not acknowledged at the last check, or UNCHECKED
+        self._progress_end = 0.0  # no wait ends before this time, because the client has acknowledged bytes
         self._waiter: Deferred[None] | None = None
         self._deadline = 0.0  # of the present wait for the client
         self._timer: IDelayedCall | None = None
@@ -294,7 +301,7 @@ class HttpConnection(protocol.Protocol):
             self.transport.getHandle().close()  # the transport would shut it down, for the other process too
             return
         if not self._server.admit_connection():
-            self.cut()
+            self.close()
             return
         self._server.add(self)
         self.transport.setTcpNoDelay(True)
@@ -334,11 +341,17 @@ class HttpConnection(protocol.Protocol):
     def stopProducing(self) -> None:
         """Do nothing: connectionLost follows."""
 
-    def cut(self) -> None:
-        """End the connection at once."""
+    def close(self) -> None:
+        """End the connection at once.  In the middle of a response the client gets a reset.  Otherwise the kernel goes
+        on to deliver what it holds.
+        """
+        if self._gone:
+            return
         self._server.discard(self)
         self._gone = True
-        self.transport.abortConnection()
+        self.transport.abortConnection()  # loseConnection would wait without end for a client that reads nothing
+        if not self._is_amid_response:
+            self.transport.getHandle().close()  # in order, before the transport resets it in the reactor's next turn
 
     async def _serve(self) -> None:
         try:
@@ -349,18 +362,15 @@ class HttpConnection(protocol.Protocol):
             end = self._reactor.seconds() + LINGER_TIMEOUT
             while self._parser.in_body:
                 await self._receive(end)
-            self.transport.unregisterProducer()
-            self.transport.loseConnection()
-            return
         except ClientGone:
-            """It is cut below, if it is still there."""
+            """It is closed below, if it is still there."""
         except ssl.SSLError as error:
             _log.info("TLS with {peer} failed: {reason}", peer=self._peer, reason=error.reason)
         except DFSError as error:
             _log.warn("a response to {peer} was cut: {error}", peer=self._peer, error=error)
         except Exception:  # noqa: BLE001 - it ends this connection and nothing else
             _log.failure("a response to {peer} was cut", peer=self._peer)
-        self.cut()
+        self.close()
 
     async def _exchange(self) -> bool:
         """Serve one request.  Returns whether the connection may be kept alive."""
@@ -487,6 +497,7 @@ class HttpConnection(protocol.Protocol):
         def unsent_head() -> bytes:
             if framer.has_begun:
                 return b""
+            self._is_amid_response = True
             exchange.status = response.status
             exchange.first_byte = self._reactor.seconds() - began
             keeps_alive = parser.keeps_alive and not server.stopping
@@ -509,6 +520,7 @@ class HttpConnection(protocol.Protocol):
             return await self._send(response.refusal(error), exchange, began, head_only)
         if last := unsent_head() + framer.end():
             await self._write(last)
+        self._is_amid_response = False
         return framer.keeps_alive
 
     async def _write(self, *pieces: bytes) -> None:
@@ -538,34 +550,32 @@ class HttpConnection(protocol.Protocol):
                 self._writable = False
                 self.transport.write(bytes(rest[0][:sent]))
             rest = rest_of(rest, sent)
+            self._queued = UNCHECKED
             if not self._writable:
                 await self._wait_until_writable()
 
     async def _wait_until_writable(self) -> None:
         """Wait until the socket takes more bytes.  Linux reports that only when a third of its buffer is free, which
-        takes a slow reader minutes.  So every byte that the client acknowledges counts as progress against the timeout.
+        takes a slow reader minutes.
         """
-        socket = self.transport.getHandle()
         end = self._reactor.seconds() + IDLE_TIMEOUT
-        queued = _unacknowledged(socket)
         while not self._writable:
             await self._wait(end)
-            if not self._writable and (left := _unacknowledged(socket)) < queued:
-                end = self._reactor.seconds() + IDLE_TIMEOUT
-                queued = left
 
     # ---- waiting for the client
 
     async def _wait(self, end: float) -> None:
         """
         Wait for an event on the connection, or for the next periodic check.  Raises ClientGone from ``end`` on; sooner
-        where a silent client holds memory that another request waits for.
+        where a silent client holds memory that another request waits for, and later while it acknowledges bytes.
         """
+        end = max(end, self._progress_end)
         left = end - self._reactor.seconds()
         is_in_the_way = self.share.is_wanted and left <= IDLE_TIMEOUT - STALL_TIMEOUT
         if self._gone or left <= 0 or is_in_the_way:
             raise ClientGone
-        self._wake_within(left if self.idle_since is not None else min(left, POLL_INTERVAL))
+        is_idle = self.idle_since is not None and not self._queued
+        self._wake_within(left if is_idle else min(left, POLL_INTERVAL))
         self._deadline = end
         self._waiter = Deferred()
         try:
@@ -578,9 +588,19 @@ class HttpConnection(protocol.Protocol):
         serves many requests.
         """
         if self._timer is None or not self._timer.active():
-            self._timer = self._reactor.callLater(seconds, self._wake)
+            self._timer = self._reactor.callLater(seconds, self._check)
         elif self._timer.getTime() > self._reactor.seconds() + seconds:
             self._timer.reset(seconds)
+
+    def _check(self) -> None:
+        """Note whether the client has acknowledged bytes since the last check, and wake whoever waits for it."""
+        if self._queued:
+            queued = _unacknowledged(self.transport.getHandle())
+            has_progress = queued > 0 if self._queued == UNCHECKED else queued < self._queued
+            if has_progress:
+                self._progress_end = self._reactor.seconds() + IDLE_TIMEOUT
+            self._queued = queued
+        self._wake()
 
     def _wake(self) -> None:
         if self._waiter is not None:

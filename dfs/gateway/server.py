@@ -172,7 +172,7 @@ class Gateway(Service):
         if part := self._first or self._further:
             part.stop()
         for connection in list(http.connections):
-            connection.cut()
+            connection.close()
         await pause(reactor, 0.0)  # the connections end in the reactor's next turn
         self._directory.stop()
         await self._reporter.stop()

@@ -84,7 +84,7 @@ class FlowTests(CodedCase):
         self.advance(5)
         pool = self.gateway.services.memory.users
         self.assertEqual(pool.downloading.total, 32 * MIB)
-        socket.protocol.cut()
+        socket.protocol.close()
         self.advance(1)
         self.assertEqual(pool.held.total, 0)
 

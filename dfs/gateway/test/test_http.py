@@ -1,11 +1,14 @@
-"""HTTP on a transport in memory: flow control, time-outs, and what a failure looks like to the client."""
+"""HTTP's flow control and time-outs, and what the end of a connection looks like to the client."""
 
+from socket import SO_RCVBUF, SO_SNDBUF, SOL_SOCKET, create_server
+from socket import socket as RealSocket
 from types import SimpleNamespace
 
+from twisted.internet import reactor
 from twisted.internet.defer import Deferred
-from twisted.internet.task import Clock
+from twisted.internet.task import Clock, deferLater
 from twisted.internet.testing import StringTransportWithDisconnection
-from twisted.trial.unittest import SynchronousTestCase
+from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from dfs.gateway import http
 from dfs.gateway.http import HIGH_WATER, IDLE_TIMEOUT, HttpServer, Response
@@ -16,9 +19,16 @@ PUT = b"PUT / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: %d\
 
 
 class Socket(StringTransportWithDisconnection):
-    """A transport that is its own socket, with ``room`` bytes of buffer."""
+    """A transport that is its own socket, with ``room`` bytes of buffer.
+
+    :ivar is_closed_in_order: the socket was closed before the transport could reset it.
+    """
 
     room = 1 << 30
+    is_closed_in_order = False
+
+    def close(self):
+        self.is_closed_in_order = True
 
     def fileno(self):
         return -1
@@ -97,6 +107,31 @@ class HttpTests(SynchronousTestCase):
         self.clock.pump([1] * 10)
         self.assertFalse(socket.connected)
 
+    def test_idle_only_with_the_whole_answer(self):
+        """The time for the next request counts from the last byte that the client has acknowledged."""
+        queued = [3]
+        self.patch(http, "_unacknowledged", lambda socket: queued[0])
+        socket = self.connect(GET)
+        while queued[0]:
+            self.clock.pump([1] * int(IDLE_TIMEOUT - 5))
+            queued[0] -= 1
+        self.clock.pump([1] * int(IDLE_TIMEOUT - 5))
+        self.assertTrue(socket.connected)
+        self.clock.pump([1] * 10)
+        self.assertEqual((socket.connected, socket.is_closed_in_order), (False, True))
+
+    def test_no_reset_after_a_whole_answer(self):
+        """The kernel keeps an answer that the client has not taken, whatever ends the connection."""
+        self.patch(http, "_unacknowledged", lambda socket: 5)
+        crowded_out = self.connect(GET)
+        self.clock.advance(1)
+        silent = self.connect(GET)
+        refused = self.connect(PUT % (2 * HIGH_WATER))
+        self.assertFalse(crowded_out.connected)
+        self.clock.pump([1] * int(IDLE_TIMEOUT + 5))
+        for socket in (crowded_out, silent, refused):
+            self.assertEqual((socket.connected, socket.is_closed_in_order), (False, True))
+
     def test_slow_reader(self):
         """The application writes no faster than the client reads, and the bytes keep their order."""
         written = []
@@ -125,7 +160,7 @@ class HttpTests(SynchronousTestCase):
         self.assertIn(b" 503 ", self.connect(GET).value())
         pieces.append(b"half")
         socket = self.connect(GET)
-        self.assertEqual((socket.value()[-4:], socket.connected), (b"half", False))
+        self.assertEqual((socket.value()[-4:], socket.connected, socket.is_closed_in_order), (b"half", False, False))
 
     def test_idle(self):
         """Headers that trickle in, and a reader that takes nothing, are cut."""
@@ -134,6 +169,7 @@ class HttpTests(SynchronousTestCase):
         trickling.protocol.dataReceived(b" /")
         self.clock.advance(1)
         self.assertEqual((trickling.connected, stalled.connected, self.server.in_flight), (False, False, 0))
+        self.assertFalse(stalled.is_closed_in_order)
 
     def test_limit(self):
         """At the limit an idle connection makes room, and a busy one stays."""
@@ -157,3 +193,36 @@ class HttpTests(SynchronousTestCase):
         """What is not HTTP gets 400, and ends the connection."""
         for data in (b"\x16\x03\x01\x02\x00", b"GET / HTTP/1.1\r\n\r\n", b"HEAD /%ff HTTP/1.1\r\nHost: h\r\n\r\n"):
             self.assertRegex(self.connect(data).value(), rb"(?s)^HTTP/1.1 400 .*Connection: close")
+
+
+class KernelTests(TestCase):
+    """On a real socket."""
+
+    async def test_answer_outlives_its_connection(self):
+        """A client that reads only after the gateway has closed the connection gets the whole answer."""
+        content = bytes(60_000)
+        sent = Deferred()
+
+        async def respond(request):
+            return Response(body=content)
+
+        server = HttpServer(SimpleNamespace(reactor=reactor, wall_time=float, descriptors=4), respond, sent.callback)
+        client = RealSocket()
+        self.addCleanup(client.close)
+        client.settimeout(60)
+        client.setsockopt(SOL_SOCKET, SO_RCVBUF, 4096)  # so most of the answer stays with the sender
+        with create_server(("127.0.0.1", 0)) as listener:
+            listener.setsockopt(SOL_SOCKET, SO_SNDBUF, 200_000)
+            client.connect(listener.getsockname())
+            accepted, _ = listener.accept()
+        accepted.setblocking(False)
+        server.adopt(accepted, None)
+        client.sendall(GET)
+        await sent
+        await deferLater(reactor, 0)
+
+        [connection] = server.connections
+        connection.close()
+        await deferLater(reactor, 0)
+        received = b"".join(iter(lambda: client.recv(1 << 16), b""))
+        self.assertEqual(len(received.partition(b"\r\n\r\n")[2]), len(content))

@@ -57,7 +57,7 @@ class MemoryTests(MemoryCase):
         self.s3.put_object(**BOX, Key="more", Body=LARGE[:500_000])
         self.assertTrue(all(socket.connected for socket in stalled))
         for socket in stalled:
-            socket.protocol.cut()
+            socket.protocol.close()
         self.advance(1)
         self.assertEqual(self.memory.free, self.memory.size)
 
@@ -80,7 +80,7 @@ class MemoryTests(MemoryCase):
         upload.protocol.dataReceived(LARGE[:500_000])
         for socket in upload, self.begin("GET", "/box/large", b"", self.signed("GET", "/box/large"), 1000):
             self.advance(0.3)
-            socket.protocol.cut()
+            socket.protocol.close()
             self.advance(0.3)
         self.assertEqual(collections, [True, True])
 
@@ -109,7 +109,7 @@ class SpoolTests(MemoryCase):
         self.assertEqual(self.answer(sockets[0]).status, 200)
         self.assertTrue(self.get("0") == LARGE)
         for socket in sockets[1:]:
-            socket.protocol.cut()
+            socket.protocol.close()
         self.advance(1)
         self.assertEqual((self.memory.held.total, self.memory.planned.total, self.spooled()), (0, 0, 0))
 
@@ -306,7 +306,7 @@ class NoSpoolTests(MemoryCase):
                 for socket in filter(lambda each: each.value(), moving):
                     socket.protocol.dataReceived(b"x")
                 self.advance(5)
-            moving.pop(next(at for at, each in enumerate(moving) if each.value())).protocol.cut()
+            moving.pop(next(at for at, each in enumerate(moving) if each.value())).protocol.close()
             self.advance(1)
         self.assertEqual([each.value()[:12] for each in moving], [b"HTTP/1.1 100"] * 3)
 
