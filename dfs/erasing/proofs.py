@@ -47,14 +47,36 @@ class OrderedPiece:
 
 
 @frozen
+class Place:
+    """Where a copy of a replica or shard lies: a file, and in a segment the offset of the record."""
+
+    path: str
+    offset: int = 0
+
+
+@frozen
+class Copy:
+    """One copy of a replica or shard in a chunk folder.
+
+    :ivar sha256: the hash of its bytes.  None if it was found damaged.
+    """
+
+    ref: ChunkRef
+    place: Place
+    sha256: bytes | None
+
+
+@frozen
 class DuplicatePiece:
     """The facts that decide whether a chunk server may delete one of its two copies of the same replica or shard.
 
-    :ivar kept: what the other place was found to hold, durably.  None if it holds nothing that can be named.
+    :ivar kept: the copy that stays.  It is durable, and has just been read from the disk.
+    :ivar listed: the place from which the index serves the piece.  None if the index does not list it.
     """
 
-    piece: ChunkRef
-    kept: ChunkRef | None
+    erased: Copy
+    kept: Copy
+    listed: Place | None
 
 
 @frozen

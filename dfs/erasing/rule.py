@@ -42,7 +42,9 @@ class Verdict(enum.Enum):
     PIECE_KEPT_IN_FORK = "the leader has an open fork"
     PIECE_KEPT_FOR_OTHER_BRANCH = "the folder knows of changes that the leader lacks"
     PIECE_KEPT_FROM_OTHER_ISSUER = "another leader has taken over since the order was given"
-    PIECE_KEPT_AS_ONLY_COPY = "the folder has no other copy of it"
+    PIECE_KEPT_AS_ONLY_COPY = "the folder has no other intact copy of it"
+    PIECE_KEPT_AS_LISTED = "the index lists this copy"
+    PIECE_KEPT_WITH_OTHER_BYTES = "the folder's other copy has other bytes"
     SEGMENT_KEPT_IN_USE = "the segment holds replicas"
     SEGMENT_KEPT_DAMAGED = "a part of the segment cannot be read"
     RECORDS_KEPT_UNSYNCED = "a power cut could undo the removal of a record"
@@ -88,7 +90,7 @@ def decide(proof: Proof) -> Verdict:
         case OrderedPiece():
             return _decide_ordered_piece(proof)
         case DuplicatePiece():
-            return Verdict.PIECE_DUPLICATE if proof.kept == proof.piece else Verdict.PIECE_KEPT_AS_ONLY_COPY
+            return _decide_duplicate(proof)
         case EmptySegment():
             return _decide_segment(proof)
         case RemovedRecords():
@@ -115,6 +117,18 @@ def _decide_ordered_piece(proof: OrderedPiece) -> Verdict:
     if issuer.runs[-1:] != proof.served.runs[-1:] or _lacks(proof.served, issuer):
         return Verdict.PIECE_KEPT_FROM_OTHER_ISSUER
     return _OF_CAUSE[proof.order.cause]
+
+
+def _decide_duplicate(proof: DuplicatePiece) -> Verdict:
+    erased = proof.erased
+    kept = proof.kept
+    if kept.place == erased.place or kept.ref != erased.ref or kept.sha256 is None:
+        return Verdict.PIECE_KEPT_AS_ONLY_COPY
+    if erased.place == proof.listed:
+        return Verdict.PIECE_KEPT_AS_LISTED
+    if erased.sha256 not in (None, kept.sha256):
+        return Verdict.PIECE_KEPT_WITH_OTHER_BYTES
+    return Verdict.PIECE_DUPLICATE
 
 
 def _decide_segment(proof: EmptySegment) -> Verdict:

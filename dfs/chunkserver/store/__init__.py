@@ -5,10 +5,12 @@
     store            begin a write, trim, delete, open for reading, verify
       handles        a replica being written, or read
       packed         small replicas in segments
+      record_copy    copies a packed replica into the quarantine, and checks the copy
       packed_reads   reads of many small replicas in one call
       group_sync     group commit: one sync for many replicas
       gathering      delays healed replicas, so that they share a sync
       damage         rechecks a replica after a failed read, then quarantines it
+      copies         the facts by which one of two copies of a replica may go
       index          the replicas that are held, in memory
       numbers        the change numbers of adds and removes
       saved          checkpoints of the index, and which changes need a marker

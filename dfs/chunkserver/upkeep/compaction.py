@@ -24,16 +24,16 @@ from twisted.logger import Logger
 
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files import reader, segment_reader, segment_writer
-from dfs.chunkserver.files.footer import Footer
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.segment_format import RecordHead, RecordLocation
 from dfs.chunkserver.files.segment_table import EMPTY, NOT_DUE, SHORT, SPARSE
 from dfs.chunkserver.files.segment_writer import Record
+from dfs.chunkserver.store import copies
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.disk.interfaces import IDisk
 from dfs.erasing import gate
 from dfs.erasing.gate import ErasurePermit
-from dfs.erasing.proofs import DuplicatePiece, EmptySegment
+from dfs.erasing.proofs import Copy, EmptySegment
 from dfs.erasing.unlink import erase_file
 from dfs.protocol.errors import DFSError, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.values import ChunkRef
@@ -259,14 +259,15 @@ class Compactor:
             location: RecordLocation = await packing.groups.add(Record(head.held, body))
             packing.grown(location, len(body))
             try:
-                moved: Footer = await store.disk.with_files(reader.verify, ref, location)
+                moved: Copy = await store.disk.with_files(copies.verified, ref, location)
             except DFSError:  # the new record goes, or it would come back after the removal of the old one
-                await packing.erase(location, ref, gate.permit(DuplicatePiece(ref, kept=head.ref)))
+                source = Copy(ref, copies.place_of(store.disk.layout, ref, head.location), head.held.sha256)
+                await packing.erase_duplicate(ref, location, None, kept=source)
                 raise
 
             store.index.add(head.held, location)
             self.moved += 1
-            await packing.erase(head.location, ref, gate.permit(DuplicatePiece(ref, moved.ref)), punches=False)
+            await packing.erase_duplicate(ref, head.location, head.held.sha256, moved, punches=False)
             return ""
 
     async def _mark_moved(self, head: RecordHead) -> None:
@@ -279,12 +280,12 @@ class Compactor:
         if store.index.get(ref) is None:
             return
         try:
-            footer: Footer = await store.disk.with_files(reader.verify, ref, store.index.location(ref))
+            kept: Copy = await store.disk.with_files(copies.verified, ref, store.index.location(ref))
         except DFSError as error:
             _log.warn("{ref} is left in two segments: {error}", ref=ref, error=error)
             return
-        if footer.sha256 == head.held.sha256:
-            await store.packed.erase(head.location, ref, gate.permit(DuplicatePiece(ref, footer.ref)), punches=False)
+        if kept.sha256 == head.held.sha256:
+            await store.packed.erase_duplicate(ref, head.location, head.held.sha256, kept, punches=False)
 
 
 def read_body(disk: IDisk, layout: Layout, ref: ChunkRef, location: RecordLocation) -> bytes:

@@ -30,11 +30,12 @@ from dfs.chunkserver.files import quarantine
 from dfs.chunkserver.files import reader as reading
 from dfs.chunkserver.files.footer import Footer
 from dfs.chunkserver.files.quarantine import Entry
+from dfs.chunkserver.store import copies
 from dfs.chunkserver.store.local_copy import copy_within_disk
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.erasing import gate
 from dfs.erasing.gate import ErasurePermit
-from dfs.erasing.proofs import Cause, DuplicatePiece, Order
+from dfs.erasing.proofs import Cause, Copy, Order
 from dfs.erasing.unlink import erase_file
 from dfs.protocol.errors import DFSError, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import HeldReplica, QuarantineVerdict, RemovalKind, SetAside
@@ -326,12 +327,21 @@ class QuarantineReview:
             self._store.damage.served_again(entry.reason)
 
     async def _drop_duplicate(self, entry: Entry, ref: ChunkRef) -> None:
-        """Delete a quarantined replica, if this server has an intact one of the same generation."""
+        """Delete a quarantined replica, if this server has an intact one of the same generation.  Raises Forbidden
+        if both are intact and differ.
+        """
+        store = self._store
+        quarantined: Copy = await store.disk.with_files(copies.examined, ref, self._path(entry))
         try:
-            kept = await self._store.verify(ref)
+            kept = await store.listed_copy(ref)
         except (ReplicaCorrupt, ReplicaNotFound, Unreadable):
             return  # told by the store
-        await self._erase(entry, gate.permit(DuplicatePiece(ref, kept.ref)))
+        await self._erase_duplicate(entry, ref, quarantined.sha256, kept)
+
+    async def _erase_duplicate(self, entry: Entry, ref: ChunkRef, sha256: bytes | None, kept: Copy) -> None:
+        layout = self._store.disk.layout
+        erased = Copy(ref, copies.place_of(layout, ref, self._path(entry)), sha256)
+        await self._erase(entry, gate.permit(copies.duplicate_proof(layout, self._store.index, erased, kept)))
 
     def _path(self, entry: Entry) -> str:
         return f"{self._store.disk.layout.quarantine}/{entry.name}"
@@ -360,9 +370,9 @@ class QuarantineReview:
         """
         store = self._store
         held = await copy_within_disk(store, (ref, self._path(entry)), ref, sha256)
-        kept = await store.verify(ref)  # read back: no healthy byte goes before its replacement is proven
+        kept = await store.listed_copy(ref)  # read back: no healthy byte goes before its replacement is proven
         _log.info("{node} serves {ref} again", node=self._node, ref=ref)
-        await self._erase(entry, gate.permit(DuplicatePiece(ref, kept.ref)))
+        await self._erase_duplicate(entry, ref, sha256, kept)
         return held
 
     async def restore(self, ref: ChunkRef, sha256: bytes) -> HeldReplica:

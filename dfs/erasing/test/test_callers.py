@@ -28,6 +28,7 @@ OTHER_DELETIONS = {
     "chunkserver/files/segment_writer.py": (4, "a summary, filler, and appends that were never acknowledged"),
     "chunkserver/files/startup.py": (1, "temporary files of writes that were never acknowledged"),
     "chunkserver/files/writer.py": (1, "the temporary file of an aborted write"),
+    "chunkserver/store/record_copy.py": (1, "a copy that did not read back as its source, which stays"),
     "kv/batch_file.py": (1, "an unfinished replacement"),
     "kv/berkeley.py": (1, "reserved space: log files that the engine has not begun"),
     "kv/folder.py": (3, "a marker, and stores that are unfinished or that a newer one has replaced"),

@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.erasing.proofs import (
     Cause,
+    Copy,
     DiscardedFolder,
     DiskKey,
     DuplicatePiece,
@@ -20,6 +21,7 @@ from dfs.erasing.proofs import (
     MemberFolder,
     Order,
     OrderedPiece,
+    Place,
     Proof,
     RemovedRecords,
 )
@@ -73,8 +75,12 @@ def ordered_pieces() -> Iterator[Case]:
 
 def local_erasures() -> Iterator[Case]:
     refs = [ChunkRef(FileId(file), index, Generation(age)) for file, index, age in product((1, 2), repeat=3)]
-    for piece, kept in product(refs, [None, *refs]):
-        yield DuplicatePiece(piece, kept), kept is piece
+    here, *others = places = Place("1.seg", 4096), Place("1.seg", 8192), Place("2.seg", 4096)
+    hashes = (None, b"one", b"other")
+    for ref, place, own, sha256, listed in product(refs, places, hashes, hashes, (None, *places)):
+        is_replaced = ref is refs[0] and place in others and sha256 is not None and own in (None, sha256)
+        proof = DuplicatePiece(Copy(refs[0], here, own), Copy(ref, place, sha256), listed)
+        yield proof, is_replaced and listed is not here
     for is_whole, count in product(BOOLEANS, range(3)):
         yield EmptySegment(is_whole, count), is_whole and count == 0
     for is_whole, is_durable in product(BOOLEANS, BOOLEANS):

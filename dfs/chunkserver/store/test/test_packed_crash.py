@@ -14,7 +14,7 @@ from dfs.chunkserver.files import reader, segment_scan
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.segment_format import BODY, PAGE, RecordLocation
 from dfs.chunkserver.files.segment_scan import SegmentContent
-from dfs.chunkserver.store import packed
+from dfs.chunkserver.store import record_copy
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.store.test.test_crash import DyingThreads, keeper_of
 from dfs.chunkserver.test.fakes import CLUSTER, ENDED, encrypted_disk, put, sha256_of
@@ -242,7 +242,7 @@ class FailedWriteTests(PackedCase):
         held = self.store.index.get(ref(1))
         assert held is not None
         self.disk.inject("open", self.segment(), DiskError, errno.EMFILE, count=None)
-        self.patch(packed, "_raw_body", lambda *arguments: bytes_of(1))
+        self.patch(record_copy, "_raw_body", lambda *arguments: bytes_of(1))
         self.failureResultOf(Deferred.fromCoroutine(self.store.trim(ref(1), held.number, "surplus")), DiskFailed)
         self.disk.recover()
         self.assertEqual((self.holds(1), len(self.store.quarantine)), (True, 1))
