@@ -12,10 +12,11 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from dfs.cli.errors import CommandFailed
+from dfs.codec.text import text_of
 from dfs.runtime import local_cluster
 from dfs.runtime.errors import SettingError
 from dfs.runtime.options import DISK_KEY_FILE, META, SHARED
-from dfs.runtime.settings import Setting, Settings, resolve, text_of
+from dfs.runtime.settings import Setting, Settings, resolve
 
 if TYPE_CHECKING:
     from dfs.client.api import Client
@@ -40,11 +41,9 @@ def settings_of(options: argparse.Namespace) -> Settings:
     if options.config:
         try:
             with open(options.config, "rb") as file:
-                text = text_of(file.read())
+                text = text_of(file.read(), has_notes=True)
         except OSError as error:
             raise CommandFailed(f"cannot read {options.config}: {error.strerror}") from error
-        except UnicodeDecodeError as error:
-            raise CommandFailed(f"cannot read {options.config}: it is not UTF-8", exit_code=2) from error
     flags = {setting.name: flag(options, setting) for setting in SHARED}
     return resolve(SHARED, flags, os.environ, text, options.config or "")
 

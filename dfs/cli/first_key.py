@@ -21,13 +21,13 @@ from dfs.client.cors import OPEN_CORS, CorsRule, with_cors
 from dfs.client.errors import BadRequest, DFSError, FileExists
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
 from dfs.client.s3_metadata import DROPS_SLASHES
+from dfs.codec.text import pasted, text_of
 from dfs.protocol.errors import Advice, Unavailable
 from dfs.protocol.messages import ChosenKey, NotifyTarget, Right
 from dfs.protocol.messages.users import ADMIN
 from dfs.protocol.security.logins import Login, check_chosen, signing_key
 from dfs.protocol.values import Properties
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.settings import pasted, text_of
 
 REQUEST_TIMEOUT = 10.0
 

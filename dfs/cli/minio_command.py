@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import socket
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
@@ -12,6 +11,7 @@ from itertools import islice
 from attrs import frozen
 
 from dfs.cli.errors import UsageError
+from dfs.cli.minio_environment import listen_address
 from dfs.client.names import is_bucket_name
 from dfs.protocol.messages.safety import MAX_LABELS
 from dfs.runtime.local_cluster import BESIDE_MINIO
@@ -69,20 +69,6 @@ def translate(words: Sequence[str], volumes: str = "", base: str = "/") -> Trans
     if len(found.folders) > MAX_LABELS:
         raise UsageError(f"a machine has at most {MAX_LABELS} disks", "name fewer folders")
     return found
-
-
-def listen_address(address: str) -> str:
-    """Convert MinIO's ``[HOST]:PORT`` for a flag of `dfs serve`, which takes an IP address but no host name.
-    Blocks."""
-    host, _, port = address.strip("\"'").rpartition(":")
-    if host in ("", "0.0.0.0", "[::]"):
-        return port
-    if host == "localhost":
-        host = "127.0.0.1"
-    elif not host.startswith("["):
-        with suppress(OSError, UnicodeError):  # the flag refuses it
-            host = socket.gethostbyname(host)
-    return f"{host}:{port}"
 
 
 def prepared_buckets(volume: str) -> list[str] | None:

@@ -6,7 +6,9 @@
 from __future__ import annotations
 
 import re
+import socket
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from dfs.cli.errors import UsageError
@@ -14,8 +16,8 @@ from dfs.cli.output import printable
 from dfs.client.admin.notify import check_target
 from dfs.client.errors import BadRequest
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
+from dfs.codec.text import UNREADABLE, pasted, text_of
 from dfs.protocol.messages import NotifyTarget, Right
-from dfs.runtime.settings import pasted, text_of
 
 USER = "MINIO_ROOT_USER"
 PASSWORD = "MINIO_ROOT_PASSWORD"
@@ -40,6 +42,7 @@ OFF = ("off", "false", "0", "f", "disabled", "")
 SECRETS = "/run/secrets"
 MAX_FILE = 4096  # bytes of a file with a key
 MAX_ENV_FILE = 64 << 10
+_ASSIGNMENT = re.compile(r"(?:export\s+)?([\w.-]+)(?:=|\s+=\s*)([^\0]*)")  # after a bare =, spaces are in the value
 POLICIES: dict[str, int] = {
     "none": 0,
     "private": 0,
@@ -72,19 +75,19 @@ def _read_env_file(path: str) -> dict[str, str] | None:
             content = file.read(MAX_ENV_FILE + 1)
         if len(content) > MAX_ENV_FILE:
             raise UsageError(f"{ENV_FILE} names a file of more than {MAX_ENV_FILE >> 10} KiB", "check its path")
-        text = text_of(content)
+        text = text_of(content, has_notes=True)
     except FileNotFoundError:
         return None
     except OSError as error:
         raise UsageError(f"cannot read {ENV_FILE}: {error.strerror}", "name a file that this user may read") from None
-    except UnicodeError:
-        raise UsageError(f"{ENV_FILE} does not name a text", "save the file as UTF-8") from None
 
     variables = {}
     for number, line in enumerate(map(str.strip, text.split("\n")), 1):
         if not line or line.startswith("#"):
             continue
-        if not (found := re.fullmatch(r"(?:export\s+)?([\w.-]+)=([^\0]*)", line)):  # the line may hold a secret
+        if UNREADABLE in line:
+            raise UsageError(f"line {number} of {ENV_FILE} is not UTF-8", "save the file as UTF-8")
+        if not (found := _ASSIGNMENT.fullmatch(line)):  # the line may hold a secret
             raise UsageError(f"line {number} of {ENV_FILE} cannot be understood", "write it as NAME=VALUE")
         name, value = found.groups()
         is_quoted = len(value) > 1 and value[0] == value[-1] and value[0] in "\"'"
@@ -114,6 +117,20 @@ def read_key(variables: Mapping[str, str], name: str) -> tuple[str, str]:
     if not text:
         raise UsageError(f"{variable} names an empty file", "write the key into it")
     return text, variable
+
+
+def listen_address(address: str) -> str:
+    """Convert MinIO's ``[HOST]:PORT`` for a flag of `dfs serve`, which takes an IP address but no host name.
+    Blocks."""
+    host, _, port = address.strip("\"'").rpartition(":")
+    if host in ("", "0.0.0.0", "[::]"):
+        return port
+    if host == "localhost":
+        host = "127.0.0.1"
+    elif not host.startswith("["):
+        with suppress(OSError, UnicodeError):  # the flag refuses it
+            host = socket.gethostbyname(host)
+    return f"{host}:{port}"
 
 
 def default_buckets(text: str) -> dict[str, int]:

@@ -44,6 +44,7 @@ from dfs.client.sync.mirror.options import (
 from dfs.client.sync.mirror.restore_all import restore_all
 from dfs.client.sync.mirror.whole import MirrorRunner
 from dfs.client.sync.options import S3, SCHEME, TransferOptions
+from dfs.codec.text import text_of
 from dfs.protocol.errors import UnknownRequest, VersionMismatch
 from dfs.protocol.messages.mirrors import ALL_BUCKETS, RESTORED
 from dfs.protocol.security.backup_keys import KEY_LENGTH, BackupKey
@@ -54,7 +55,7 @@ from dfs.runtime.units import format_size
 
 MAX_REPORTED = 10_000
 AGAIN = "run the same command again to continue"
-MAX_KEY_FILE = 4096  # bytes
+MAX_KEY_FILE = 64 << 10  # bytes
 REFUSALS = (BadRequest, FileExists, FileNotFound, Forbidden, UnknownRequest, VersionMismatch)
 """After any other error, the mirror may have been added."""
 
@@ -213,12 +214,12 @@ async def _restore_all(options: argparse.Namespace, setup: Setup, printer: Print
 def _read_key(path: str) -> BackupKey:
     """Read the backup key from this file.  Raises CommandFailed."""
     try:
-        with open(path, encoding="ascii", errors="replace") as file:
-            return BackupKey.parse(file.read(MAX_KEY_FILE))
+        with open(path, "rb") as file:
+            return BackupKey.parse(text_of(file.read(MAX_KEY_FILE), has_notes=True))
     except OSError as error:
         raise CommandFailed(f"cannot read {path}: {error.strerror}", "name the file with the backup key", 2) from None
     except BadRequest as error:
-        raise CommandFailed(f"{path} holds no backup key, or a mistyped one", error.hint, 2) from None
+        raise CommandFailed(f"{path}: {error.message}", error.hint, 2) from None
 
 
 def _make_key_file(path: str, runtime: Runtime) -> bool:

@@ -15,11 +15,11 @@ from attrs import evolve
 from twisted.internet.abstract import isIPAddress
 
 from dfs.client.errors import LocalFileError
+from dfs.codec.text import text_of
 from dfs.protocol.messages import Status
 from dfs.protocol.security.logins import Login as Login
 from dfs.runtime.errors import SettingError
 from dfs.runtime.local_cluster import DEFAULT_FOLDER, disk_of
-from dfs.runtime.settings import text_of
 
 ADMIN_FILE = "admin.login"
 """In the folder of a local cluster."""
@@ -133,7 +133,7 @@ def read(path: str) -> Login | None:
     """Read a login file.  Returns None if it is missing or permission is denied.  Raises SettingError."""
     try:
         with open(path, "rb") as file:
-            return Login.parse(text_of(file.read(MAX_LENGTH)))
+            return Login.parse(text_of(file.read(MAX_LENGTH), has_notes=True))
     except (FileNotFoundError, NotADirectoryError, PermissionError):
         return None
     except OSError as error:

@@ -8,6 +8,7 @@ written:
     compile   Codec: encodes and decodes a class, by functions that are compiled at its first use
     declare   the same layout for construct, slow and plain: what the tests compare Codec with
     erasure   Reed-Solomon coding of a chunk into shards
+    text      decodes the files that people keep or type, however an editor saved them
 
 This package knows no class of dfs.
 """

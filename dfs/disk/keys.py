@@ -1,7 +1,7 @@
 """The disk key file, and small secrets that are sealed with it.  doc/adr/encryption-at-rest.md gives the reasons.
 
 The file has one key on each line, as 64 hexadecimal digits.  The first key seals.  The others are former keys, which
-only open what has not been sealed again yet.  A sealed secret::
+only open what has not been sealed again yet.  A line that begins with ``#`` is a note.  A sealed secret::
 
     offset size
        0     1   version, 1
@@ -16,7 +16,6 @@ zero.  Bytes 0 to 43 and the purpose of the secret are authenticated with it.
 
 from __future__ import annotations
 
-import codecs
 import hmac
 import re
 from collections.abc import Callable
@@ -26,6 +25,7 @@ from attrs import field, frozen
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from dfs.codec.text import text_of, without_notes
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 
@@ -36,6 +36,7 @@ SALT = 32
 START = len(HEAD) + ID + SALT
 OVERHEAD = START + 16
 MAX_KEYS = 16
+MAX_FILE = 64 << 10
 NONCE = bytes(12)
 
 WARNING = (
@@ -66,13 +67,6 @@ def _cipher(key: bytes, head: bytes) -> AESGCM:
     return AESGCM(hmac.digest(key, b"dfs seal" + head[-SALT:], "sha256"))
 
 
-def _narrowed(content: bytes) -> bytes:
-    """Recover plain ASCII from a key file that an editor may have saved with a byte-order mark, or as UTF-16."""
-    for mark in (codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE):
-        content = content.removeprefix(mark)
-    return content.replace(b"\0", b"") if b"\0" in content[:2] else content
-
-
 @frozen
 class DiskKeys:
     """The keys in the disk key file at ``path``: the current one first, then former ones."""
@@ -85,16 +79,18 @@ class DiskKeys:
         """Read a disk key file.  Blocks.  Raises WrongKey."""
         try:
             with closing(disk.open(path, writable=False)) as file:
-                lines = _narrowed(file.pread(16 * KEY * (MAX_KEYS + 1), 0)).split()
+                content = file.pread(MAX_FILE + 1, 0)
         except NotFound:
             raise WrongKey(
                 f"the disk key file {path} is missing: put it back, or for new disks run `dfs disk-key create {path}`"
             ) from None
         except DiskError as error:
             raise WrongKey(f"the disk key file {path} cannot be read: {error.reason}") from error
-        if not 1 <= len(lines) <= MAX_KEYS or not all(re.fullmatch(rb"[0-9a-fA-F]{64}", line) for line in lines):
+        lines = without_notes(text_of(content, has_notes=True)).split()
+        are_keys = all(re.fullmatch("[0-9a-fA-F]{64}", line) for line in lines)
+        if not are_keys or not 1 <= len(lines) <= MAX_KEYS or len(content) > MAX_FILE:
             raise WrongKey(f"{path} is not a disk key file: it needs 1 to {MAX_KEYS} lines of 64 hexadecimal digits")
-        return cls(path, tuple(bytes.fromhex(line.decode()) for line in lines))
+        return cls(path, tuple(bytes.fromhex(line) for line in lines))
 
     def text(self) -> bytes:
         """Encode the keys as the content of a disk key file."""

@@ -23,6 +23,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
+from dfs.codec.text import text_of
 from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk
 from dfs.disk.shared_memory import memory_file
@@ -32,7 +33,6 @@ from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.security.ring import ClusterKey, Ring
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.settings import text_of
 
 VALIDITY = datetime.timedelta(days=36500)  # of a self-signed one: clients trust this very file, so it must not expire
 TRUSTED = "certificate.pem"  # in --data: what clients have to trust
@@ -194,11 +194,9 @@ def own_hosts() -> Iterator[str]:
 def _read(path: str) -> bytes:
     try:
         with open(path, "rb") as file:
-            return text_of(file.read()).encode()
+            return text_of(file.read(), has_notes=True).encode()
     except OSError as error:
         raise SettingError(f"cannot read {path}: {error.strerror}") from None
-    except UnicodeDecodeError:
-        raise SettingError(f"{path} is no text; convert it to PEM format") from None
 
 
 def self_signed(folder: str, hosts: Iterable[str]) -> tuple[str, str]:

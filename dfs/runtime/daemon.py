@@ -19,11 +19,12 @@ from twisted.internet.error import ReactorNotRunning
 from twisted.logger import Logger
 from twisted.python import usage
 
+from dfs.codec.text import text_of
 from dfs.runtime.errors import CommandFailed, SettingError
 from dfs.runtime.logging import choose_log
 from dfs.runtime.options import LOG_FORMAT, SHARED
 from dfs.runtime.owners import check_owner
-from dfs.runtime.settings import Setting, Settings, resolve, text_of
+from dfs.runtime.settings import Setting, Settings, resolve
 
 _log = Logger()
 
@@ -142,8 +143,8 @@ class DaemonOptions(usage.Options):
         if path:
             try:
                 with open(path, "rb") as file:
-                    text = text_of(file.read())
-            except (OSError, UnicodeDecodeError) as error:
+                    text = text_of(file.read(), has_notes=True)
+            except OSError as error:
                 raise SettingError(f"--config {path} cannot be read: {error}") from None
         return resolve(SHARED, self, environment, text, path or "")
 

@@ -10,8 +10,9 @@ import socket
 from collections.abc import Mapping
 from typing import Any
 
+from dfs.codec.text import text_of
 from dfs.runtime.errors import SettingError
-from dfs.runtime.settings import text_of
+from dfs.runtime.settings import parse_toml
 
 DEFAULT_FOLDER = "dfs-cluster"
 """Of the cluster that belongs to the current folder."""
@@ -33,9 +34,7 @@ def read_cluster_file(folder: str) -> dict[str, Any] | None:
     path = os.path.join(folder, CLUSTER_FILE)
     try:
         with open(path, "rb") as file:
-            import tomllib  # here, because most commands find no such file
-
-            return tomllib.loads(text_of(file.read()))
+            return parse_toml(text_of(file.read(), has_notes=True))
     except FileNotFoundError:
         return None
     except (OSError, ValueError) as error:  # not UTF-8, or not TOML

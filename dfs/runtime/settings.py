@@ -8,12 +8,12 @@ the flags, the environment and the file's text, and remembers where each value c
 
 from __future__ import annotations
 
-import codecs
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Generic, TypeVar
 
 from attrs import field, fields, frozen
 
+from dfs.codec.text import UNREADABLE
 from dfs.runtime.errors import SettingError
 
 T = TypeVar("T")
@@ -147,24 +147,17 @@ def _find(
     return Origin(f"{setting.name} (default)", setting.default, is_default=True)
 
 
-def text_of(content: bytes) -> str:
-    """Decode a file that people edit, however their editor saved it: as UTF-8 or UTF-16, with a byte-order mark or
-    without.  Raises UnicodeDecodeError.
-    """
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return content.decode("utf-16")
-    if b"\0" in content[:2]:
-        return content.decode("utf-16-be" if content[0] == 0 else "utf-16-le")
-    return content.decode("utf-8-sig")
+def parse_toml(text: str) -> dict[str, Any]:
+    """Parse TOML that :func:`dfs.codec.text.text_of` has decoded with its notes.  Raises ValueError."""
+    import tomllib  # here, because few commands read a file
 
-
-def pasted(text: str, keeps_spaces: bool = False) -> str:
-    """Strip from a key or a secret what pasting adds around it: a byte-order mark, line ends and spaces.
-
-    :param keeps_spaces: for a secret that exists already, because that may begin or end with a space.
-    """
-    text = text.strip("\ufeff\r\n")
-    return text if keeps_spaces else text.strip().removeprefix("\ufeff")
+    try:
+        document = tomllib.loads(text)
+    except tomllib.TOMLDecodeError as error:
+        raise ValueError(f"{error}, and it is not UTF-8" if UNREADABLE in text else str(error)) from error
+    if UNREADABLE in repr(document):
+        raise ValueError("it is not UTF-8; save it as that")
+    return document
 
 
 def parse_file(table: Iterable[Setting[Any]], text: str, name: str) -> dict[str, str]:
@@ -172,11 +165,10 @@ def parse_file(table: Iterable[Setting[Any]], text: str, name: str) -> dict[str,
     silently inert.
     """
     import difflib  # here, because few commands read a file
-    import tomllib
 
     try:
-        document = tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
+        document = parse_toml(text)
+    except ValueError as error:
         raise SettingError(f"{name} is not valid TOML: {error}") from error
     keys = [setting.key for setting in table]
     found: dict[str, str] = {}

@@ -22,13 +22,14 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json, printable, show_time
 from dfs.client import logins
 from dfs.client.logins import Login
+from dfs.codec.text import text_of, without_notes
 from dfs.protocol.rights.statements import as_permits
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import gateway_url
 from dfs.runtime.options import META
-from dfs.runtime.settings import Settings, pasted, text_of
+from dfs.runtime.settings import Settings
 
-PEEK_LENGTH = 32
+PEEK_LENGTH = 4096
 STDIN_TIMEOUT = 5.0
 """Seconds that --s3 and --show wait for a login on a silent pipe.  Under ssh or docker it stays silent for ever."""
 
@@ -39,15 +40,20 @@ def new_login(options: argparse.Namespace) -> Login | None:
     """
     if options.key_file:
         return key_login(options.key_file)
-    if (options.show or options.s3) and b"login1:" not in peek_stdin():
+    if (options.show or options.s3) and not _is_login_on_stdin():
         return None
     try:
         if sys.stdin.isatty():
-            return Login.parse(pasted(getpass.getpass("paste the login (it is not shown): ")))
-        return Login.parse(text_of(sys.stdin.buffer.read(logins.MAX_LENGTH)))
+            return Login.parse(getpass.getpass("paste the login (it is not shown): "))
+        return Login.parse(text_of(sys.stdin.buffer.read(logins.MAX_LENGTH), has_notes=True))
     except (ValueError, EOFError):
         hint = "give the whole line that `dfs user add` printed; it begins with login1:"
         raise UsageError("this is not a valid login", hint) from None
+
+
+def _is_login_on_stdin() -> bool:
+    first_line = without_notes(text_of(peek_stdin(), has_notes=True)).partition("\n")[0]
+    return "login1:" in first_line
 
 
 def peek_stdin() -> bytes:

@@ -16,8 +16,8 @@ from dfs.client.api import Client
 from dfs.client.errors import BadRequest
 from dfs.client.event_rules import SHORT_NAMES, arn_of, events_from_words, words_of
 from dfs.client.events.sender import MAX_BACKOFF
+from dfs.codec.text import read_line
 from dfs.protocol.messages import Delivery, EventRule, Notifications, NotifyTarget
-from dfs.runtime.settings import pasted
 
 ADD_ONE = "add one with `dfs notify add URL`"
 
@@ -171,7 +171,10 @@ def _read_token(options: argparse.Namespace) -> None:
     if options.name == "":
         raise UsageError("--name needs a name", "see dfs notify add --help")
     if options.token == "-":
-        options.token = pasted(sys.stdin.readline())
+        try:
+            options.token = read_line(sys.stdin.buffer)
+        except UnicodeError:
+            raise UsageError("the token on stdin is not UTF-8", "save it as that") from None
         if not options.token:
             raise UsageError("no token was read from stdin", "for a target without one, leave out --token")
 

@@ -12,9 +12,9 @@ from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json, printable, table
 from dfs.client.api import Client
 from dfs.client.oidc.claims import show_claim_rule
+from dfs.codec.text import text_of
 from dfs.protocol.messages import Provider
 from dfs.protocol.messages.sign_on import MAX_AUTHORITY
-from dfs.runtime.settings import text_of
 from dfs.runtime.units import format_duration
 
 
@@ -84,16 +84,17 @@ def _describe(provider: Provider, gateways: list[str]) -> dict[str, Any]:
 
 def _read_files(options: argparse.Namespace) -> None:
     options.secret = _text_of(options.secret_file)
-    options.authority = _text_of(options.ca_file)
+    certificates = _text_of(options.ca_file, has_notes=True)
+    options.authority = certificates.encode("ascii", "replace").decode()  # ssl takes only ASCII, even in the notes
 
 
-def _text_of(path: str | None) -> str:
+def _text_of(path: str | None, has_notes: bool = False) -> str:
     if path is None:
         return ""
     try:
         with open(sys.stdin.fileno() if path == "-" else path, "rb", closefd=path != "-") as file:
             content = file.read(MAX_AUTHORITY + 1)
-        text = text_of(content).strip()
+        text = text_of(content, has_notes=has_notes).strip()
     except (OSError, UnicodeError) as error:
         raise UsageError(f"cannot read {path}: {getattr(error, 'strerror', 'it is not text')}", "") from None
     if not text or len(content) > MAX_AUTHORITY:

@@ -22,14 +22,15 @@ from dfs.client.api import Client
 from dfs.client.errors import BadRequest, PermissionDenied
 from dfs.client.iam.policies import policy_text
 from dfs.client.logins import Login
+from dfs.codec.text import pasted, text_of
 from dfs.protocol.messages.permits import MAX_POLICY_TEXT, is_policy_name
 from dfs.protocol.messages.users import ADMIN, Account, ChosenKey, KeyInfo, KeySettings, KeyTerms, User, UserTerms
 from dfs.protocol.security.logins import access_key_id, check_chosen, is_chosen, key_number
 from dfs.runtime.container import INNER_ADDRESSES, has_private_network
-from dfs.runtime.settings import pasted, text_of
 from dfs.runtime.units import format_duration
 
 NO_TERMS = UserTerms()
+MAX_POLICY_FILE = 8 * MAX_POLICY_TEXT  # what is cut here is too long in any encoding
 MAX_INPUT = 4096
 PROTECTION = {True: "protected: nobody gets in without a login", False: OPEN}
 
@@ -178,9 +179,11 @@ def _read_document(options: argparse.Namespace) -> None:
 def _document(path: str) -> bytes:
     try:
         with open(path, "rb") as file:
-            return file.read(MAX_POLICY_TEXT + 1)
+            return text_of(file.read(MAX_POLICY_FILE)).encode()
     except OSError as error:
         raise UsageError(f"cannot read {path}: {error.strerror}", "") from None
+    except UnicodeError:
+        raise UsageError(f"cannot read {path}: it is not UTF-8", "save it as that") from None
 
 
 def _policy_name(text: str) -> str:

@@ -15,7 +15,6 @@ from ipaddress import ip_address
 
 from attrs import evolve
 
-from dfs.cli import minio_command
 from dfs.cli import minio_environment as minio
 from dfs.cli.command import Command, Parser
 from dfs.cli.connect import disk_keys, given_settings, settings_of
@@ -28,6 +27,7 @@ from dfs.cli.serve.key_file import InheritedFile, KeyFile
 from dfs.cli.serve.launcher import DEFAULT_PROCESSES, Launcher, LauncherGone, default_gateways
 from dfs.cli.serve.memory_limit import gateway_memory, index_memory
 from dfs.cli.sigterm import expect_sigterm
+from dfs.codec.text import pasted, read_line
 from dfs.disk.real import RealDisk
 from dfs.disk.shared_memory import memory_file
 from dfs.protocol.connecting import floor
@@ -271,7 +271,7 @@ def _read_variables(options: argparse.Namespace) -> list[str]:
     for variable, name in flags.items():
         given = os.environ if variable.startswith("DFS_") else options.minio_variables
         if getattr(options, name) is None and (text := given.get(variable)):
-            text = minio_command.listen_address(text) if variable in minio.ADDRESS_FLAGS else text
+            text = minio.listen_address(text) if variable in minio.ADDRESS_FLAGS else text
             try:
                 setattr(options, name, VARIABLES[name](text))
             except argparse.ArgumentTypeError as error:
@@ -310,7 +310,7 @@ def _check(options: argparse.Namespace) -> None:
         raise UsageError("port 0 of --gateway needs --read-only", "name a port such as 9000, where clients find dfs")
     _check_joining(options)
 
-    options.peer_secret = os.fsencode(os.environ.get("DFS_PEER_SECRET", "").removeprefix("\ufeff").strip())
+    options.peer_secret = os.fsencode(pasted(os.environ.get("DFS_PEER_SECRET", "")))
     if options.peers and len(options.peer_secret) < MIN_SECRET:
         hint = "give all machines the same one, such as the output of `openssl rand -hex 16`"
         raise UsageError(f"--peers needs DFS_PEER_SECRET, with at least {MIN_SECRET} random characters", hint)
@@ -331,6 +331,13 @@ def _check(options: argparse.Namespace) -> None:
         raise UsageError("the folder of --metadata gets no chunks", "name a data disk as well")
 
 
+def read_invitation() -> str:
+    """Read the line of `dfs invite` from stdin.  Blocks; raises CommandFailed."""
+    if not (line := read_line(sys.stdin.buffer, has_notes=True)):
+        raise CommandFailed("there is no invitation on stdin", NO_INVITATION, 2)
+    return line
+
+
 def _before(options: argparse.Namespace) -> None:
     """Split into launcher and supervisor while there is neither a reactor nor a thread."""
     expect_sigterm(not (options.install or options.recover))  # these two have a task, which would be left undone
@@ -338,9 +345,7 @@ def _before(options: argparse.Namespace) -> None:
     if settings[PROTECT] == "off":
         raise SettingError("`dfs serve` makes protected clusters only, because S3 needs logins: unset DFS_PROTECT")
     if options.join == "-":
-        options.join = sys.stdin.readline().strip()
-        if not options.join:
-            raise CommandFailed("there is no invitation on stdin", NO_INVITATION, 2)
+        options.join = read_invitation()
 
     options.disk_keys = disk_keys(settings[DISK_KEY_FILE])
     options.index_memory = None

@@ -19,6 +19,7 @@ from dfs.client.admin.invitations import (
 )
 from dfs.client.api import Client
 from dfs.client.logins import Login
+from dfs.codec.text import pasted, without_notes
 from dfs.runtime.address import parse_address
 from dfs.runtime.container import INNER_ADDRESSES, has_private_network
 from dfs.runtime.errors import SettingError
@@ -54,7 +55,7 @@ async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) 
 def parse_invitation(line: str) -> Login:
     """Parse a line of `dfs invite` into the login that it holds.  Raises CommandFailed."""
     with suppress(ValueError, SettingError):
-        login = Login.parse(LOGIN_PREFIX + line.strip().removeprefix(PREFIX))
+        login = Login.parse(LOGIN_PREFIX + without_notes(pasted(line)).removeprefix(PREFIX))
         if [parse_address(address) for address in login.meta]:
             return login
     raise CommandFailed("this is not an invitation", f"give the whole line of `dfs invite`; it begins with {PREFIX}", 2)

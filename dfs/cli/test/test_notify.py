@@ -47,7 +47,7 @@ class EventTests(HistoryCase):
 
     def test_token_from_stdin(self):
         """It is read as it was pasted.  An empty one does not take the place of the target's token."""
-        self.patch(sys, "stdin", io.StringIO("\ufeffSECRET\r\n"))
+        self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO("\ufeffSECRET\r\n".encode())))
         notify._read_token(options := Namespace(name="app", token="-"))
         self.assertEqual(options.token, "SECRET")
         self.assertRaises(UsageError, notify._read_token, Namespace(name="app", token="-"))

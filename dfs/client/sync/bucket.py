@@ -36,11 +36,11 @@ from dfs.client.sync.bucket_settings import SETTINGS, BucketSetting
 from dfs.client.sync.compare import Entry, Listing
 from dfs.client.sync.objects import IN_PARTS, recorded_md5
 from dfs.client.sync.route import RequestFailed
+from dfs.codec.text import pasted
 from dfs.runtime.concurrency import pause
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.locks import Lock
-from dfs.runtime.settings import pasted
 
 T = TypeVar("T")
 

@@ -19,6 +19,7 @@ from dfs.client.admin.monitor import Snapshot
 from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
 from dfs.client.errors import DFSError, FileExists, HistoryGone, Unavailable
 from dfs.client.health import Health, ProblemKind
+from dfs.codec.text import pasted
 from dfs.gateway.console import access, archive, details, files, past, settings, sign_on, trash
 from dfs.gateway.console.call import Call, Document, argument, endpoint, message_of, read_json, within
 from dfs.gateway.console.cluster import growth, health, notifications
@@ -33,7 +34,6 @@ from dfs.gateway.sso.directory import Directory
 from dfs.protocol.messages import Right, is_provider_name
 from dfs.protocol.rights.evaluation import Principal
 from dfs.runtime.errors import SettingError
-from dfs.runtime.settings import pasted
 
 PAGES = "/_console/"
 API = "/_console/api/"

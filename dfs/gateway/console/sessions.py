@@ -16,6 +16,7 @@ from attrs import field, frozen
 
 from dfs.client.admin.users import principal_of
 from dfs.client.errors import BadRequest, DFSError, PermissionDenied
+from dfs.codec.text import pasted
 from dfs.gateway.console.call import within
 from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of, end_of
 from dfs.gateway.http import HttpError, Request
@@ -23,7 +24,6 @@ from dfs.gateway.services import Services
 from dfs.protocol.messages.users import ADMIN
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.logins import Login, is_chosen, signing_key
-from dfs.runtime.settings import pasted
 
 MAX_REMEMBERED = 1024  # keys
 MAX_TICKETS = 32  # of one user that were used and have not ended

@@ -72,7 +72,8 @@ _VERSION = b"\x01"
 _ID_END = 9
 _HEAD_END = _ID_END + KEY_LENGTH
 _NONCE = bytes(12)
-_LINE = re.compile("backup1:([a-z2-7]{56})")
+_TYPED = re.compile("(?<=backup[1l]:)[a-z0-8]{56}")
+_LOOKALIKES = str.maketrans("018", "olb")  # base 32 has none of these digits
 
 
 @frozen
@@ -88,12 +89,23 @@ class BackupKey:
 
     @classmethod
     def parse(cls, line: str) -> BackupKey:
-        """Read what :meth:`line` gave.  Raises BadRequest, which does not repeat the line."""
-        if found := _LINE.fullmatch(line.strip()):
-            key = cls(base64.b32decode(found[1].upper())[:KEY_LENGTH])
-            if key.line() == found[0]:
-                return key
-        raise BadRequest("this is not a backup key, or it is mistyped", "give the whole line that begins with backup1:")
+        """Find what :meth:`line` gave in a text.  Raises BadRequest, which does not repeat the text.
+
+        The key may have been typed from paper: between notes, in capitals, in groups, on several lines, and with digits
+        for the letters that look like them.  Its checksum makes it safe to accept all that.
+        """
+        keys = set()
+        for typed in _TYPED.findall(re.sub(r"[\s-]", "", line).lower()):
+            letters = typed.translate(_LOOKALIKES)
+            key = cls(base64.b32decode(letters.upper())[:KEY_LENGTH])
+            if key.line().endswith(letters):
+                keys.add(key)
+
+        if len(keys) > 1:
+            raise BadRequest("this holds several backup keys", "give only the key of this backup")
+        if keys:
+            return keys.pop()
+        raise BadRequest("this holds no backup key, or a mistyped one", "give the whole line that begins with backup1:")
 
     @property
     def public_key(self) -> bytes:

@@ -35,6 +35,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from dfs.codec.compile import Codec
 from dfs.codec.fields import U8, U32
 from dfs.codec.record import record
+from dfs.codec.text import text_of, without_notes
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import Forbidden, NotReady
@@ -44,7 +45,6 @@ from dfs.protocol.messages.removal import Removal
 from dfs.protocol.security.credentials import Credential, bound
 from dfs.protocol.security.ring import Ring
 from dfs.protocol.values import KEY_LENGTH, FileId, Generation, Grant, GrantKind, ReadGrant, Sha256, Targets
-from dfs.runtime.settings import text_of
 
 MAC_LENGTH = 32
 _NO_MAC = bytes(MAC_LENGTH)
@@ -132,7 +132,7 @@ def read_key_file(disk: IDisk, path: str) -> bytes:
     finally:
         file.close()
     try:
-        key = bytes.fromhex(text_of(text).strip())
+        key = bytes.fromhex(without_notes(text_of(text, has_notes=True)))
         Ring.decode(key)
     except (ValueError, Forbidden):
         hint = "copy the key file of a running node there, mode 0600"

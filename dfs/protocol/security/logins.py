@@ -19,6 +19,7 @@ from functools import lru_cache
 
 from attrs import evolve, field, frozen
 
+from dfs.codec.text import pasted, without_notes
 from dfs.protocol.errors import BadRequest, PermissionDenied
 from dfs.protocol.messages.users import ADMIN, MAX_CHOSEN, ChosenKey
 from dfs.protocol.security import session_tokens
@@ -59,8 +60,8 @@ class Login:
 
     @classmethod
     def parse(cls, line: str) -> Login:
-        """Parse the text of a login.  Raises ValueError, which does not repeat the line."""
-        if found := _LINE.fullmatch(line.strip()):
+        """Parse the text of a login, which may have notes.  Raises ValueError, which does not repeat the line."""
+        if found := _LINE.fullmatch(without_notes(pasted(line))):
             cluster, key, secret = _KEY.unpack_from(base64.b32decode(found[2].upper()))
             login = cls(cluster, found[1], key, secret, tuple(found[3].split(",")) if found[3] else ())
             if login.line() == found[0]:

@@ -6,11 +6,12 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.codec.text import text_of
 from dfs.runtime import options
 from dfs.runtime.address import Address
 from dfs.runtime.errors import SettingError
 from dfs.runtime.options import SHARED, WriteQuorum, parse_write_quorum
-from dfs.runtime.settings import Origin, parse_file, resolve, text_of
+from dfs.runtime.settings import Origin, parse_file, resolve
 from dfs.runtime.units import format_duration, format_size, parse_duration, parse_size
 
 

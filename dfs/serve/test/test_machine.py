@@ -584,7 +584,7 @@ class CommandTests(SynchronousTestCase):
     def test_empty_invitation(self):
         """An empty invitation, as from a variable that is not set, founds no new cluster."""
         self.assertRaises(UsageError, parse, ["serve", "--join", "", "a"])
-        self.patch(sys, "stdin", io.StringIO("\n"))
+        self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(b"\n")))
         options = parse(["serve", "--install", "--join", "-", "a"])
         self.assertEqual(self.assertRaises(CommandFailed, options.chosen.before, options).exit_code, 2)
 
