@@ -49,6 +49,7 @@ nav:
       - limits.md
       - performance.md
       - reference/commands.md
+      - reference/daemons.md
       - reference/python.md
       - reference/glossary.md
       - CHANGELOG.md

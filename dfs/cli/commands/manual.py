@@ -15,7 +15,7 @@ from dfs.manual import pages
 NOT_FOUND = 3
 HOW_TO_READ = """`dfs manual PAGE` shows a page, and `dfs manual PAGE SECTION` one section.
 Begin with `dfs manual index`. The web console has the same pages under Help."""
-MOVED = {"glossary": "reference/glossary", "something-is-wrong": "recovery"}
+MOVED = {"by-hand": "reference/daemons", "glossary": "reference/glossary", "something-is-wrong": "recovery"}
 """Where a page of an earlier release, or some of its sections, are now.  Released messages name the former address."""
 
 
