@@ -20,7 +20,7 @@ from dfs.erasing.proofs import (
     Proof,
     RemovedRecords,
 )
-from dfs.protocol.lineage import Lineage, contains
+from dfs.protocol.lineage import Lineage, contains, supersedes
 
 
 class Verdict(enum.Enum):
@@ -167,7 +167,7 @@ def _decide_discarded_folder(proof: DiscardedFolder) -> Verdict:
     """
     if proof.is_forked:
         return Verdict.DISCARD_HELD_IN_FORK
-    has_own_changes = proof.acknowledged is not None and _lacks(proof.served, proof.acknowledged)
+    has_own_changes = proof.acknowledged is not None and not supersedes(proof.served, proof.acknowledged)
     if has_own_changes and not proof.is_given_up:
         return Verdict.DISCARD_HELD_WITH_CHANGES
     return Verdict.DISCARD_BY_OWNER
@@ -179,7 +179,7 @@ def _decide_disk_key(proof: DiskKey) -> Verdict:
     for logged in proof.members:
         if logged is None:
             return Verdict.KEY_KEPT_UNREADABLE
-        if _lacks(proof.served, logged):
+        if not supersedes(proof.served, logged):
             return Verdict.KEY_KEPT_WITH_CHANGES
     return Verdict.KEY_OF_REMOVED_DISK
 

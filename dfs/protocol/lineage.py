@@ -3,13 +3,15 @@
 A new leader begins a *run*, which gets a random id, unless its own process has begun the latest one.  So two copies of
 a state that both go on never share a run again, whatever their clocks, terms and counters say.  A *change* is a command
 that a client asked for.  One state contains another if it has all its changes.
+
+A state lists only its latest runs.  One from before all of them is *too old* to compare, which is no sign of a fork.
 """
 
 from __future__ import annotations
 
 import enum
 from bisect import bisect_left
-from typing import Annotated
+from typing import Annotated, TypeVar
 
 from attrs import evolve
 
@@ -19,14 +21,24 @@ from dfs.codec.record import record
 from dfs.protocol.levels import LEVEL_8
 from dfs.protocol.tally import Tallies
 
-MAX_RUNS = 512
-"""The tables keep so many.  A state that is older than all of them counts as forked."""
+RUNS_LIMIT = 512
+"""The most runs that the formats can hold."""
+
+MAX_RUNS = RUNS_LIMIT
+"""The tables keep so many.  Only this module reads it, so that a simulation can lower it."""
 
 EVIDENCE_RUNS = 64
 """How many runs a member's file keeps."""
 
 POSITION_RUNS = 8
 """How many runs a position keeps."""
+
+T = TypeVar("T")
+
+
+def newest(per_run: tuple[T, ...]) -> tuple[T, ...]:
+    """Cut a list that grows with each run to what the tables keep of it."""
+    return per_run[-MAX_RUNS:]
 
 
 class Order(enum.Enum):
@@ -67,7 +79,7 @@ class Lineage:
     :ivar tallies: of its latest changes, as far as the member that tells this has counted them.
     """
 
-    runs: Annotated[tuple[Run, ...], AtMost(MAX_RUNS)] = ()
+    runs: Annotated[tuple[Run, ...], AtMost(RUNS_LIMIT)] = ()
     index: U64 = 0
     changes: U64 = 0
     changed_ms: U64 = 0
@@ -161,7 +173,26 @@ def compare(ours: Lineage, theirs: Lineage) -> Order:
 
 
 def contains(ours: Lineage, theirs: Lineage) -> bool:
+    """Whether ours is proven to have all their changes."""
     return compare(ours, theirs) is Order.CONTAINED
+
+
+def is_too_old(ours: Lineage, theirs: Lineage) -> bool:
+    """Whether their state is from before all runs that ours still lists, so that the two cannot be compared.
+
+    Every ancestor of ours gets there in time.  A state with more changes, a later entry or a later term than our oldest
+    run began with is no ancestor, and so is not too old.
+    """
+    if len(ours.runs) < MAX_RUNS or not theirs.runs:
+        return False
+    oldest = ours.runs[0]
+    last = theirs.runs[-1]
+    return last.index < oldest.index and last.term <= oldest.term and theirs.changes <= oldest.changes
+
+
+def supersedes(ours: Lineage, theirs: Lineage) -> bool:
+    """Whether nothing shows a change of theirs that ours lacks: it is contained, or too old.  That is no proof."""
+    return contains(ours, theirs) or is_too_old(ours, theirs)
 
 
 def is_prefix(earlier: Lineage, later: Lineage) -> bool:

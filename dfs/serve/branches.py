@@ -24,7 +24,7 @@ from collections.abc import Collection, Iterable, Mapping
 from attrs import evolve, frozen
 
 from dfs.metaserver.lineage_file import MemberLineage
-from dfs.protocol.lineage import Lineage, Order, compare, contains
+from dfs.protocol.lineage import Lineage, Order, compare, contains, is_too_old
 from dfs.protocol.messages import Fork
 from dfs.raft.survivor import epoch_of
 
@@ -61,8 +61,13 @@ class Branch:
         return any(contains(own.logged, lineage) for own in self.lineages)
 
     def changes_missing_in(self, other: Branch) -> list[Lineage]:
-        """Return this branch's lineages that have changes which the other branch lacks."""
-        return [own.logged for own in self.lineages if not other.has_changes_of(own.logged)]
+        """Return this branch's lineages that have changes which the other branch lacks.  Those that are too old to
+        compare count only while this branch can serve them.
+        """
+        missing = [own.logged for own in self.lineages if not other.has_changes_of(own.logged)]
+        if self.can_serve:
+            return missing
+        return [own for own in missing if not any(is_too_old(theirs.logged, own) for theirs in other.lineages)]
 
 
 class Choice(enum.Enum):

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from attrs import evolve
 
-from dfs.protocol.lineage import contains
+from dfs.protocol.lineage import supersedes
 from dfs.protocol.messages import OutageCause as Cause
 from dfs.protocol.messages import ServeOutage
 from dfs.raft.survivor import epoch_of
@@ -159,7 +159,7 @@ class Diagnosis:
             if epoch_of(leader.term) != self._machine.config.epoch:
                 outage = self._outage(Cause.FORKED, [parse_address(address).host], needs_proof=True)
                 aside = local_branches.served_aside(self._machine)
-                if aside is None or contains(leader.lineage, aside.lineage):
+                if aside is None or supersedes(leader.lineage, aside.lineage):
                     return outage
                 return evolve(outage, base=labels.text(f"{aside.disk.path}/{aside.name}"))
         return None

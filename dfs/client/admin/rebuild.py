@@ -40,7 +40,7 @@ from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.limits import MAX_RECOVERED
-from dfs.protocol.lineage import Lineage, contains, parting
+from dfs.protocol.lineage import Lineage, parting
 from dfs.protocol.messages import (
     BACKUP_PART,
     AdoptCluster,
@@ -63,7 +63,7 @@ from dfs.protocol.messages import (
     Redundancy,
     Status,
 )
-from dfs.protocol.messages.forks import MAX_FORKS, with_evidence
+from dfs.protocol.messages.forks import MAX_FORKS, has_own_changes, is_news
 from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.values import MIN_CHUNK_SIZE, FileId, Generation, PartKey, Purpose, label_name, parse_label_name
 from dfs.runtime.concurrency import gather, pause
@@ -246,13 +246,13 @@ class Rebuild:
             return (), 0
 
         lineage = served.lineage
-        given_up = [fork for fork in ending.forks if not contains(lineage, fork.lineage)]
+        given_up = [fork for fork in ending.forks if has_own_changes(served.forks, lineage, fork.lineage)]
         is_restore = known_below is not None
         still_open = [fork for fork in served.open_forks if not (is_restore and fork.has_member)]
         forks = [*given_up, *still_open]
         for server in self._lists.servers:  # it may not have registered yet
             evidence = Fork(server.position or Lineage(), server.name)
-            is_new = with_evidence(served.forks, lineage, evidence) != served.forks
+            is_new = is_news(served.forks, lineage, evidence)
             if is_new and not any(evolve(fork, is_given_up=True).settles(evidence) for fork in forks):
                 forks.append(evidence)
 

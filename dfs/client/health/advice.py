@@ -742,7 +742,10 @@ def precautions(facts: Facts) -> list[Advice]:
 
 def _superseded_metadata(facts: Facts) -> list[Advice]:
     layout = facts.layout
-    reason = "It is from before a recovery, or from a disk that was away. The cluster has all its changes."
+    reason = (
+        "It is from before a recovery, or from a disk that was away. "
+        "The cluster has all its changes, or it is too old to compare."
+    )
     return [
         commands.discard(
             commands.line_of(layout, folder.host),

@@ -57,7 +57,7 @@ from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.errors import NotReady, Unavailable
 from dfs.protocol.messages import FolderPolicy, Fork, Job, JobKind, PieceOrder, ReportDisks, ReportWitness
 from dfs.protocol.messages.chunks import MAX_PIECES
-from dfs.protocol.messages.forks import with_evidence
+from dfs.protocol.messages.forks import is_news
 from dfs.protocol.messages.policies import MAX_POLICIES
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.redundancy import chunk_of, is_shard
@@ -211,7 +211,7 @@ class Leader:
         machine = self.services.machine
         evidence = evolve(evidence, lineage=evidence.lineage.tail())
         forks = machine.lineage_record.forks
-        if with_evidence(forks, machine.lineage, evidence) != forks:
+        if is_news(forks, machine.lineage, evidence):
             await self.services.database.propose(ReportWitness(evidence), Changed)
             self.check()
             self.wake(PeriodicJob.FORKS)

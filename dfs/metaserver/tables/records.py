@@ -16,7 +16,7 @@ from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, 
 from dfs.codec.record import record
 from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MessageText
-from dfs.protocol.lineage import MAX_RUNS, Run
+from dfs.protocol.lineage import RUNS_LIMIT, Run
 from dfs.protocol.messages import Expiry, FolderRename, FolderSettings, KeepBackup
 from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS, GapCause
 from dfs.protocol.messages.folders import PastUsage
@@ -700,8 +700,8 @@ class LineageRecord:
     dfs.protocol.lineage and LineageReport.
     """
 
-    runs: Annotated[tuple[Run, ...], AtMost(MAX_RUNS)] = ()
-    skips: Annotated[tuple[Skip, ...], AtMost(MAX_RUNS)] = ()
+    runs: Annotated[tuple[Run, ...], AtMost(RUNS_LIMIT)] = ()
+    skips: Annotated[tuple[Skip, ...], AtMost(RUNS_LIMIT)] = ()
     forks: Forks = ()
     overruled: Epochs = ()
 

@@ -10,7 +10,7 @@ from dfs.codec.fields import U8, U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.levels import LEVEL_8
 from dfs.protocol.limits import MAX_META_MEMBERS
-from dfs.protocol.lineage import Lineage, Order, compare, contains
+from dfs.protocol.lineage import Lineage, Order, compare, contains, is_too_old
 from dfs.protocol.messages.members import MetaMember
 from dfs.protocol.values import Address, NodeName
 
@@ -80,6 +80,20 @@ class Fork:
 
 Forks = Annotated[tuple[Fork, ...], AtMost(MAX_FORKS)]
 Epochs = Annotated[tuple[U64, ...], AtMost(MAX_FORKS)]
+
+
+def has_own_changes(forks: tuple[Fork, ...], served: Lineage, other: Lineage) -> bool:
+    """Whether another state is known to have changes that the served one lacks.  One that is too old to compare has
+    them only if it has those of a fork that was recorded in time.
+    """
+    if is_too_old(served, other):
+        return any(contains(other, fork.lineage) for fork in forks)
+    return not contains(served, other)
+
+
+def is_news(forks: tuple[Fork, ...], served: Lineage, witness: Fork) -> bool:
+    """Whether this evidence opens a fork, or says more of an open one.  Only such evidence is put into the log."""
+    return has_own_changes(forks, served, witness.lineage) and with_evidence(forks, served, witness) != forks
 
 
 def with_evidence(forks: tuple[Fork, ...], served: Lineage, witness: Fork, may_reopen: bool = True) -> tuple[Fork, ...]:

@@ -124,7 +124,7 @@ class UnusedFolder:
 
 @record
 class SupersededFolder:
-    """The folder of a former metadata member.  The cluster has all its changes, and only the owner may delete it.
+    """The folder of a former metadata member.  No fork comes from it, and only the owner may delete it.
 
     :ivar length: the bytes that it takes.
     """

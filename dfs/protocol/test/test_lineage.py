@@ -2,6 +2,7 @@
 
 from random import Random
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.lineage import (
@@ -11,8 +12,11 @@ from dfs.protocol.lineage import (
     Order,
     Run,
     compare,
+    contains,
     have_parted,
+    is_too_old,
     parting,
+    supersedes,
     without_runs,
 )
 from dfs.protocol.messages import Fork
@@ -65,9 +69,23 @@ class OrderTests(SynchronousTestCase):
         self.assertEqual(seen, set(Order))
 
     def test_too_old(self):
-        """A state that is older than all runs that are listed counts as forked."""
-        later = with_run(with_run(with_entries(FOUNDED, 1), 2), 3)
-        self.assertEqual([compare(later.tail(count), FOUNDED) for count in (3, 2)], [Order.CONTAINED, Order.FORKED])
+        """Through thirty years of daily starts, an ancestor is either contained or too old."""
+        later = with_entries(FOUNDED, 1)
+        for day in range(1, 11_000):
+            later = with_entries(with_run(later, day + 1), day % 2).tail(MAX_RUNS)
+            if (day < 2 * MAX_RUNS and day % 8 in (0, 7)) or day % 1000 == 999:
+                for old in FOUNDED, FOUNDED.position():
+                    self.assertEqual((contains(later, old), is_too_old(later, old)), (day < MAX_RUNS, day >= MAX_RUNS))
+
+    def test_no_ancestor_is_too_old(self):
+        """Without a common run, more changes, a later run or a later term still show a fork.  So does a short list."""
+        later = with_entries(FOUNDED, 1)
+        for number in range(MAX_RUNS):
+            later = with_run(later, number + 2).tail(MAX_RUNS)
+        recovered = evolve(FOUNDED, runs=(*FOUNDED.runs, Run(0xE, 6, 4, term=1)))
+        others = with_entries(FOUNDED, 2), with_run(with_entries(FOUNDED, 0, 9), 0xF), recovered
+        self.assertEqual([supersedes(later, each) for each in (FOUNDED, *others)], [True, False, False, False])
+        self.assertFalse(supersedes(later.tail(), FOUNDED))
 
     def test_only_reads(self):
         """A position stays contained while the run of the last change leaves the list."""

@@ -14,7 +14,7 @@ from attrs import evolve
 
 from dfs.client.api import Client
 from dfs.client.errors import Unavailable
-from dfs.protocol.lineage import contains, have_parted
+from dfs.protocol.lineage import have_parted, is_too_old, supersedes
 from dfs.protocol.messages import LineageReport
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.interfaces import Runtime
@@ -224,7 +224,8 @@ class BranchTracker:
     async def _face_foreign_branches(self, decision: leaders.Decision, reports: Mapping[str, LineageReport]) -> None:
         machine = self._machine
         members = [report.lineage for report in reports.values() if report.node in machine.config.members]
-        self.have_parted = any(have_parted(*pair) for pair in combinations(members, 2))
+        comparable = [own for own in members if not any(is_too_old(other, own) for other in members)]
+        self.have_parted = any(have_parted(*pair) for pair in combinations(comparable, 2))
         self.foreign_leaders = decision.foreign_leaders
 
         machine.avoid(leaders.addresses_to_avoid(decision, reports, machine.avoided, machine.host))
@@ -246,7 +247,7 @@ class BranchTracker:
         served = self.served
         known = machine.last_served.position
         if served is not None and served.lineage.has_runs:
-            if contains(served.lineage, known) or any(fork.covers(known) for fork in served.forks):
+            if supersedes(served.lineage, known) or any(fork.covers(known) for fork in served.forks):
                 await machine.remember(machine.config.epoch, served.lineage)
         if at_once:
             await machine.last_served.write()

@@ -16,7 +16,7 @@ from dfs.client.api import Client
 from dfs.client.errors import DFSError
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import Done, Fork, LineageReport, ReportWitness
-from dfs.protocol.messages.forks import MAX_WHERE, with_evidence
+from dfs.protocol.messages.forks import MAX_WHERE, is_news
 from dfs.raft.survivor import EPOCH
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA
@@ -54,7 +54,7 @@ def of_all_folders(machine: Machine) -> Iterator[Fork]:
 
 
 def _is_news(evidence: Fork, leader: LineageReport) -> bool:
-    return with_evidence(leader.forks, leader.lineage, evidence) != leader.forks
+    return is_news(leader.forks, leader.lineage, evidence)
 
 
 # ---- for the leader that this machine follows

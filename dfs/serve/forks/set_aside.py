@@ -17,8 +17,9 @@ from dfs.disk.errors import DiskError
 from dfs.erasing.gate import try_permit
 from dfs.erasing.proofs import DiscardedFolder, DiskKey, MemberFolder
 from dfs.metaserver.lineage_file import MemberLineage
-from dfs.protocol.lineage import Lineage, contains
+from dfs.protocol.lineage import Lineage, contains, supersedes
 from dfs.protocol.messages import Fork, LineageReport
+from dfs.protocol.messages.forks import has_own_changes
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import METADATA
@@ -33,7 +34,7 @@ class Standing(enum.Enum):
     """How a folder that is set aside relates to the served state."""
 
     REMOVED = "its member was removed, and it is about to be deleted"
-    SUPERSEDED = "the served state has all its changes"
+    SUPERSEDED = "the served state has all its changes, or it is too old to compare"
     FORKED = "it is the other branch of an open fork"
     DOUBTFUL = "it may have changes that the served state lacks, and no fork is open for them"
     DOUBTFUL_CLONE = "it is doubtful, and lies on an unused clone of a disk, or on one that is being renamed"
@@ -60,14 +61,15 @@ def standing_of(member: MemberLineage | None, served: LineageReport) -> Standing
         return Standing.DOUBTFUL
 
     evidence = Fork(member.acknowledged(served.lineage).tail(), "", has_member=True)
-    if not contains(served.lineage, evidence.lineage):
+    if has_own_changes(served.forks, served.lineage, evidence.lineage):
         is_given_up = any(fork.settles(evidence) for fork in served.forks)
         return Standing.DOUBTFUL if is_given_up else Standing.FORKED
 
     # A damaged log may have had more.  The end of a sound one may be committed, if the other members were put back.
-    if member.is_damaged or not contains(served.lineage, member.logged):
+    if member.is_damaged or not supersedes(served.lineage, member.logged):
         return Standing.DOUBTFUL
-    return Standing.REMOVED if member.is_removed or not member.has_entries else Standing.SUPERSEDED
+    is_dispensable = (member.is_removed or not member.has_entries) and contains(served.lineage, member.logged)
+    return Standing.REMOVED if is_dispensable else Standing.SUPERSEDED
 
 
 def kept_folders(machine: Machine, served: LineageReport) -> list[KeptFolder]:

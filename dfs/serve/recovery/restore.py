@@ -33,7 +33,7 @@ from dfs.disk.errors import DiskError
 from dfs.kv.errors import StoreError
 from dfs.metaserver.damaged_tables import MAX_REPLAYS, note_replay, recent_replays, take_tables
 from dfs.metaserver.restored_folder import Choice, Held, Restored, RestoredFolder
-from dfs.protocol.lineage import Lineage, contains
+from dfs.protocol.lineage import Lineage, supersedes
 from dfs.protocol.messages import EndForks
 from dfs.protocol.values import LOST
 from dfs.raft.errors import RaftError
@@ -186,7 +186,7 @@ def _refuse_nothing(cluster: Cluster, bases: Bases) -> None:
 def _choice(lineage: Lineage, bases: Bases) -> Choice:
     if bases.is_named:
         return Choice.OF_THE_OWNER
-    return Choice.NONE if all(contains(lineage, fork.lineage) for fork in bases.ending.forks) else Choice.FORCED
+    return Choice.NONE if all(supersedes(lineage, fork.lineage) for fork in bases.ending.forks) else Choice.FORCED
 
 
 async def replay(

@@ -2,13 +2,16 @@
 
 A source that was put back to a snapshot does not know that it was.  Its mirror would replace newer files by old ones.
 So the state keeps a position of the source's lineage, which covers all that was written to the target.
+
+The position of a quiet bucket, or of a target that lay in a drawer, gets too old to compare.  The stamps of the rounds
+decide then, as they do for a state without a position.
 """
 
 from __future__ import annotations
 
 from dfs.client.base import BaseClient
 from dfs.client.sync.mirror.state import State
-from dfs.protocol.lineage import Lineage, contains
+from dfs.protocol.lineage import Lineage, contains, is_too_old
 from dfs.protocol.messages import Mirror, MirrorStep
 from dfs.protocol.messages.mirrors import waiting
 from dfs.runtime.errors import CommandFailed
@@ -25,10 +28,12 @@ def may_be_newer(state: State, mirror: Mirror, served: Lineage | None) -> bool:
     is_anew = state.added != mirror.added
     if is_anew and mirror.is_confirmed_anew:
         return False
-    if state.source_position is not None:
-        return served is None or not contains(served, state.source_position)
+
+    position = state.source_position
+    if position is not None and not (served and is_too_old(served, position)):
+        return served is None or not contains(served, position)
     if is_anew:
-        return state.added > mirror.added
+        return position is None and state.added > mirror.added
     is_later = state.position_ms > max(mirror.position_ms, mirror.round_ms)
     return state.position > max(mirror.position, mirror.round) or is_later
 

@@ -111,6 +111,10 @@ class Runner:
             raise
 
     async def _rounds(self, client: BaseClient, location: Location) -> RoundResult:
+        # The target's position may be too old to compare.  Its stamps tell then, but only before a round's snapshot.
+        mirror, _ = await self._find(client)
+        await check_descent(client, mirror.name, await self._load(mirror, location))
+
         while True:
             mirror, is_behind = await self._find(client)
             began = self._reactor.seconds()

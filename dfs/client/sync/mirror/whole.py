@@ -33,7 +33,7 @@ from dfs.client.sync.mirror.options import MirrorOptions, Setup
 from dfs.client.sync.mirror.run import MAX_REST, Runner, check_owner, cut_text
 from dfs.client.sync.mirror.state import State, StateDamaged, source_of
 from dfs.client.sync.options import S3, SCHEME
-from dfs.protocol.lineage import contains
+from dfs.protocol.lineage import supersedes
 from dfs.protocol.messages import Mirror, MirrorBucket, MirrorBucketPage, MirrorStep
 from dfs.protocol.messages.mirrors import ALL_BUCKETS, RESTORED
 from dfs.runtime.concurrency import after, cancel_all, pause
@@ -223,7 +223,7 @@ class MirrorRunner(Runner):
         if found.added == whole.added:
             return found, catalog
         given = found.source_position
-        descends = served is not None and given is not None and contains(served, given)
+        descends = served is not None and given is not None and supersedes(served, given)
         return new, evolve(catalog, are_users_inherited=catalog.are_users_inherited or not descends)
 
     async def _with_users(self, client: BaseClient, catalog: Catalog) -> Catalog:

@@ -8,11 +8,12 @@ from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import BeginRun
+from dfs.metaserver.apply.files import mirrors
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import Head, LineageRecord, Skip
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.levels import REOPEN_LEVEL
-from dfs.protocol.lineage import MAX_RUNS, Lineage, Run, contains, without_runs
+from dfs.protocol.lineage import Lineage, Run, contains, is_too_old, newest, without_runs
 from dfs.protocol.messages import EndForks, ReportWitness
 from dfs.protocol.messages.forks import MAX_FORKS, with_evidence, with_fork
 from dfs.protocol.tally import Tallies
@@ -42,7 +43,7 @@ def lineage_of(head: Head, runs: tuple[Run, ...], tallies: Tallies = ()) -> Line
 
 def with_run(lineage: Lineage, command: BeginRun, index: int) -> Lineage:
     run = Run(command.id, index, lineage.changes, command.time_ms, command.wall_ms, command.first_id, lineage.term)
-    return evolve(lineage, runs=(*lineage.runs, run)[-MAX_RUNS:], index=index)
+    return evolve(lineage, runs=newest((*lineage.runs, run)), index=index)
 
 
 def read(state: Transaction) -> LineageRecord:
@@ -61,7 +62,7 @@ def begin_run(state: Transaction, command: BeginRun) -> Changed:
         head.file_counter = max(head.file_counter, head.reserved) + command.skipped % MAX_SKIPPED_IDS
     head.changes = max(1, lineage.changes)
     skips = (*record.skips, Skip(after, head.incarnation << 48 | head.file_counter))
-    state.put(schema.LINEAGE, evolve(record, runs=lineage.runs, skips=skips[-MAX_RUNS:]))
+    state.put(schema.LINEAGE, evolve(record, runs=lineage.runs, skips=newest(skips)))
     return Changed(1)
 
 
@@ -71,7 +72,7 @@ def note_skip(state: Transaction, after: int) -> None:
     """
     if (record := read(state)).runs:
         skip = Skip(after, state.head.incarnation << 48 | state.head.file_counter)
-        state.put(schema.LINEAGE, evolve(record, skips=(*record.skips, skip)[-MAX_RUNS:]))
+        state.put(schema.LINEAGE, evolve(record, skips=newest((*record.skips, skip))))
 
 
 def has_issued(head: Head, record: LineageRecord, file_id: int) -> bool:
@@ -105,3 +106,21 @@ def end_forks(state: Transaction, command: EndForks) -> Changed:
     overruled = record.overruled if command.overruled is None else (*record.overruled, command.overruled)
     state.put(schema.LINEAGE, evolve(record, forks=forks, overruled=overruled[-MAX_FORKS:]))
     return Changed(int(forks != record.forks))
+
+
+def undo_false_forks(state: Transaction) -> None:
+    """Undo what releases before AGE_LEVEL did when they took a state that is too old for a fork.  This runs once, when
+    that level is pinned.
+
+    The forks of such states end.  The mirrors go on, unless a recovery has stopped them.  A mirror whose source was
+    really put back finds that again before its next round.
+    """
+    record = read(state)
+    if not record.runs or not record.runs[0].index:  # no run has left the list
+        return
+
+    served = lineage_of(state.head, record.runs)
+    forks = tuple(fork for fork in record.forks if not is_too_old(served, fork.lineage))
+    state.put(schema.LINEAGE, evolve(record, forks=forks))
+    if epoch_of(record.runs[0].term) == epoch_of(record.runs[-1].term):
+        mirrors.resume_all(state)

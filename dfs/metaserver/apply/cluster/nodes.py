@@ -16,6 +16,7 @@ from dfs.metaserver.apply.chunks.chunks import wanted
 from dfs.metaserver.apply.chunks.garbage import free
 from dfs.metaserver.apply.chunks.trims import stays
 from dfs.metaserver.apply.cluster.events import note
+from dfs.metaserver.apply.cluster.lineage import undo_false_forks
 from dfs.metaserver.apply.commands import (
     BeginMaintenance,
     DrainNode,
@@ -46,7 +47,7 @@ from dfs.metaserver.tables.records import (
 )
 from dfs.metaserver.tables.transaction import NodeChanged, Transaction
 from dfs.protocol.errors import BadRequest, Forbidden, Unavailable
-from dfs.protocol.levels import LEVEL_6, READMISSION_LEVEL
+from dfs.protocol.levels import AGE_LEVEL, LEVEL_6, READMISSION_LEVEL
 from dfs.protocol.messages import Done, EventKind
 
 FLAPPING_WINDOW_MS = 3_600_000
@@ -199,6 +200,8 @@ def pin(state: Transaction, command: PinMember) -> MemberPinned:
         state.put(schema.MEMBERS, command.name, pinned)
         if not state.head.files and state.has_level(LEVEL_6):  # a new cluster has no names to migrate
             state.put(schema.COPIED, schema.ALL_COUNTED)
+        if command.name == schema.pin_of(AGE_LEVEL):
+            undo_false_forks(state)
     return MemberPinned(pinned.incarnation)
 
 

@@ -87,6 +87,14 @@ def stop_all(state: Transaction) -> None:
         state.put(MIRRORS, name, evolve(named(state, name), doubted=RESTORED))
 
 
+def resume_all(state: Transaction) -> None:
+    """Let the mirrors that wait for an admin go on.  One of a single folder compares all its files first."""
+    for (name,) in state.keys(MIRRORS, MAX_MIRRORS):
+        mirror = named(state, name)
+        if mirror.doubted == RESTORED:
+            state.put(MIRRORS, name, evolve(mirror, doubted=0 if mirror.is_whole else state.stamp()))
+
+
 def _begin_anew(state: Transaction, mirror: Mirror) -> Mirror:
     """Reset a mirror after a recovery, so that it compares everything again.  Its new ``added`` stamp voids the stamps
     of the lost history that the target has recorded.

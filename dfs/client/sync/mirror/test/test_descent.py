@@ -8,6 +8,7 @@ from dfs.client.api import ClientOptions, connect
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.mirror.state import STATE
 from dfs.client.sync.mirror.test.test_rounds import CHECK, NEW, MirrorCase
+from dfs.protocol import lineage
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import Fork, ProblemKind
 from dfs.simulation.cluster.cluster import SimulatedCluster
@@ -60,6 +61,30 @@ class TwoClustersCase(MirrorCase):
         self.mirror("confirm m")
         self.round()
         self.assertEqual((self.copy(), self.round()["compared_all"]), (b"old", False))
+
+
+class AgeTests(TwoClustersCase):
+    """The target's position is from before all runs that the source lists."""
+
+    def grow_old(self):
+        self.patch(lineage, "MAX_RUNS", 2)
+        for _ in range(3):
+            self.put_back(self.cluster.take_image())
+
+    def test_target_in_a_drawer(self):
+        """The mirror goes on."""
+        self.round()
+        self.grow_old()
+        self.put("old", content=b"newer")
+        self.round()
+        self.assertEqual(self.copy(), b"newer")
+
+    def test_source_was_put_back(self):
+        """The stamps still tell (S88)."""
+        self.put_back(self.lose_a_round())
+        self.put("1", "2", "3")
+        self.grow_old()
+        self.assert_waits()
 
 
 class PutBackTests(TwoClustersCase):

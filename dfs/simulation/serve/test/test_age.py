@@ -1,0 +1,49 @@
+"""What stays as it is while the cluster goes through more runs than its tables list."""
+
+from dfs.protocol import lineage
+from dfs.serve.contents import SET_ASIDE
+from dfs.simulation.serve.test.test_data_disks import DataDiskCase
+from dfs.simulation.serve.test.test_recovery import THREE
+
+RUNS = 3
+
+
+class AgeCase(DataDiskCase):
+    def setUp(self):
+        super().setUp()
+        self.patch(lineage, "MAX_RUNS", RUNS)
+
+    def grow_old(self, nas, *paths):
+        for _ in range(RUNS + 1):
+            self.boot(nas, *paths)
+            self.store()
+
+    def problems(self):
+        return [each.sentence for each in self.do(self.owner.health()).problems]
+
+
+class OldStateTests(AgeCase):
+    def test_folder_that_was_set_aside(self):
+        """It opens no fork, and status goes on listing it."""
+        nas, (away, *_), _ = self.five_disks()
+        nas.pull(away)
+        self.wait()
+        self.boot(nas, *nas.drives)
+        self.grow_old(nas, *nas.drives)
+        self.assertEqual((self.problems(), self.superseded(nas)), ([], [f"{away}/{SET_ASIDE}"]))
+
+    def test_disks_in_a_drawer(self):
+        """One has a member, and one has only chunks.  Both are served again."""
+        nas, (member, *_), (data, _) = self.five_disks()
+        self.grow_old(nas, *(path for path in nas.drives if path not in (member, data)))
+        self.boot(nas, *nas.drives)
+        self.wait()
+        self.assertEqual(self.problems(), [])
+
+    def test_fork_outlives_the_runs(self):
+        """One that was found in time stays open, and the advised command ends it."""
+        nas = self.two_of_three_put_back()
+        self.grow_old(nas, *nas.drives)
+        self.assertEqual(len(self.forks()), 1)
+        self.finish()
+        self.assertEqual((self.names()[:3], self.kept(nas)), (["files/00", "files/01", "files/02"], [THREE]))
