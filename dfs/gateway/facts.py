@@ -15,4 +15,5 @@ def facts_of(request: Request, access_key: str = "") -> Facts:
     referer = request.headers.get("referer", "")[:limit]
     user_agent = request.headers.get("user-agent", "")[:limit]
     origin = request.origin
-    return Facts(origin.address, origin.scheme == "https", access_key, referer, user_agent, not origin.scheme)
+    is_secure = origin.scheme == "https"
+    return Facts(origin.address, is_secure, access_key, referer, user_agent, not origin.scheme, origin.unnamed_proxy)

@@ -35,7 +35,7 @@ from twisted.logger import Logger
 from dfs.codec.record import record
 from dfs.gateway.bodies import BodyReader
 from dfs.gateway.memory import ALLOWANCE, MAX_WINDOW, MemoryBudget, Share, busy
-from dfs.gateway.origin import Origin, Route, origin_of
+from dfs.gateway.origin import Origin, origin_of
 from dfs.gateway.wire import CONTINUE, Head, RequestParser, ResponseFramer
 from dfs.gateway.wire import HttpError as HttpError
 from dfs.protocol.connection.bulk_transport import MAX_SEND_PIECES
@@ -438,7 +438,7 @@ class HttpConnection(protocol.Protocol):
         except UnicodeDecodeError:
             raise HttpError(400, "the address is not percent-encoded UTF-8") from None
         origin = origin_of(self._peer, self._tls is not None, head.headers, self._server.proxies)
-        exchange = Exchange(unknown_proxy=origin.proxy if origin.route is Route.UNKNOWN_PROXY else "")
+        exchange = Exchange(unknown_proxy=origin.unnamed_proxy)
 
         async def body() -> AsyncIterator[bytes]:
             await self._continue()

@@ -12,7 +12,8 @@ any other proxy                not known                       not known
 =============================  ==============================  ================================
 
 A proxy that is not named shows itself by its headers.  A client that sends such a header gains nothing, because what
-is not known fails in an Allow and holds in a Deny.  A proxy that adds no header cannot be told from a client.
+is not known fails in an Allow and holds in a Deny, and the audit log has its address, marked as an unnamed proxy's.
+A proxy that adds no header cannot be told from a client.
 """
 
 from __future__ import annotations
@@ -51,6 +52,11 @@ class Origin:
     address: str = ""
     scheme: str = ""
     proxy: str = ""
+
+    @property
+    def unnamed_proxy(self) -> str:
+        """The address that connected, if it passes for a proxy that --trusted-proxy does not name."""
+        return self.proxy if self.route is Route.UNKNOWN_PROXY else ""
 
     @property
     def advice(self) -> str:

@@ -102,6 +102,7 @@ class Refusals:
         """
         texts = cut(access_key, MAX_CHOSEN), request.origin.address, request.exchange.operation or "Login"
         refusal = GatewayRefusal(user, *texts, cut(name, MAX_NAME), outcome, cut(reason, MAX_REASON_TEXT), 0)
+        refusal = evolve(refusal, unnamed_proxy=request.origin.unnamed_proxy)
         if refusal in self._unreported or len(self._unreported) < MAX_REPORTED:
             self._unreported[refusal] += 1
         else:

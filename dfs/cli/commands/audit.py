@@ -63,7 +63,8 @@ def _shown(line: dict[str, Any]) -> str:
     what = " ".join(names[:3]) + f" and {len(names) - 3} more" * (len(names) > 3)
     outcome = line.get("outcome", "") + f" ({line.get('count')} more times)" * ("count" in line)
     action = line.get("request") if "," in line.get("action", ",") else line["action"]
-    words = time, line.get("user", "-"), key or "-", line.get("address", "-"), action
+    address = line.get("address", "-") + " (unnamed proxy)" * ("unnamed_proxy" in line)
+    words = time, line.get("user", "-"), key or "-", address, action
     return "  ".join(filter(None, (*words, what, outcome, line.get("reason"), *line.get("failed", ())[:1])))
 
 

@@ -129,7 +129,7 @@ class ConditionTests(RightsCase):
                 self.assertIn(f"--trusted-proxy {self.address}".encode(), answer.content)
 
     def test_status_names_an_unknown_proxy(self):
-        """It prints the flag, but not for a public address without a key.  The audit log does not blame the proxy."""
+        """It prints the flag, but not for a public address without a key.  The audit log blames no named proxy."""
         reporter = self.gateway._reporter
         reporter.name = "gateway:9000"
         wrong = self.signed("GET", "/box/a", keys=(self.keys[0], "wrong"))
@@ -500,6 +500,17 @@ class AuditTests(RightsCase):
         first, rest = self.audit(user="ann")
         self.assertEqual(rest, first | {"time": rest["time"], "count": refusals.FREE_TRIES + 1})
         self.assertEqual((first["address"], first["outcome"]), ("10.5.0.1", "SignatureDoesNotMatch"))
+
+    def test_unnamed_proxy(self):
+        """A client that sends a proxy's header keeps its address in the log, for changes and for all refusals."""
+        self.ann(*USUAL)
+        self.s3.create_bucket(Bucket="other")
+        for path, keys in ("/box/a", ANN), ("/other/a", ANN), ("/box/a", ("ann", "wrong")):
+            self.ask("DELETE", path, headers=self.signed("DELETE", path, {"X-Forwarded-For": "192.0.2.1"}, keys))
+        self.ask("PUT", "/box/b", b"x", self.signed("PUT", "/box/b", keys=ANN))
+        logged = {(line["outcome"], line.get("address"), line.get("unnamed_proxy")) for line in self.audit(user="ann")}
+        marked = {(each, "10.5.0.1", True) for each in ("ok", "PermissionDenied", "SignatureDoesNotMatch")}
+        self.assertEqual(logged, {*marked, ("ok", "10.5.0.1", None)})
 
     def test_unknown_key(self):
         """Its lookup is no refusal of the gateway's own user."""

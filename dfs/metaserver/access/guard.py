@@ -273,7 +273,8 @@ class Guard:
             "key": caller.key is not None and caller.key != ANONYMOUS and access_key_id(caller.key),
             "access_key": facts and facts.access_key,
             "gateway": caller.gateway and name,
-            "address": facts.address if facts else peer.address,
+            "address": (facts.address or facts.unnamed_proxy) if facts else peer.address,
+            "unnamed_proxy": bool(facts and facts.unnamed_proxy),
             "request": type(request).__name__,
         }
         if caller.token:

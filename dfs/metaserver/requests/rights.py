@@ -69,7 +69,8 @@ class RightsRequests:
     async def report(self, request: m.ReportRefusals, user: Principal) -> m.Done:
         for each in request.refusals:
             line: Line = {"user": each.user, "access_key": each.access_key, "gateway": user.name}
-            line |= {"address": each.address, "request": each.request, "names": [each.name] * bool(each.name)}
+            line |= {"address": each.address or each.unnamed_proxy, "unnamed_proxy": bool(each.unnamed_proxy)}
+            line |= {"request": each.request, "names": [each.name] * bool(each.name)}
             self._audit.note_refusal(line | {"outcome": each.outcome, "reason": each.reason}, not each.user, each.count)
         self._audit.leave_out(request.left_out)
         return m.Done()

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost, Blob, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_8
+from dfs.protocol.levels import LEVEL_8, LEVEL_9
 from dfs.protocol.messages.users import AccessKey, Facts, UserName, Word
 from dfs.protocol.values import Name, NodeName
 
@@ -52,7 +52,9 @@ class Decision:
 
 @record
 class GatewayRefusal:
-    """Requests that a gateway has refused by itself.  ``user`` is "" unless the signature was right."""
+    """Requests that a gateway has refused by itself.  ``user`` is "" unless the signature was right.
+    ``address`` and ``unnamed_proxy`` are as in Facts.
+    """
 
     user: UserName
     access_key: AccessKey
@@ -62,6 +64,7 @@ class GatewayRefusal:
     outcome: Word
     reason: Reason
     count: U32
+    unnamed_proxy: Annotated[Word, Since(LEVEL_9)] = ""
 
 
 @record

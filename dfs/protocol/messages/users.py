@@ -8,7 +8,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U64, AtMost, Blob, Bytes32, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8
+from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.permits import (
     MANAGING,
@@ -440,6 +440,8 @@ class Facts:
 
     :ivar address: "" if it is not known.
     :ivar has_unknown_scheme: a proxy hides whether the client used HTTPS.  ``is_secure`` is then False.
+    :ivar unnamed_proxy: the address that connected, if it sent a proxy's headers and --trusted-proxy does not name it.
+        Only the audit log uses it.
     """
 
     address: Word = ""
@@ -448,6 +450,7 @@ class Facts:
     referer: Annotated[str, Text(MAX_HEADER)] = ""
     user_agent: Annotated[str, Text(MAX_HEADER)] = ""
     has_unknown_scheme: Annotated[bool, Since(LEVEL_8)] = False
+    unnamed_proxy: Annotated[Word, Since(LEVEL_9)] = ""
 
 
 @record

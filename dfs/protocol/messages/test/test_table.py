@@ -72,6 +72,14 @@ class GoldenTests(SynchronousTestCase):
             older = wire.encode(wire.request_for_level(request, 7))
             self.assertEqual(wire.encode(request).removeprefix(older).hex(), added)
 
+    def test_unnamed_proxies_of_level_9(self) -> None:
+        """The address of an unnamed proxy follows the fields of level 8, and older servers do not get it."""
+        facts = messages.Facts(has_unknown_scheme=True, unnamed_proxy="::1")
+        refusal = messages.GatewayRefusal("", "", "", "", "", "", "", 1, unnamed_proxy="::1")
+        for request in (messages.AsUser(None, 1, (), facts=facts), messages.ReportRefusals((refusal,), 0)):
+            older = wire.encode(wire.request_for_level(request, 8))
+            self.assertEqual(wire.encode(request).removeprefix(older).hex(), "00033a3a31")
+
     def test_unsafe_folders_of_level_8(self) -> None:
         """The disks on unsafe file systems follow the fields of level 7."""
         report = messages.ReportDisks("h", (), (), (), unsafe=(messages.UnusedFolder("/a", "b"),))
