@@ -11,13 +11,15 @@ from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.files.tally import DELETED
-from dfs.cli.output import Bar
+from dfs.cli.output import Bar, print_json
 from dfs.cli.sync import Printer, transfer_options
 from dfs.client.api import Client
-from dfs.client.health.words import count
+from dfs.client.health.words import count, listed
 from dfs.client.results import ImportResult, Mismatch
+from dfs.client.sync.importing.abandon import abandon_move
 from dfs.client.sync.importing.options import ImportObserver, ImportOptions
 from dfs.client.sync.importing.run import run_import
+from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size
@@ -83,10 +85,29 @@ def _options(options: argparse.Namespace, settings: Settings | None = None) -> I
 
 
 def _check(options: argparse.Namespace) -> None:
-    _options(options)
+    given = _options(options)
+    if options.abandon and (options.parallel or given != _plain(options)):
+        raise UsageError("--abandon copies nothing", "give it no other flag than --bucket and --yes")
+
+
+def _plain(options: argparse.Namespace) -> ImportOptions:
+    """Return the options that the address and the buckets give without any other flag."""
+    return ImportOptions(options.url, tuple(options.bucket))
+
+
+async def _abandon(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
+    buckets = await abandon_move(client, _plain(options), partial(confirm, options, runtime))
+    if options.json:
+        print_json({"abandoned": buckets})
+    else:
+        print(f"The move of {listed(buckets)} is abandoned. The objects that dfs has stay.")
+    return 0
 
 
 async def run(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
+    if options.abandon:
+        return await _abandon(client, options, runtime)
+
     printer = ImportPrinter(options.json, bar)
     ask = partial(confirm, options, runtime)
     compared = await run_import(client, _options(options, settings), runtime, printer, ask)
@@ -128,6 +149,9 @@ The exit code is 0 only if the comparison at the end finds every version that th
         type=flags.size,
         metavar="SIZE",
         help="with --move: what these buckets take on all of MinIO's drives, if they are compressed",
+    )
+    parser.add_argument(
+        "--abandon", action="store_true", help="give up an unfinished move whose MinIO is gone; no object changes"
     )
     yes_flag(parser)
     parser.add_argument("--delete", action="store_true", help="follow the source even if it has deleted very much")

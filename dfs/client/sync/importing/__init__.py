@@ -15,6 +15,7 @@ plan        the steps for one name, or why it is in conflict
 versions    one pass over the names of a bucket
 move        the passes that also erase at the source
 eraser      the requests that erase
+abandon     gives up a move whose source is gone
 in_flight   counts the uploads that are under way at the source
 settings    reads the settings of a bucket at the source
 proxies     finds the policies that need --trusted-proxy

@@ -15,6 +15,7 @@ from dfs.client.names import is_bucket_name
 from dfs.client.sync import bucket_settings as table
 from dfs.client.sync.exposure import Exposure
 from dfs.client.sync.importing import settings
+from dfs.client.sync.importing.abandon import MAX_NOTED_URL
 from dfs.client.sync.importing.eraser import Eraser
 from dfs.client.sync.importing.free_space import Reclaimable
 from dfs.client.sync.importing.move import BucketMove
@@ -203,7 +204,8 @@ class BucketImport:
         await Eraser(self._route.bucket).begin()
         await self._store_record(evolve(self._record, moved=self._mode or Versioning.OFF, moving=self._identity))
         if has_work:
-            await self._client.users.set_import_note(MOVE_NOTE + self._folder, self._route.bucket.service.url[:100])
+            source = self._route.bucket.service.url[:MAX_NOTED_URL]
+            await self._client.users.set_import_note(MOVE_NOTE + self._folder, source)
 
         self._source = evolve(self._source, has_versions=True)
         may_expire = await self._client.folders.expiry(self._folder) == self._at_source(table.LIFECYCLE)
