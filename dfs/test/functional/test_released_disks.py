@@ -7,22 +7,34 @@ import os
 import shutil
 import subprocess
 import sys
+import threading
 import urllib.error
 import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 from botocore.exceptions import ClientError
 
+from dfs.cli.cluster.config import claim
+from dfs.runtime.local_cluster import is_free
 from dfs.test.functional.served import ServeCase
 from dfs.test.functional.test_released import check_command, released_command, unpack
 
 APPLICATION = {"access_key_id": "APPKEY0123456789", "secret_access_key": "app-secret-0123456789"}
+ANNA = {"access_key_id": "anna", "secret_access_key": "anna-secret-0123456789"}
+CLEO = {"access_key_id": "cleo", "secret_access_key": "cleo-secret-0123456789"}
+RELEASE_0_5_0 = "4d5e49e9"
+PREVIOUS_RELEASE = "119efbed"
+EVENT_PORT = 9191  # of the target for bucket events that the disks of 119efbed name
 
 
 class DisksCase(ServeCase):
     """Serves the six disks of an archive."""
 
     commit = ""
+    flags: tuple[str, ...] = ()  # for `dfs serve`
 
     def unpack(self, name):
         """Returns the disks, those with a metadata member first."""
@@ -36,13 +48,23 @@ class DisksCase(ServeCase):
         """Serve the disks, and check all that they hold.  Returns the process."""
         self.dir, url = disks[0], f"http://{self.address(1)}:9000"
         key = ["--disk-key-file", "c/disk.key"] * self.is_encrypted
-        served = self.start(["--address", self.address(1), "--any-folder", how, *key, *disks], DFS_TRASH="3650d")
-        self.until(lambda: url in served.out or served.process.poll() is not None, "the start")
-        self.assertIsNone(served.process.poll(), served.errors)
-        large, middle = (300_001, 70_001) if self.is_encrypted else (4_500_001, 200_001)
-        self.check_files(("0123456789abcde\n" * large)[:large], middle)
+        served = self.serve_as_found(1, [how, *key, *self.flags, *disks])
+        self.check_files(*self.large_content())
         self.check_s3(url)
         return served
+
+    def serve_as_found(self, host, words):
+        """Start `dfs serve` without a new name for the machine, and wait for its gateway.  Returns the process."""
+        served = self.start(["--address", self.address(host), "--any-folder", *words], DFS_TRASH="3650d")
+        url = f"http://{self.address(host)}:9000"
+        self.until(lambda: url in served.out or served.process.poll() is not None, "the start")
+        self.assertIsNone(served.process.poll(), served.errors)
+        return served
+
+    def large_content(self):
+        """The content of the large files, and the length of the middle ones, which have its beginning."""
+        large, middle = (300_001, 70_001) if self.is_encrypted else (4_500_001, 200_001)
+        return ("0123456789abcde\n" * large)[:large], middle
 
     def restores(self, disks):
         """Erase all metadata members, so that only the backup is left."""
@@ -151,16 +173,17 @@ class FifthReleaseTests(DisksCase):
     commit = "0.5.0"
 
     def test_sqlite(self):
-        """Its shards are fast ones, and its rights have a group, patterns and a condition."""
+        """Its shards are fast ones, and its rights have a group, patterns and a condition.  The old command works."""
         self.opens(self.unpack("sqlite-plain"))
         self.dfs("fsck", "--deep")
+        check_command(self, RELEASE_0_5_0)
 
     def check_files(self, content, middle):
         self.assertTrue(self.dfs("cat", "data/large", "data/packed") == content + content[:middle])
         self.assertIn(".png", self.dfs("notify", "events", "data"))
 
     def check_s3(self, url):
-        anna = self.s3(url, {"access_key_id": "anna", "secret_access_key": "anna-secret-0123456789"})
+        anna = self.s3(url, ANNA)
         self.assertEqual(anna.head_object(Bucket="data", Key="packed")["ContentLength"], 200_001)
         self.assertRaises(ClientError, anna.get_object, Bucket="data", Key="a.key")
         for name, code in ("data/a.jpg", 0), ("data/packed", 7):
@@ -193,11 +216,140 @@ class SixthReleaseTests(DisksCase):
         self.assertRaises(ClientError, s3.head_object, Bucket="data", Key="erased")
 
 
+@contextmanager
+def received_events(case: ServeCase) -> Iterator[list[str]]:
+    """Listen where the archive's target for events points.  Yields a list that grows by the name in each event.
+
+    The address is part of what was stored, so tests take turns with it.
+    """
+    names = []
+
+    class Receiver(BaseHTTPRequestHandler):
+        def do_POST(self):
+            names.append(json.loads(self.rfile.read(int(self.headers["Content-Length"])))["Key"])
+            self.send_response(204)
+            self.end_headers()
+
+        def log_message(self, *_):
+            """Print nothing."""
+
+    with case.until(lambda: claim(EVENT_PORT), f"the end of other tests that have the port {EVENT_PORT}", 240.0):
+        case.until(lambda: is_free(EVENT_PORT), f"an end of the program that uses the port {EVENT_PORT}")
+        with HTTPServer(("127.0.0.1", EVENT_PORT), Receiver) as server:
+            thread = threading.Thread(target=server.serve_forever)
+            thread.start()
+            try:
+                yield names
+            finally:
+                server.shutdown()
+                thread.join()
+
+
+class SixthReleaseSiteTests(FourthReleaseTests):
+    """A site of 0.6.0 passes the tests of the fourth release with more in it, and has a backup at a second site."""
+
+    commit = "119efbed"
+    flags = ("--website-domain", "web.example")
+
+    def test_backup_alone_with_sqlite(self):
+        """The backup of tables in SQLite brings everything back too."""
+        self.restores(self.unpack("sqlite-plain"))
+
+    def test_second_site(self):
+        """The first site is lost, and the second one restores files and users from the backup of all buckets."""
+        self.restores_at_second_site("sqlite-plain")
+
+    def test_second_site_of_encrypted_disks(self):
+        """The backup key is enough, although the first site had a disk key."""
+        self.restores_at_second_site("berkeleydb-encrypted")
+
+    def restores_at_second_site(self, name):
+        self.unpack(name)
+        self.environment["XDG_CONFIG_HOME"] = os.path.join(self.folder, "c/far/.config")
+        (self.dir,) = self.disks("c/far/disk")
+        self.serve_as_found(2, ["--existing", self.dir])
+
+        self.dfs("mirror", "restore", "dfs:backup", "--all", "--backup-key", "c/backup.key")
+        self.assertTrue(self.dfs("cat", "data/a.bin") == self.large_content()[0])
+        anna = self.s3(f"http://{self.address(2)}:9000", ANNA)
+        self.assertEqual(anna.get_object(Bucket="homes", Key="anna/a")["Body"].read(), b"one\n")
+
+    def check_files(self, content, middle):
+        super().check_files(content, middle)
+        self.assertTrue(self.dfs("cat", "data/packed") == content[:middle])
+        for number in 1, 3, 5, 6:  # the others were erased
+            self.assertTrue(self.dfs("cat", f"holes/{number}") == f"{number}\n{content[:middle]}", number)
+        self.assertIn("holes/2", self.dfs("audit", "--name", "holes/"))
+
+    def check_s3(self, url):
+        super().check_s3(url)
+        cleo = self.s3(url, CLEO)
+        self.assertEqual(cleo.get_object(Bucket="homes", Key="a.jpg")["Body"].read(), b"one\n")
+        for name in "a.png", "ben/a":
+            error = self.assertRaises(ClientError, cleo.get_object, Bucket="homes", Key=name)
+            self.assertEqual(error.response["ResponseMetadata"]["HTTPStatusCode"], 403)
+
+        s3 = self.s3(url)
+        self.assertTrue(
+            s3.get_public_access_block(Bucket="data")["PublicAccessBlockConfiguration"]["BlockPublicPolicy"]
+        )
+        self.assertEqual(s3.get_bucket_website(Bucket="site")["IndexDocument"]["Suffix"], "index.html")
+        anyone = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with anyone.open(urllib.request.Request(url, headers={"Host": "site.web.example"})) as page:
+            self.assertEqual(page.read(), b"one\n")
+
+        key = f"later-{self.network}.jpg"  # no other test's cluster sends this name
+        with received_events(self) as names:
+            s3.put_object(Bucket="inbox", Key=key, Body=b"")
+            self.until(lambda: f"inbox/{key}" in names, "the event of a new object")
+        self.assertNotIn("inbox/before", names)
+
+
 def contents(disks):
     return {path: path.read_bytes() for disk in disks for path in Path(disk).rglob("*") if path.is_file()}
 
 
 class FloorTests(ServeCase):
+    def test_machines_of_the_previous_release(self):
+        """Two machines are upgraded one at a time.  At each step, both commands read what was stored before."""
+        one, two = self.disks("a", "b"), self.disks("c")
+        with released_command(self, PREVIOUS_RELEASE):
+            machines = [self.serve(1, one)]
+            machines.append(self.serve(2, two, "--join", self.document("invite")["invitation"]))
+            self.until(lambda: len(self.seats()) == 3, "three members")
+            paths = {"data/before": self.local("before", 300_000)}
+            self.upload(paths["data/before"], "data/before")
+
+        for host, disks in (2, two), (1, one):
+            self.assertEqual(machines[host - 1].stop(), 0)
+            self.serve(host, disks)
+            self.until(lambda: len(self.seats()) == 3, "three members again")
+            name = f"data/after-{host}"
+            paths[name] = self.local(f"after-{host}", 300_000)
+            self.upload(paths[name], name)
+            self.assert_all_same(paths)
+            with released_command(self, PREVIOUS_RELEASE):
+                self.assert_same(name, paths[name])
+                self.dfs("status")
+        self.dfs("fsck", "--deep")
+
+    def test_machine_just_below_the_floor(self):
+        """A machine of 0.5.0 is too old as well, although its folders have passed the check of that release."""
+        one, two = self.disks("a", "b"), self.disks("c")
+        with released_command(self, RELEASE_0_5_0):
+            first = self.serve(1, one)
+            self.serve(2, two, "--join", self.document("invite")["invitation"])
+            self.until(lambda: len(self.seats()) == 3, "three members")
+            self.power_off(first)
+            self.power_off(self.serve(1, one))
+        self.assertEqual({path.read_text() for path in Path(one[0]).rglob("floor")}, {"6\n"})
+
+        before = contents(one)
+        refused = self.run_dfs("serve", "--address", self.address(1), *one)
+        self.assertEqual(refused.returncode, 2)
+        self.assertRegex(refused.stderr.decode(), "(?s)runs dfs 0.5.0.*first install 0.6.0")
+        self.assertTrue(contents(one) == before)
+
     def test_machines_of_the_third_release(self):
         """A machine is not upgraded beside one that runs 0.3.0, and no byte changes.  It is once both were stopped.
         Then a machine that is still too old does not keep it from starting (S39)."""
