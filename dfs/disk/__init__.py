@@ -6,6 +6,7 @@
 - :mod:`dfs.disk.direct`: the same, with long writes past the page cache;
 - :mod:`dfs.disk.encrypted`: a disk whose files are encrypted; :mod:`dfs.disk.keys`: the key file for that;
 - :mod:`dfs.disk.overlay`: a disk that reads another one and keeps its changes in memory;
+- :mod:`dfs.disk.clutter`: what a NAS or a desktop leaves in folders, which no listing shows;
 - :mod:`dfs.disk.file_systems`: which kinds of file systems keep what was synced;
 - :mod:`dfs.disk.watermarks`: what gives way as the free space of a disk runs out (``marks`` is its former path);
 - :mod:`dfs.disk.preallocation`: space that a file holds behind its end;

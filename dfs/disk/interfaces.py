@@ -143,7 +143,8 @@ class IDisk(Interface):
         """Whether a file or a folder exists at this path."""
 
     def list_folder(path: str) -> list[str]:
-        """The names (not paths) in a folder, sorted."""
+        """The names (not paths) in a folder, sorted.  What a NAS or a desktop has left there is left out
+        (:mod:`dfs.disk.clutter`), so this is not for the folders of a user's files."""
 
     def make_folders(*paths: str, private: bool = True) -> None:
         """Make the folders and their missing parents, and sync each parent that changed, once.  Fine if one exists:

@@ -7,6 +7,7 @@ from __future__ import annotations
 import os
 import re
 
+from dfs.disk.clutter import is_clutter
 from dfs.disk.file_systems import is_within
 from dfs.runtime.container import platform
 from dfs.runtime.local_cluster import BESIDE_MINIO, DISK_FILE
@@ -37,7 +38,7 @@ def _awaits(folder: str) -> bool:
     if is_within(BITNAMI, folder):  # a new volume above it gets the image's folders
         return True
     try:
-        names = set(os.listdir(folder))
+        names = {name for name in os.listdir(folder) if not is_clutter(name)}
     except OSError:  # a single file is mounted, or the folder is of another user
         return False
     return names <= {"lost+found"} or not names.isdisjoint((DISK_FILE, BESIDE_MINIO))

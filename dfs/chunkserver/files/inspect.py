@@ -17,7 +17,7 @@ from dfs.chunkserver.files import reader, segment_scan, startup
 from dfs.chunkserver.files.encryption import files_of
 from dfs.chunkserver.files.footer import BadFooter
 from dfs.chunkserver.files.identity import read
-from dfs.chunkserver.files.paths import Layout, chunk_folders, is_temporary
+from dfs.chunkserver.files.paths import Layout, chunk_folders, is_temporary, may_hold_data
 from dfs.chunkserver.files.segment_format import BODY, RecordHead, RecordLocation
 from dfs.chunkserver.files.segment_writer import name_of, number_of
 from dfs.disk.errors import DiskError, NotFound
@@ -75,7 +75,7 @@ def inspect_folder(disk: IDisk, layout: Layout, prefix: str = "", verify: bool =
 def _files(disk: IDisk, layout: Layout, prefix: str) -> Iterator[FoundReplica]:
     for folder in chunk_folders(layout.root):
         if "".join(folder.split("/")[-2:]).startswith(prefix[:2]):
-            for name in disk.list_folder(folder):
+            for name in filter(may_hold_data, disk.list_folder(folder)):
                 yield _file(disk, layout, folder, name)
 
 

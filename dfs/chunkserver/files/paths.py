@@ -33,6 +33,7 @@ from dfs.protocol.values import ChunkRef, chunk_id
 HEX = "0123456789abcdef"
 _CHUNK = re.compile(r"([0-9a-f]{64})\.([0-9]{1,20})\.chunk")
 _TEMPORARY = re.compile(r"[0-9a-f]{64}\.[0-9]{1,20}\.[0-9a-f]{16}\.tmp")
+_LIKE_DATA = re.compile(r"[0-9a-f]{32}|\.chunk\b|\.seg\b|^[0-9]{8}.{0,4}$", re.DOTALL)
 
 
 @record
@@ -130,3 +131,10 @@ def generation_of(name: str) -> int | None:
 def is_temporary(name: str) -> bool:
     """Whether a file name is that of a write in progress."""
     return _TEMPORARY.fullmatch(name) is not None
+
+
+def may_hold_data(name: str) -> bool:
+    """Whether a file name is that of a replica or a segment, or looks like what damage or a copy has made of one.  A
+    file with any other name is somebody else's, and is left alone.
+    """
+    return _LIKE_DATA.search(name) is not None

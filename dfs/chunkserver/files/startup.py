@@ -76,7 +76,8 @@ def slices(
         by_folder[identity[0]] += _KNOWN.pack(identity, *key)
     for number, folder in enumerate(paths.chunk_folders(layout.root), 1):
         names = {f"{each[0].hex()}.{each[3]}.chunk": each for each in _KNOWN.iter_unpack(by_folder[number - 1])}
-        listed = [name for name in disk.list_folder(folder) if names.pop(name, None) is None]
+        unknown = [name for name in disk.list_folder(folder) if names.pop(name, None) is None]
+        listed = list(filter(paths.may_hold_data, unknown))
         if names:
             yield evolve(NOTHING, missing=tuple(ChunkRef(*each[1:]) for each in names.values()))
         for at in range(0, len(listed), FILES_PER_CALL):

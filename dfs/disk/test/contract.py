@@ -181,6 +181,15 @@ class DiskContract:
         self.disk.sync_folder(self.path("a"))
         self.assertRaises(DiskError, self.disk.sync_folder, self.path("nothing"))
 
+    def test_clutter_is_not_listed(self) -> None:
+        """What a NAS or a desktop leaves is in no listing, and goes with its folder."""
+        self.disk.make_folders(self.path("a", "@eaDir"))
+        for name in (".DS_Store", "._log.1", "Thumbs.db", "log.1", "log.1@SynoEAStream", ".dfs"):
+            self.write(f"a/{name}", b"")
+        self.assertEqual(self.disk.list_folder(self.path("a")), [".dfs", "log.1"])
+        self.disk.remove_tree(self.path("a"))
+        self.assertFalse(self.disk.exists(self.path("a")))
+
     def test_rename_replaces(self) -> None:
         """A rename takes the place of its target at once; an open file stays usable."""
         self.write("old", b"old")

@@ -24,6 +24,7 @@ from weakref import WeakKeyDictionary
 from attrs import define, frozen
 from zope.interface import implementer
 
+from dfs.disk.clutter import is_clutter
 from dfs.disk.direct import PageWriter
 from dfs.disk.errors import DiskError, DiskFull, Exists, Locked, NotFound, ReadOnly, SyncFailed
 from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock, IMachine, Space
@@ -471,7 +472,7 @@ class SimulatedDisk:
 
     def list_folder(self, path: str) -> list[str]:
         self._begin_at("list_folder", path)
-        return sorted(self.tree.folder(path).entries)
+        return sorted(name for name in self.tree.folder(path).entries if not is_clutter(name))
 
     def make_folders(self, *paths: str, private: bool = True) -> None:
         for path in paths:

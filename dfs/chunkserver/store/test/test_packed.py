@@ -318,13 +318,13 @@ class StoreTests(PackedCase):
         self.assertTrue(all(self.holds(file_id) for file_id in range(1, 12)))
 
     def test_foreign(self) -> None:
-        """A segment of another cluster, or a file that is none, refuses the start and nothing is moved (S28)."""
+        """A segment of another cluster, or one with a damaged name, refuses the start and nothing is moved (S28)."""
         self.put(1)
         self.disk.end_process()
-        file = self.disk.open(f"{self.layout.segments}/notes.txt", create=True)
+        file = self.disk.open(f"{self.layout.segments}/0000000X.seg", create=True)
         file.close()
         self.failureResultOf(Deferred.fromCoroutine(open_packed(self.disk)), RefusedStart)
-        self.disk.unlink(f"{self.layout.segments}/notes.txt")
+        self.disk.unlink(f"{self.layout.segments}/0000000X.seg")
         self.disk.end_process()
         self.assertEqual(self.restart().index.location(ref(1)), RecordLocation(1, PAGE))
         theirs = Layout(ROOT, b"another-cluster!")

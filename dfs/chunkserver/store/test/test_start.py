@@ -45,7 +45,7 @@ class StartTests(StoreCase):
             aside = [name for name in disk.list_folder(self.layout.quarantine) if f".{reason}." in name]
             self.assertEqual(len(aside), 1)
             self.assertEqual(self.slurp(f"{self.layout.quarantine}/{aside[0]}"), content)
-        for name in (self.layout.name(ChunkRef(FileId(7), 4, Generation(11))), "notes.txt", foreign.name(REF)):
+        for name in (self.layout.name(ChunkRef(FileId(7), 4, Generation(11))), "renamed.chunk", foreign.name(REF)):
             self.spit(f"{self.layout.folder(REF)}/{name}", whole)
         store = self.reopened()
         self.assertEqual((len(store.index), len(store.quarantine)), (1, 7))
