@@ -9,6 +9,8 @@ from __future__ import annotations
 import os
 import signal
 
+from dfs.runtime.hangup import has_terminal, survive_hangup
+
 
 def _leave(*_: object) -> None:
     os._exit(0)
@@ -17,8 +19,12 @@ def _leave(*_: object) -> None:
 def expect_sigterm(is_expected: bool = True) -> None:
     """Make SIGTERM end this process at once with exit code 0, until another handler is set.  With False, restore its
     default.
+
+    A service also survives a SIGHUP from now on, because a reload may come while it starts.
     """
     signal.signal(signal.SIGTERM, _leave if is_expected else signal.SIG_DFL)
+    if is_expected and not has_terminal():
+        survive_hangup()
 
 
 def is_sigterm_expected() -> bool:

@@ -1,7 +1,7 @@
 """The certificate for HTTPS: the operator's, or one that the cluster's authority signs.
 
 It is replaced while the gateway runs: the operator's when its files change, the cluster's before it expires and when
-the authority changes. A gateway without the cluster's key signs its own, once.
+the authority changes.  SIGHUP has that checked at once.  A gateway without the cluster's key signs its own, once.
 """
 
 from __future__ import annotations
@@ -14,12 +14,14 @@ import socket
 import ssl
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
+from ipaddress import IPv6Address
 from itertools import pairwise
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
@@ -41,6 +43,8 @@ OWN_KEY = "certificate.key"  # in --data: the key of a self-signed certificate
 MAX_KEPT_CERTIFICATES = 8  # certificates of the cluster's authority, for each gateway
 CHECK_INTERVAL = 5.0
 SIOCGIFADDR = 0x8915
+SCOPE_GLOBAL = 0
+IFA_F_TEMPORARY = 0x01
 
 Source = Callable[[], bytes]
 """Gives the present certificate and its key as PEM. Blocks; raises SettingError."""
@@ -64,6 +68,7 @@ class Certificate:
         self.context = self._newest = self._load(self.pem)
         self.context.sni_callback = self._choose
         self._last_error = ""
+        self._is_refreshing = False
 
     def _choose(self, connection: ssl.SSLObject | ssl.SSLSocket, name: str | None, context: object) -> None:
         connection.context = self._newest
@@ -92,9 +97,25 @@ class Certificate:
                 _log.warn("the former certificate stays in use: {error}", error=error)
             self._last_error = str(error)
 
+    async def _refresh_in_thread(self, runtime: Runtime) -> None:
+        """Run :meth:`refresh`, unless it is under way.  A source that hangs so takes only one thread."""
+        if self._is_refreshing:
+            return
+        self._is_refreshing = True
+        try:
+            await runtime.threads.run(self.refresh)
+        finally:
+            self._is_refreshing = False
+
+    def reload(self, runtime: Runtime) -> None:
+        """Start reloading the certificate now.  A bad one is warned of again, because somebody has asked."""
+        self._last_error = ""
+        reloading = Deferred.fromCoroutine(self._refresh_in_thread(runtime))
+        _ = reloading.addErrback(lambda failure: _log.failure("the certificate was not reloaded", failure))
+
     def keep_fresh(self, runtime: Runtime) -> None:
         """Start reloading the certificate periodically."""
-        loop = LoopingCall(runtime.threads.run, self.refresh)
+        loop = LoopingCall(lambda: Deferred.fromCoroutine(self._refresh_in_thread(runtime)))
         loop.clock = runtime.reactor
         running = loop.start(CHECK_INTERVAL, now=False)
         _ = running.addErrback(lambda failure: _log.failure("the certificate is no longer renewed", failure))
@@ -189,6 +210,14 @@ def own_hosts() -> Iterator[str]:
     for _, interface in socket.if_nameindex():
         with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:  # it has no address
             yield socket.inet_ntoa(fcntl.ioctl(probe, SIOCGIFADDR, interface.encode().ljust(256, b"\0"))[20:24])
+
+
+def own_ipv6_addresses() -> Iterator[str]:
+    """The IPv6 addresses under which clients may know this machine.  Link-local and temporary ones are left out."""
+    with suppress(OSError), open("/proc/net/if_inet6", encoding="ascii", errors="replace") as table:  # or no IPv6
+        for address, _, _, scope, flags, *_ in map(str.split, table):
+            if int(scope, 16) == SCOPE_GLOBAL and not int(flags, 16) & IFA_F_TEMPORARY:
+                yield str(IPv6Address(int(address, 16)))
 
 
 def _read(path: str) -> bytes:

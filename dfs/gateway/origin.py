@@ -25,6 +25,7 @@ from ipaddress import ip_address
 
 from dfs.codec.record import record
 from dfs.runtime.address import Networks
+from dfs.runtime.ip import parse_ip
 
 MAX_HOPS = 16
 PROXY_HEADERS = frozenset({
@@ -112,6 +113,6 @@ def _address(text: str) -> str:
     """The IP address in a header, without the port that some proxies add.  What is no address gives ""."""
     host = text.partition(":")[0] if text.count(":") == 1 else text.removeprefix("[").partition("]")[0]
     try:
-        return str(ip_address(host.removeprefix("::ffff:").partition("%")[0]))
+        return str(parse_ip(host.partition("%")[0]))
     except ValueError:
         return ""

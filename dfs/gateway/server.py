@@ -56,6 +56,7 @@ class Gateway(Service):
         http = HttpServer(runtime, self.respond, self._finished, self.services.memory, config.trusted_proxies)
         self.services.http = http
         self.ports: list[Any] = []
+        self._certificate = certificate
         self._tls = certificate.context if certificate else None
         self._ledger = ledger = self.services.ledger
         self._changes = ledger.changes.elsewhere
@@ -118,6 +119,11 @@ class Gateway(Service):
     def members_moved(self, addresses: Mapping[str, str]) -> None:
         """Look for the metadata servers at these addresses from now on."""
         self.services.members_moved(tuple(addresses.values()))
+
+    def reload(self) -> None:
+        """Read the certificate again.  A further gateway process has none: it gets the first one's."""
+        if self._certificate:
+            self._certificate.reload(self.services.runtime)
 
     def privilegedStartService(self) -> None:
         """Listen before twistd gives up root, so that port 443 can be had."""

@@ -23,7 +23,7 @@ from dfs.gateway.services import GatewayConfig, key_login
 from dfs.protocol.errors import DFSError
 from dfs.runtime.address import HOST, is_http_url, parse_domains, parse_networks
 from dfs.runtime.clock import install_monotonic
-from dfs.runtime.daemon import DaemonOptions, setting_flags, spare_garbage_collector
+from dfs.runtime.daemon import DaemonOptions, reload_on_hangup, setting_flags, spare_garbage_collector
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
@@ -139,20 +139,22 @@ class Options(DaemonOptions):
         if self["cert"] or self["cert-key"]:
             return certificate.from_files(self.required("cert")[0], self["cert-key"] or self["cert"])
 
-        interface = re.search(r"interface=([\d.]+)", config.https)
+        # The names decide which stored certificate is used.  So it stays the same whether or not IPv6 is served.
+        interface = re.search(r"interface=([\d.]+)", re.sub(r"=\\:\\:$", "=0.0.0.0", config.https))
         given = [config.advertise, interface and interface[1], urlsplit(config.external_url).hostname]
         named = [*filter(None, given), *(name for domain in config.domains for name in (domain, f"*.{domain}"))]
         named += [f"*.{domain}" for domain in config.website_domains]
         hosts = [*certificate.own_hosts(), *named]
+        found = [*hosts, *certificate.own_ipv6_addresses()]
 
         folder = os.path.abspath(self["data"]) if self["data"] else ""
         if config.key_file and not (folder and certificate.is_self_signed(folder)):
             named = named if config.advertise else hosts  # clients may then use any of them
-            issuer = certificate.Issuer(config.key_file, named, hosts, time.time, default_state_folder(), folder)
+            issuer = certificate.Issuer(config.key_file, named, found, time.time, default_state_folder(), folder)
             return certificate.Certificate(issuer)
         if not folder:
             raise SettingError("--https needs --key-file, --cert FILE, or --data FOLDER for a self-signed certificate")
-        return certificate.from_files(*certificate.self_signed(folder, hosts))
+        return certificate.from_files(*certificate.self_signed(folder, found))
 
 
 def _check_addresses(config: GatewayConfig) -> None:
@@ -182,12 +184,14 @@ def makeService(options: Options) -> IService:
 
     install_monotonic(reactor)
     spare_garbage_collector(reactor)
-    return build(options, serving_runtime(reactor))
+    gateway = build(options, serving_runtime(reactor))
+    reload_on_hangup(reactor, gateway.reload)
+    return gateway
 
 
 def build(
     options: Options, runtime: Runtime, end: Callable[[str], None] | None = None, files: OpenFiles | None = None
-) -> IService:
+) -> Gateway:
     """Build the gateway's service, for twistd and for `dfs serve`.  ``end`` and ``files`` are not used: a gateway never
     ends by itself, and keeps no file open for long.
     """

@@ -19,6 +19,7 @@
     cleanup.py         `finally` for coroutines that the garbage collector may close
 
     address.py         host and port, and the endpoints that connect to them
+    ip.py              IP addresses and networks, with IPv4-mapped ones as IPv4
     names.py           DNS look-ups, with a cache for when the name servers fail
     listening.py       the endpoints on which servers listen
     tcp.py             the kernel's statistics of a TCP connection
@@ -31,6 +32,7 @@
     errors.py          the exceptions of this package, and those of a failed command
 
     daemon.py          options, start and end of a daemon's process
+    hangup.py          SIGHUP: reload, or stop if the terminal has hung up
     logging.py         its log, as text or JSON
     owners.py          checks of the owner and the permissions of its folder and key file
     supervisor.py      restarts a server when it ends

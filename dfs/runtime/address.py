@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from ipaddress import IPv4Network, IPv6Network, ip_network
+from ipaddress import IPv4Network, IPv6Network
 from typing import Any
 
 from attrs import frozen
@@ -15,6 +15,7 @@ from twisted.internet.interfaces import IHostnameResolver, IReactorPluggableName
 from zope.interface import directlyProvides
 
 from dfs.runtime.errors import SettingError
+from dfs.runtime.ip import parse_network
 
 MAX_DOMAINS = 32
 HOST = r"[\w-]{1,63}(\.[\w-]{1,63})*"  # a host name, or an IPv4 address
@@ -125,7 +126,7 @@ Networks = tuple[IPv4Network | IPv6Network, ...]
 def parse_networks(text: str) -> Networks:
     """Parse IP addresses or networks that are separated by commas.  Raises SettingError."""
     try:
-        return tuple(ip_network(word.strip(), strict=False) for word in text.split(","))
+        return tuple(parse_network(word.strip()) for word in text.split(","))
     except ValueError:
         raise SettingError(f"{text!r} is not a list of IP addresses or networks, as in 127.0.0.1,10.0.0.0/8") from None
 

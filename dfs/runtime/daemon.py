@@ -13,6 +13,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import Any
 
 from twisted.internet.error import ReactorNotRunning
@@ -21,6 +22,7 @@ from twisted.python import usage
 
 from dfs.codec.text import text_of
 from dfs.runtime.errors import CommandFailed, SettingError
+from dfs.runtime.hangup import handle_hangup
 from dfs.runtime.logging import choose_log
 from dfs.runtime.options import LOG_FORMAT, SHARED
 from dfs.runtime.owners import check_owner
@@ -84,6 +86,15 @@ def restart_process(reactor: Any, folder: str, pid_file: str | None) -> None:
     for number in (signal.SIGINT, signal.SIGTERM):  # whoever stops it meanwhile does not want it back
         signal.signal(number, lambda *_: exit_now())
     end_process(reactor, last_act=execute)
+
+
+def reload_on_hangup(reactor: Any, reload: Callable[[], None]) -> None:
+    """Call ``reload`` at each SIGHUP, and stop in order if the terminal has hung up.  The handler is installed once the
+    reactor runs, because twistd gives its terminal up when it forks.
+    """
+    soon = reactor.callFromThread
+    later = partial(soon, reactor.callLater)
+    reactor.callWhenRunning(handle_hangup, partial(soon, reload), partial(soon, _stop, reactor), later)
 
 
 def _stop(reactor: Any) -> None:

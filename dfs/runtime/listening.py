@@ -41,6 +41,17 @@ def everywhere(address: Address) -> str:
     return f"{'tcp6' if both else 'tcp'}:{address.port}"
 
 
+def has_dual_stack() -> bool:
+    """Whether a server that listens at ``::`` gets the clients of IPv4 too.  False if the kernel has no IPv6, or if
+    net.ipv6.bindv6only is set.
+    """
+    try:
+        with socket.socket(socket.AF_INET6) as probe:
+            return not probe.getsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY)
+    except OSError:
+        return False
+
+
 def check_port_free(description: str) -> None:
     """Check that an endpoint description is valid, and that its TCP port is free and ours to take.  Raises
     SettingError.

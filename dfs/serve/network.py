@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from dfs.runtime.address import Address, parse_address
+from dfs.runtime.listening import has_dual_stack
 
 PEER_PORT = 7000
 MEMBER_PORTS = range(7001, 7100)
@@ -19,6 +20,7 @@ S3_PORT = 9000
 HTTPS_PORT = 9443
 LOOPBACK = "127.0.0.1"
 EVERYWHERE = "0.0.0.0"
+BOTH_FAMILIES = "::"
 SIOCGIFADDR = 0x8915
 
 
@@ -50,6 +52,14 @@ def why_not_free(address: Address) -> str:
     except OSError as error:
         return error.strerror or str(error)
     return ""
+
+
+def with_ipv6(address: Address) -> Address:
+    """Widen an address on all interfaces of IPv4 to IPv6 as well.  It stays as it is where the kernel cannot serve both
+    with one socket, and where another program, such as a relay, has that port of IPv6.
+    """
+    both = Address(BOTH_FAMILIES, address.port)
+    return both if address.host == EVERYWHERE and has_dual_stack() and not why_not_free(both) else address
 
 
 def free_address(host: str) -> Address:

@@ -393,6 +393,10 @@ def gateway_addresses_of(
     def why_not_free(listen: Address) -> str:
         return "" if listen.port in own else network.why_not_free(listen)
 
+    def widened(listen: Address, *texts: str | None) -> Address:
+        """Add IPv6, unless one of the flags that decide this address names a host."""
+        return listen if any(":" in (text or "") for text in texts) else network.with_ipv6(listen)
+
     http = place(options.gateway or str(network.S3_PORT), interface)
     https = None if options.https == "off" else place(options.https or str(network.HTTPS_PORT), http.host)
     if reason := why_not_free(http):
@@ -415,10 +419,12 @@ def gateway_addresses_of(
     if console != http:
         if reason := why_not_free(console):
             raise CommandFailed(f"the console cannot be served at {console}: {reason}", "choose another --console PORT")
-        flags["console"] = network.endpoint(console)
+        flags["console"] = network.endpoint(widened(console, options.console, options.gateway))
     words = tuple(f"--{flag}={value}" for flag, value in flags.items() if value)
     if not options.read_only:
         words += tuple(f"--spool={disk}" for disk in options.names)
+    http = widened(http, options.gateway)
+    https = https and widened(https, options.https, options.gateway)
     return GatewayAddresses(http, https, words, (options.external_url or "").rstrip("/"))
 
 

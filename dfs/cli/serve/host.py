@@ -165,6 +165,11 @@ class HostedServer:
         if addresses and self._service:
             self._service.members_moved(addresses)
 
+    def reload(self) -> None:
+        """Have a gateway read its certificate again.  The other servers have nothing to reload."""
+        if self.is_gateway and self._service:
+            self._service.reload()
+
     @property
     def listening(self) -> list[int]:
         """The descriptors of a gateway's ports."""
@@ -230,6 +235,7 @@ class Host:
         globalLogBeginner.beginLoggingTo([self._observe], redirectStandardIO=False, discardBuffer=True)  # type: ignore[list-item]
         self._reactor.addReader(self)
         signal.signal(signal.SIGTERM, lambda *_: self._reactor.callFromThread(self._stop_all))
+        signal.signal(signal.SIGHUP, lambda *_: self._reactor.callFromThread(self._reload_all))
         Ticker(self._reactor, 5.0, lambda _: None).start()  # the loop turns even if only threads have work
         armed = 0.0
         while True:
@@ -282,6 +288,10 @@ class Host:
     def _report(self, **report: Any) -> None:
         with suppress(OSError):  # `dfs serve` is gone, which the next read shows
             self._orders.send(json.dumps(report).encode())
+
+    def _reload_all(self) -> None:
+        for server in self._servers.values():
+            server.reactor.callFromThread(server.reload)
 
     # ---- the end of a server
 

@@ -65,6 +65,8 @@ User={user}
 # Once in a boot, wait for the clock.  After=time-sync.target would wait for ever on a machine without internet.
 ExecStartPre=-+/bin/sh -c '{wait_for_clock}'
 {environment}ExecStart={command}
+# Read the certificate again.  Not every system has /bin/kill.
+ExecReload=/bin/sh -c 'kill -HUP $$MAINPID'
 Restart=on-failure
 RestartSec=5
 KillMode=mixed

@@ -6,6 +6,9 @@ launcher its orders.
 
 The launcher has no thread and touches no disk. That matters because a process cannot end while one of its threads hangs
 in the kernel: the launcher always can. When it ends, even by SIGKILL, all the others end too.
+
+The launcher alone decides what a SIGHUP means (:mod:`dfs.runtime.hangup`).  To a host it always means a reload, and
+the supervisor passes over it.  So it may be sent to any of the processes, or to all.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ import socket
 import sys
 import time
 import traceback
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from importlib import import_module
 from typing import Any, NoReturn
@@ -32,6 +35,7 @@ from attrs import define, field
 from dfs.cli.serve.host import MAX_DATAGRAM, PLUGINS, RELEASE_TIMEOUT, Host, Log
 from dfs.cli.serve.ports import MAX_DESCRIPTORS, GatewayPorts
 from dfs.runtime.capacity import memory_kills, usable_cores, usable_memory
+from dfs.runtime.hangup import handle_hangup, survive_hangup
 from dfs.runtime.units import format_size
 from dfs.serve.launching import EXIT_TIMEOUT, FURTHER_GATEWAY, MIRROR, Start
 from dfs.serve.members import VOTERS
@@ -40,6 +44,7 @@ SHARED_MODULES = tuple(PLUGINS.values())
 PR_SET_PDEATHSIG = 1
 PR_SET_NAME = 15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+PASSED_SIGNALS = (*STOP_SIGNALS, signal.SIGHUP)
 DEFAULT_PROCESSES = 2  # one for the gateway, and one for storage, whose servers save work by sharing it
 MAX_DEFAULT_GATEWAYS = 4  # by default; one storage process keeps no more of them busy
 MEMORY_OF_A_GATEWAY = 768 << 20  # so that a machine that is sold with 2 GiB gets two
@@ -131,7 +136,7 @@ class Launcher:
         self._count = 0
         sys.stdout.flush()
         launcher = os.getpid()
-        signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)  # until the launcher can pass them on
+        signal.pthread_sigmask(signal.SIG_BLOCK, PASSED_SIGNALS)  # until the launcher can pass them on
         if supervisor := os.fork():
             try:
                 self._socket.close()
@@ -141,7 +146,8 @@ class Launcher:
                 traceback.print_exc()
             os._exit(1)
         theirs.close()
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+        survive_hangup()
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, PASSED_SIGNALS)
         signal.signal(signal.SIGUSR1, _end_soon)  # until then it unlocks the disks that answer
         _end_with(launcher, "dfs supervisor", signal.SIGUSR1)
 
@@ -348,15 +354,27 @@ def _reap_children(supervisor: _Supervisor, links: dict[int, _Link], kills: _Kil
         _report_end(links.pop(pid).socket, message, has_failed=code != -signal.SIGKILL)
 
 
+def _reload_hosts(links: Mapping[int, _Link]) -> None:
+    for pid in list(links):
+        with suppress(ProcessLookupError):  # it was collected just now
+            os.kill(pid, signal.SIGHUP)
+
+
+def _call_later(seconds: float, function: Callable[[], None]) -> None:
+    signal.signal(signal.SIGALRM, lambda *_: function())
+    signal.setitimer(signal.ITIMER_REAL, seconds)
+
+
 def _serve_orders(orders: socket.socket, log: Log, supervisor: _Supervisor) -> NoReturn:
+    links: dict[int, _Link] = {}  # by pid; the host's end, on which its exit is reported
     woken, wake = os.pipe2(os.O_NONBLOCK)
     for number in STOP_SIGNALS:
         signal.signal(number, supervisor.pass_on)
+    handle_hangup(lambda: _reload_hosts(links), lambda: supervisor.pass_on(signal.SIGTERM, None), _call_later)
     signal.signal(signal.SIGCHLD, lambda *_: None)
     signal.set_wakeup_fd(wake)
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, PASSED_SIGNALS)
 
-    links: dict[int, _Link] = {}  # by pid; the host's end, on which its exit is reported
     me = os.getpid()
     watched = [orders.fileno(), woken]
     kills = _Kills()
@@ -387,7 +405,7 @@ def _serve_orders(orders: socket.socket, log: Log, supervisor: _Supervisor) -> N
         # The order is to fork a host.
         link = _Link(order["fork"], socket.socket(fileno=descriptors[0]))
         try:
-            child = os.fork()
+            child = _fork_host()
         except OSError as error:
             _report_end(link.socket, f"no process can be started: {error.strerror}", has_failed=False)
             continue
@@ -401,6 +419,18 @@ def _serve_orders(orders: socket.socket, log: Log, supervisor: _Supervisor) -> N
         links[child] = link
 
 
+def _fork_host() -> int:
+    """Fork like `os.fork`.  The child never runs the launcher's handler of SIGHUP."""
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
+    try:
+        child = os.fork()
+        if child == 0:
+            survive_hangup()
+        return child
+    finally:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGHUP])
+
+
 def _report_end(link: socket.socket, message: str, has_failed: bool) -> None:
     with link, suppress(OSError):  # the supervisor has closed its end if it ended the host itself
         link.send(json.dumps({"words": message, "has_failed": has_failed}).encode())
@@ -411,13 +441,13 @@ def _become_host(launcher: int, name: str, orders: socket.socket, log: Log) -> N
     fails to, an alarm ends it soon after the launcher.
     """
 
-    def hang_up(*_: object) -> None:
+    def disconnect(*_: object) -> None:
         _end_soon()
         orders.shutdown(socket.SHUT_RD)  # a supervisor that hangs keeps its end open
 
     os.setsid()  # Ctrl-C is for the supervisor, which stops the servers in order
     for number in (*STOP_SIGNALS, signal.SIGCHLD, signal.SIGALRM):
         signal.signal(number, signal.SIG_DFL)
-    signal.signal(signal.SIGHUP, hang_up)
-    _end_with(launcher, name, signal.SIGHUP)
+    signal.signal(signal.SIGUSR1, disconnect)
+    _end_with(launcher, name, signal.SIGUSR1)
     Host(orders, log).run()

@@ -7,7 +7,6 @@ import os
 import secrets
 import shlex
 import shutil
-import signal
 import sys
 import tempfile
 from collections.abc import Callable
@@ -62,8 +61,6 @@ async def serve(
     """
     signals = stop_signals()
     folder = options.scratch
-    if signal.getsignal(signal.SIGHUP) is signal.SIG_DFL:  # a closed terminal must not leave the copy behind
-        signal.signal(signal.SIGHUP, lambda number, _: signals.append(number))
     cluster = ReadOnlyCluster(given, RealSystem(), options.launcher, runtime, signals, log)
     await cluster.find_disks()
     try:

@@ -28,6 +28,7 @@ from dfs.protocol.messages.metrics import IDLE_REPORT_INTERVAL, REPORT_INTERVAL
 from dfs.runtime.address import Address
 from dfs.runtime.container import platform
 from dfs.runtime.ledger import Column
+from dfs.runtime.listening import has_dual_stack
 from dfs.runtime.periodic import Ticker
 
 IDLE_TICKS = round(IDLE_REPORT_INTERVAL / REPORT_INTERVAL)
@@ -65,7 +66,9 @@ class Reporter:
         self.name = f"{machine[:58]}:{places[-1].port}"
         self._url = config.external_url or f"{'https' if config.https else 'http'}://{places[-1]}"
         if config.advertise and config.listen:
-            host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(addresses[0].host, addresses[0].host)
+            # A container may listen at :: and have no ::1.
+            loopbacks = {"0.0.0.0": "127.0.0.1", "::": "127.0.0.1" if has_dual_stack() else "::1"}
+            host = loopbacks.get(addresses[0].host, addresses[0].host)
             self._local_url = config.external_url or f"http://{Address(host, addresses[0].port)}"
         self._ticker.start()
 

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.gateway import tap
 from dfs.gateway.certificate import self_signed
 from dfs.gateway.tap import Options
 from dfs.gateway.test.test_certificate import handshake
@@ -37,6 +38,13 @@ class OptionsTests(SynchronousTestCase):
         for _ in range(2):
             served = self.parse(HTTPS, f"--data={self.folder}").certificate
             self.assertIn("dfs cluster", str(handshake(served, self.certificate.read_bytes(), "localhost")["issuer"]))
+
+    def test_certificate_with_ipv6(self):
+        """A gateway that serves IPv6 too shows the certificate that clients have pinned before."""
+        self.patch(tap, "check_port_free", lambda _: None)
+        self.patch(tap, "default_state_folder", lambda: str(self.folder))
+        places = (f"--https=tcp{each}" for each in (":9443:interface=0.0.0.0", r"6:9443:interface=\:\:"))
+        self.assertEqual(len({self.parse(place, "--advertise=nas").certificate.pem for place in places}), 1)
 
     def test_certificate_saved_on_windows(self):
         """Key and certificate may share a file, in UTF-16 with CRLF."""

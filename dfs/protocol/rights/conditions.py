@@ -7,10 +7,10 @@ import operator
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from functools import lru_cache
-from ipaddress import ip_address, ip_network
 
 from dfs.protocol.messages import Condition, Facts
 from dfs.protocol.patterns import Pattern
+from dfs.runtime.ip import parse_ip, parse_network
 
 PREFIX = "s3:prefix"
 DELIMITER = "s3:delimiter"
@@ -50,7 +50,7 @@ Values = Mapping[str, str | None]
 """The values of keys.  A key that is missing is absent, and None is a value that is not known.  So is every tag if TAG
 is None."""
 
-_address = lru_cache(1024)(ip_address)
+_address = lru_cache(1024)(parse_ip)
 
 
 def values_of(facts: Facts | None, user: str, wall_ms: int) -> Values:
@@ -110,7 +110,7 @@ def _matcher(name: str, wanted: str) -> Callable[[str], bool]:
         lower = Pattern(wanted).beginning.lower()
         return lambda value: value.lower() == lower
     if name == "IpAddress":
-        network = ip_network(wanted, strict=False)
+        network = parse_network(wanted)
         return lambda value: _address(value) in network
     if name in ("Bool", "Null"):
         if (word := wanted.lower()) not in ("true", "false"):

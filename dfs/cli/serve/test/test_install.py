@@ -20,6 +20,11 @@ class UnitTests(SynchronousTestCase):
         self.assertIn("\n" + r"After=\x2emy\x2ddisks-\xc3\xa4\x201.mount \x2emy\x2ddisks.mount k.mount" + "\n", text)
         self.assertNotIn("Requires", text)
 
+    def test_reload(self):
+        """`systemctl reload` sends SIGHUP to the main process."""
+        text = install.unit_text(parse(["serve", "--install", "/disk"]), {}, "dfs")
+        self.assertRegex(text, r"(?m)^ExecReload=.*kill -HUP \$+MAINPID")
+
     def test_domains(self):
         """The unit has all of them."""
         options = parse(["serve", "--install", "--domain=A.test,b.test", "--domain=c.test", "/disk"])

@@ -141,6 +141,13 @@ class JudgeTests(SynchronousTestCase):
         for denied, expected in (LIST, True), (PUT, False), (past, False):
             self.assertEqual(principal([[usual, Statement(True, denied, ("*",))]]).allows(past, "a/x"), expected)
 
+    def test_mapped_addresses(self):
+        """An IPv4 client is the same in both of its forms, in the request and in the policy."""
+        for client in ("192.0.2.1", "::ffff:192.0.2.1"):
+            values = values_of(Facts(client, True), "ann", 0)
+            for wanted, expected in ("192.0.2.0/24", True), ("::ffff:192.0.2.0/120", True), ("::ffff:192.0.2.2", False):
+                self.assertEqual(Test(Condition("IpAddress", ADDRESS, (wanted,))).holds(values), expected, wanted)
+
     def test_operators(self):
         """A negated one holds for an absent key, and a value that cannot be compared is not known."""
         values = values_of(Facts("2001:db8::1", True), "ann", 1_800_000_000_000) | {f"{TAG}n": "7", f"{TAG}s": "x"}

@@ -1,0 +1,134 @@
+"""What a machine does to a daemon, on real processes: signals, a terminal that closes, and the files of a NAS."""
+
+import contextlib
+import os
+import pty
+import shutil
+import signal
+import socket
+import ssl
+import sys
+from pathlib import Path
+
+from dfs.gateway.certificate import self_signed
+from dfs.test.functional.cluster import TIMEOUT
+from dfs.test.functional.served import ServeCase, is_running
+
+KEPT = "the former certificate stays in use"
+IN_TERMINAL = """
+import os, signal, sys
+signal.signal(signal.SIGHUP, getattr(signal, sys.argv[2]))
+os.setsid()
+os.dup2(os.open(sys.argv[1], os.O_RDWR), 0)
+os.execv(sys.argv[3], sys.argv[3:])
+"""
+
+
+class HangupTests(ServeCase):
+    def renew(self, name):
+        """Put a new certificate for this name into the files.  Returns the flags that name them."""
+        folder = Path(self.folder)
+        for source, target in zip(self_signed(folder / name, [name]), ("cert", "key"), strict=True):
+            shutil.copy(source, folder / target)
+        return [f"--cert={folder}/cert", f"--cert-key={folder}/key"]
+
+    def shows(self, name):
+        """Whether the gateway shows the certificate for this name."""
+        context = ssl.create_default_context(cafile=f"{self.folder}/{name}/certificate.pem")
+        with contextlib.suppress(OSError), socket.create_connection((self.address(1), 9443), TIMEOUT) as plain:
+            context.wrap_socket(plain, server_hostname=name).close()
+            return True
+        return False
+
+    def assert_reloads(self, program, send, log):
+        """The regular check warns of a bad certificate only once, so a second warning is the work of the signal."""
+        Path(self.folder, "key").write_text("half a key")
+        self.until(lambda: send() or log().count(KEPT) >= 2, "a second warning")
+        self.assertTrue(self.shows("first"))
+        self.renew("second")
+        send()
+        self.until(lambda: self.shows("second"), "the new certificate")
+        self.assertIsNone(program.process.poll())
+
+    def in_terminal(self, name, command, disposition="SIG_DFL"):
+        """Start a command with a controlling terminal.  Returns it, and the file whose closing hangs up."""
+        master, slave = pty.openpty()
+        self.addCleanup(os.close, slave)
+        window = os.fdopen(master, "rb", buffering=0)
+        self.addCleanup(window.close)
+        words = [sys.executable, "-c", IN_TERMINAL, os.ttyname(slave), disposition, *command]
+        return self.spawn_logged(name, words, env=self.environment), window
+
+    def serve_in_terminal(self, disposition):
+        words = ["serve", "-v", "--address", self.address(1), *self.renew("first"), *self.disks("one")]
+        served, window = self.in_terminal("serve", [sys.executable, "-m", "dfs.cli.entry", *words], disposition)
+        return self.serving(served), window
+
+    def test_serve(self):
+        """SIGHUP reloads and ends nothing, even if all processes get it.  A terminal that hangs up stops them all."""
+        served, window = self.serve_in_terminal("SIG_DFL")
+        family = served.family()
+        served.signal(signal.SIGHUP)
+        self.assert_reloads(served, lambda: served.process.send_signal(signal.SIGHUP), lambda: served.errors)
+        self.assertEqual(served.family(), family)
+        self.assertNotIn("is started again", served.errors)
+
+        window.close()
+        self.assertEqual(served.process.wait(TIMEOUT), 0, served.errors)
+        self.until(lambda: not any(map(is_running, family)), "the end of all processes")
+
+    def test_nohup(self):
+        """Under `nohup` it outlives its terminal, and still reloads."""
+        served, window = self.serve_in_terminal("SIG_IGN")
+        window.close()
+        self.assert_reloads(served, lambda: served.process.send_signal(signal.SIGHUP), lambda: served.errors)
+        self.assertEqual(served.stop(), 0)
+
+    def test_twistd(self):
+        """`twistd dfs-s3` does the same."""
+        key_file = Path(self.folder, "cluster.key")
+        key_file.touch(0o600)
+        key_file.write_text(os.urandom(32).hex())
+        twistd = [sys.executable, "-c", "from twisted.scripts.twistd import run; run()", "-n", "--pidfile="]
+        flags = [f"--meta={self.address(1)}:7001", f"--key-file={key_file}", *self.renew("first")]
+        https = f"--https=tcp:9443:interface={self.address(1)}"
+        gateway, window = self.in_terminal("gateway", [*twistd, "dfs-s3", https, *flags])
+        self.until(lambda: self.shows("first"), "the gateway")
+        self.assert_reloads(
+            gateway, lambda: gateway.process.send_signal(signal.SIGHUP), lambda: gateway.out + gateway.errors
+        )
+        window.close()
+        self.assertEqual(gateway.process.wait(TIMEOUT), 0)
+
+
+class ClutterTests(ServeCase):
+    def litter(self, disk):
+        """Do to every folder what a NAS, a Mac and Windows do.  Returns the new paths."""
+        paths = []
+        for folder, _, files in list(os.walk(disk)):
+            if "@eaDir" not in folder and not os.path.exists(f"{folder}/@eaDir"):
+                os.mkdir(f"{folder}/@eaDir")
+                paths += [Path(folder, name) for name in ("@eaDir/x", ".DS_Store", "Thumbs.db")]
+                paths += [Path(folder, f"._{name}") for name in files]
+        for path in paths:
+            path.write_bytes(b"theirs")
+        return paths
+
+    def test_every_folder(self):
+        """A new disk with such files is taken, a used one serves on, and none of the files is touched."""
+        (disk,) = self.disks("one")
+        os.mkdir(disk)
+        paths = self.litter(disk)
+        served = self.serve(1, [disk])
+        files = {"box/small": b"small", "box/large": os.urandom(3 << 20)}
+        for name, content in files.items():
+            self.dfs("put", "-", name, data=content)
+        self.assertEqual(served.stop(), 0)
+
+        paths += self.litter(disk)
+        served = self.serve(1, [disk])
+        self.assertNotIn("is started again", served.errors)
+        for name, content in files.items():
+            self.dfs("get", name, f"{self.folder}/copy", "--force")
+            self.assertEqual(Path(self.folder, "copy").read_bytes(), content)
+        self.assertEqual([path for path in paths if not path.exists()], [])
