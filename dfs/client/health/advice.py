@@ -422,6 +422,7 @@ def choose_branch(evidence: str, layout: Layout, leader: str | None) -> list[Adv
     """
     holds = "Until you choose, the trash, expiry rules and deletes free no space."
     merges = "Files that only the other metadata has are added. Its renames, deletes, users and settings are not."
+    merges = joined(merges, "A file that only it has restored stays in the trash until `dfs trash empty`.")
     if layout.starter is not Starter.SERVE:
         return [Advice("Keep the files as they are served now.", joined(merges, holds), (("dfs", "rebuild"),))]
 

@@ -14,7 +14,7 @@ from attrs import define, fields
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8
+from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MessageText
 from dfs.protocol.lineage import RUNS_LIMIT, Run
 from dfs.protocol.messages import Expiry, FolderRename, FolderSettings, KeepBackup
@@ -698,12 +698,16 @@ class Skip:
 class LineageRecord:
     """The stored lineage of the metadata: its runs, the ids that they skipped, and its known forks.  See
     dfs.protocol.lineage and LineageReport.
+
+    :ivar spared_until: a branch that was given up may have restored any file that lost its name up to this stamp.  0 if
+        none was given up.
     """
 
     runs: Annotated[tuple[Run, ...], AtMost(RUNS_LIMIT)] = ()
     skips: Annotated[tuple[Skip, ...], AtMost(RUNS_LIMIT)] = ()
     forks: Forks = ()
     overruled: Epochs = ()
+    spared_until: Annotated[U64, Since(LEVEL_9)] = 0
 
     @property
     def skipped_to(self) -> int:

@@ -12,7 +12,7 @@ from dfs.metaserver.apply.files import mirrors
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import Head, LineageRecord, Skip
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.levels import REOPEN_LEVEL
+from dfs.protocol.levels import REOPEN_LEVEL, SPARING_LEVEL
 from dfs.protocol.lineage import Lineage, Run, contains, is_too_old, newest, without_runs
 from dfs.protocol.messages import EndForks, ReportWitness
 from dfs.protocol.messages.forks import MAX_FORKS, with_evidence, with_fork
@@ -21,6 +21,9 @@ from dfs.raft.survivor import epoch_of
 
 MAX_SKIPPED_IDS = 1 << 30
 """A run skips up to so many file ids.  The 48 bits of the counter last for half a million runs."""
+
+MAX_STAMP_LEAD_MS = 1000
+"""Stamps run ahead of the cluster time by a microsecond for each change in the same millisecond."""
 
 
 def draw(entropy: Callable[[int], bytes], time_ms: int, wall_ms: int, first_id: int) -> BeginRun:
@@ -94,17 +97,23 @@ def note_evidence(state: Transaction, command: ReportWitness) -> Changed:
 def end_forks(state: Transaction, command: EndForks) -> Changed:
     """Mark the given forks as given up by the owner.  A fork that has appeared or grown since the owner saw them stays
     open.
+
+    The files that had no name when the branches parted are spared from now on (dfs.metaserver.apply.files.past).
     """
     record = read(state)
     forks = record.forks
     served = lineage_of(state.head, record.runs)
     may_reopen = state.has_level(REOPEN_LEVEL)
+    spared_until = record.spared_until
     for each in command.forks:
         ended = evolve(each, lineage=each.lineage.tail(), is_given_up=True)
         if not contains(served, each.lineage) and not any(fork.settles(each, may_reopen) for fork in forks):
             forks = with_fork(tuple(fork for fork in forks if not ended.settles(fork, may_reopen)), ended)
+            if state.has_level(SPARING_LEVEL):
+                parted_ms = _parted_by_ms(served, each.lineage, state.head.time_ms)
+                spared_until = max(spared_until, 1000 * (parted_ms + MAX_STAMP_LEAD_MS))
     overruled = record.overruled if command.overruled is None else (*record.overruled, command.overruled)
-    state.put(schema.LINEAGE, evolve(record, forks=forks, overruled=overruled[-MAX_FORKS:]))
+    state.put(schema.LINEAGE, evolve(record, forks=forks, overruled=overruled[-MAX_FORKS:], spared_until=spared_until))
     return Changed(int(forks != record.forks))
 
 
@@ -124,3 +133,15 @@ def undo_false_forks(state: Transaction) -> None:
     state.put(schema.LINEAGE, evolve(record, forks=forks))
     if epoch_of(record.runs[0].term) == epoch_of(record.runs[-1].term):
         mirrors.resume_all(state)
+
+
+def _parted_by_ms(ours: Lineage, theirs: Lineage, now_ms: int) -> int:
+    """A cluster time that no entry of both lineages is later than: that of the first run after their last common one.
+    ``now_ms`` if they list no such run.
+    """
+    listed = set(theirs.runs)
+    common = next((run for run in reversed(ours.runs) if run in listed), None)
+    if common is None:
+        return now_ms
+    following = (run for runs in (ours.runs, theirs.runs) for run in runs[runs.index(common) + 1 :][:1])
+    return min((run.time_ms for run in following), default=now_ms)

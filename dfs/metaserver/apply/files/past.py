@@ -12,7 +12,8 @@ next:
 A file that ends raises its folder's floor to its ``until``.  So every moment from the floor on is exact.
 
 Tables that came from a backup do not know which files were restored since.  So what had no name in the backup is
-*spared*: when its holder lets go, it waits in the trash until a person empties that.
+*spared*: when its holder lets go, it waits in the trash until a person empties that.  The same holds after
+a fork for what had no name when the branches parted, because the branch that was given up may have restored it.
 """
 
 from __future__ import annotations
@@ -35,11 +36,20 @@ from dfs.metaserver.tables.records import (
     NumberRecord,
     VersionRecord,
 )
-from dfs.metaserver.tables.schema import FORMER, IN_SNAPSHOT, IN_WINDOW, NULL_VERSIONS, REBUILD, VERSIONS, WAITING
+from dfs.metaserver.tables.schema import (
+    FORMER,
+    IN_SNAPSHOT,
+    IN_WINDOW,
+    LINEAGE,
+    NULL_VERSIONS,
+    REBUILD,
+    VERSIONS,
+    WAITING,
+)
 from dfs.metaserver.tables.table import MARK
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
-from dfs.protocol.levels import LEVEL_5
+from dfs.protocol.levels import LEVEL_5, SPARING_LEVEL
 from dfs.protocol.messages.folders import top_folder
 
 MAX_SHOWN_BYTES = (1 << 63) - 1
@@ -76,9 +86,21 @@ def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
         was_nameless_in_backup = rebuild is not None and file.past.until <= rebuild.stamp
         if was_nameless_in_backup:
             passed_on = _spared(file)
+    is_ending = passed_on.state is FileState.LIVE
+    if is_ending and file.past.holder is not Holder.TRASH and was_nameless_at_fork(state, file):
+        passed_on = _spared(file)
     _store_or_end(state, file_id, passed_on)
     if passed_on.state is FileState.HELD and file.state is FileState.TRASHED and file.past.is_stand_in:
         walks.moved(state, file_id)  # in the trash it may have been too fleeting for its bytes to follow it
+
+
+def was_nameless_at_fork(state: Transaction, file: FileRecord) -> bool:
+    """Whether a branch that the owner has given up may have restored this file.  A stand-in does not count, as in
+    :func:`spare_in_trash`.
+    """
+    record = state.get(LINEAGE)
+    spared_until = record.spared_until if record else 0
+    return bool(spared_until) and file.past.until <= spared_until and not file.past.is_stand_in
 
 
 def spare_in_trash(state: Transaction, file_id: int) -> None:
@@ -117,7 +139,9 @@ def leave_stand_in(state: Transaction, file_id: int, file: FileRecord, is_versio
         file = _with_next_holder(state, _closed(state, file), is_version, wants_trash=True)
     else:
         _hold(state, file_id, file, -1)
-        if file.past.holder is Holder.VERSION and not is_version:
+        # A spared file that is restored leaves an ordinary stand-in, or that would hold its bytes for good.
+        was_spared = file.ends_ms == UNENDING_MS and state.has_level(SPARING_LEVEL)
+        if was_spared or (file.past.holder is Holder.VERSION and not is_version):
             file = _with_next_holder(state, file, False, wants_trash=True)
     if not file.past.until:
         return 0  # it lost its name before there were stamps

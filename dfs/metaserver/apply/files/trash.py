@@ -99,7 +99,7 @@ def set_time(state: Transaction, command: SetTrashTime) -> Changed:
 
 def purge(state: Transaction, command: PurgeTrash) -> Changed:
     """Purge files from the trash.  Those that were restored meanwhile, or whose time is not over, are left alone,
-    unless ``early`` overrides the time.
+    unless ``early`` overrides the time.  One that the other branch of a fork may have restored is spared instead.
     """
     count = 0
     now_ms = state.head.time_ms
@@ -107,6 +107,9 @@ def purge(state: Transaction, command: PurgeTrash) -> Changed:
     for file_id in command.files:
         file = state.file(file_id)
         if file and file.state is FileState.TRASHED and (command.early or file.ends_ms <= now_ms):
+            if past.was_nameless_at_fork(state, file):
+                past.spare_in_trash(state, file_id)
+                continue
             past.let_go(state, file_id, file)
             count += 1
             if file.ends_ms > now_ms:

@@ -22,7 +22,7 @@ from dfs.simulation.cluster.disk_view import clone, paths, peek, remove_file, wr
 from dfs.simulation.serve.changes import RENAMED
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import YEAR
-from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.launcher import DEAD_AFTER, Lifetimes
 from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.owner import SETTLED, record_of
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO, ServeCase
@@ -183,6 +183,25 @@ class PutBackTests(ForkCase):
         self.wait()
         found = self.ask(self.owner.read_all)
         self.assertEqual([found[name] for name in found if "both" in name], [b"ours", b"theirs"])
+
+    def test_restored_on_the_other_side(self):
+        """The served side has the file in the trash, and its time there ends after the choice (S85)."""
+        self.owner.lifetimes = Lifetimes(trash=100.0)
+        nas = self.machine(3)
+        deleted = self.ask(lambda client: client.delete("files/00"))
+        self.wait(2.0)
+        image = self.owner.take_image()
+        self.ask(lambda client: client.restore(deleted.file_id))
+        self.wait(2.0)
+        self.put_back(image, nas, ONE, TWO, mounted=[ONE, TWO])
+        self.store()
+        nas.mount(THREE)
+        self.wait()
+
+        self.assertTrue(self.do(self.owner.choose(other_branch=False)))
+        self.wait(100.0)
+        self.ask(lambda client: client.restore(deleted.file_id))
+        self.assertEqual(self.ask(self.owner.read_all)["files/00"], b"content")
 
     def test_nothing_is_erased_meanwhile(self):
         """Not even what the owner deletes for good, because the other side still has it (S85)."""
