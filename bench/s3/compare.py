@@ -1,4 +1,7 @@
-"""S3 of `dfs serve` beside other servers.  Prints a table of doc/performance.md, which describes the method."""
+"""S3 of `dfs serve` beside other servers.
+
+Prints a table of doc/performance.md.  doc/internals/benchmarks.md describes the method.
+"""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ def enter_own_network(module: str) -> None:
 def installed(program: str) -> str:
     """Return the absolute path of a program.  Ends the benchmark if it is not on the PATH."""
     if not (path := shutil.which(program)):
-        sys.exit(f"{program} is not on the PATH; doc/performance.md says how to install it")
+        sys.exit(f"{program} is not on the PATH; doc/internals/benchmarks.md says how to install it")
     return os.path.abspath(path)
 
 
