@@ -9,7 +9,7 @@ from pathlib import Path
 from attrs import evolve
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from bench.lab.disks import LoopDisk
+from bench.lab.disks import LoopDisk, run
 from bench.lab.network import NotPermitted
 from dfs.chunkserver.files import encryption
 from dfs.chunkserver.files.identity import FolderIdentity, open_folder
@@ -37,6 +37,25 @@ class HoleTests(SynchronousTestCase):
     def test_btrfs(self) -> None:
         """Neighbours share an extent there, so compaction has to do it."""
         self.story("btrfs", has_holes=False)
+
+    def test_ext4_with_clusters(self) -> None:
+        """A hole frees only whole clusters there, so compaction has to do it."""
+        self.story("ext4 -b 4096 -O bigalloc", has_holes=False)
+
+    def test_overlays(self) -> None:
+        """An overlay gets holes if the file system below it would."""
+        for kind, has_holes in (("ext4", True), ("btrfs", False)):
+            self.make_disk(kind, is_encrypted=False)
+            with contextlib.ExitStack() as cleanup:
+                lower, upper, work, merged = folders = [self.disk.path / name for name in "luwm"]
+                for folder in folders:
+                    folder.mkdir()
+                run("mount", "-t", "overlay", "-o", f"lowerdir={lower},upperdir={upper},workdir={work}", "none", merged)
+                cleanup.callback(run, "umount", merged)
+
+                (merged / "file").write_bytes(bytes(LENGTH))
+                file = cleanup.enter_context(contextlib.closing(RealDisk().open(str(merged / "file"))))
+                self.assertEqual(file.punch_hole(4096, 4096), has_holes, kind)
 
     def story(self, kind: str, has_holes: bool, is_encrypted: bool = False) -> None:
         """Every second replica is removed from a full disk, and the power is cut.  The others are whole, and the space

@@ -11,6 +11,7 @@
 - :mod:`dfs.disk.watermarks`: what gives way as the free space of a disk runs out (``marks`` is its former path);
 - :mod:`dfs.disk.preallocation`: space that a file holds behind its end;
 - :mod:`dfs.disk.btrfs`: how btrfs is told to write in place, so that such space can be used;
+- :mod:`dfs.disk.holes`: on which file systems a hole frees its space;
 - :mod:`dfs.disk.syncfs`: one sync for many files;
 - :mod:`dfs.disk.shared_memory`: reads the memory that another process shares;
 - :mod:`dfs.disk.probe`: whether a server's disk still works;

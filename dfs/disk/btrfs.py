@@ -25,11 +25,6 @@ _GROUP = Struct("=QQQ")  # kind, bytes allotted, bytes used
 _FLAGS = Struct("=I4x")
 
 
-def is_btrfs(descriptor: int) -> bool:
-    """Whether this open file or folder lies on a btrfs."""
-    return bool(_kinds_of_block_groups(descriptor))
-
-
 def keeps_one_copy(descriptor: int) -> bool:
     """Whether this open folder lies on a btrfs that keeps one copy of its data."""
     kinds = [kind for kind in _kinds_of_block_groups(descriptor) if kind & DATA]
