@@ -125,8 +125,17 @@ def _drives_below(device: str) -> set[str]:
     drive.
     """
     names = _names(f"{device}/slaves") if os.path.isabs(device) else []
-    below = (_whole_drive(os.path.realpath(f"{device}/slaves/{name}")) for name in names)
+    blocks = [os.path.realpath(f"{device}/slaves/{name}") for name in names]
+    below = (_whole_drive(block) for block in blocks if not _is_clean_cache(block, device))
     return {drive for each in below for drive in _drives_below(each)} or {device}
+
+
+def _is_clean_cache(block: str, device: str) -> bool:
+    """Whether ``block`` is the SSD of the bcache ``device``, and holds only copies.  Its failure then loses nothing."""
+    if not os.path.exists(f"{block}/bcache/set"):
+        return False
+    writes_back = "[writeback]" in _content(f"{device}/bcache/cache_mode")
+    return not writes_back and _content(f"{device}/bcache/state") == "clean"
 
 
 class Hardware(NamedTuple):

@@ -42,6 +42,31 @@ class DeviceTests(SynchronousTestCase):
         found = find("30 1 253:1 / /a rw - ext4 /dev/mapper/a rw", "/a", str(system))
         self.assertEqual(found.drives, {str(system / "x"), str(system / "y")})
 
+    def test_bcache(self):
+        """The SSD of a bcache is among a disk's drives only while it may hold the only copy of something."""
+        system = Path(self.mktemp()).resolve()
+        for folder in ("dev/block", "bcache0/slaves", "hdd/bcache", "ssd/ssd1/bcache/set"):
+            (system / folder).mkdir(parents=True)
+        (system / "ssd/ssd1/partition").touch()
+        for link, target in {
+            "dev/block/252:0": "bcache0",
+            "bcache0/bcache": "hdd/bcache",
+            "bcache0/slaves/hdd": "hdd",
+            "bcache0/slaves/ssd1": "ssd/ssd1",
+        }.items():
+            (system / link).symlink_to(system / target)
+
+        for mode, state, drives in (
+            ("[writethrough] writeback writearound none", "clean", ["hdd"]),
+            ("writethrough writeback [writearound] none", "clean", ["hdd"]),
+            ("[writethrough] writeback writearound none", "dirty", ["hdd", "ssd"]),
+            ("writethrough [writeback] writearound none", "clean", ["hdd", "ssd"]),
+        ):
+            (system / "hdd/bcache/cache_mode").write_text(f"{mode}\n")
+            (system / "hdd/bcache/state").write_text(f"{state}\n")
+            found = find("30 1 252:0 / /a rw - ext4 /dev/bcache0 rw", "/a", str(system))
+            self.assertEqual(found.drives, {str(system / drive) for drive in drives}, (mode, state))
+
 
 class HardwareTests(SynchronousTestCase):
     def test_sources(self):
