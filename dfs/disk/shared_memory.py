@@ -27,6 +27,7 @@ MFD_ALLOW_SEALING = 2
 F_ADD_SEALS = 1033
 F_GET_SEALS = 1034
 F_SEAL_SHRINK = 2
+O_PATH = 0o10000000
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _mapped: WeakValueDictionary[str, mmap.mmap] = WeakValueDictionary()
@@ -84,7 +85,7 @@ def _map(address: str) -> mmap.mmap:
         raise OSError(errno.EINVAL, "its address is malformed")
     if os.lstat(found[1]).st_uid != os.geteuid():
         raise OSError(errno.EACCES, "it belongs to another user")
-    held = os.open(found[1], os.O_PATH | os.O_CLOEXEC)
+    held = os.open(found[1], O_PATH | os.O_CLOEXEC)
     try:
         if os.readlink(path := f"/proc/self/fd/{held}") != f"/memfd:{found[2]} (deleted)":
             raise OSError(errno.ENOENT, "it is gone")

@@ -125,7 +125,8 @@ class RunnerTests(TreeCase):
         busy = "import time\nwhile time.process_time() < 1.1: pass"
         daemon = f"{shlex.join([sys.executable, '-c', busy])} >/dev/null & echo $!"
         pid = f"int(subprocess.check_output({daemon!r}, shell=True))"
-        self.module(FUNCTIONAL, dear=f"import os, select; select.select([os.pidfd_open({pid})], [], [])", cheap="pass")
+        pidfd = f"ctypes.CDLL(None).syscall(434, {pid}, 0)"  # some builds of Python lack os.pidfd_open
+        self.module(FUNCTIONAL, dear=f"import ctypes, select; select.select([{pidfd}], [], [])", cheap="pass")
         out = self.ends(self.check("functional"), 0, "2 passed, 0 failed, 0 skipped")
         self.assertRegex(out, r"^functional \([1-9] s of CPU time.*\n +[1-9]\.\d s of CPU time .*test_dear\n\d+ s\n")
 

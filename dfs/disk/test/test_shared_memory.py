@@ -43,6 +43,14 @@ class SharedMemoryTests(SynchronousTestCase):
         self.addCleanup(os.close, descriptor)
         return f"/proc/{os.getpid()}/fd/{descriptor} {name}"
 
+    def test_python_without_constants(self):
+        """Some builds of Python, such as conda-forge's older ones, lack os.O_PATH."""
+        if hasattr(os, "O_PATH"):
+            self.assertEqual(shared_memory.O_PATH, os.O_PATH)
+            self.addCleanup(setattr, os, "O_PATH", os.O_PATH)
+            del os.O_PATH
+        self.assertEqual(bytes(shared_memory.view_of(self.memory.address)), b"firstsecond")
+
     def test_other_process(self):
         """Another process of this user reads it by its address."""
         program = "import sys; from dfs.disk import shared_memory as m; print(bytes(m.view_of(sys.argv[1])[5:]))"
