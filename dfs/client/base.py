@@ -38,7 +38,7 @@ from dfs.client.context.shared_memory import SharedMemory
 from dfs.client.download.chunk_map import ChunkMap, is_composed, retry_if_replaced
 from dfs.client.download.download import DOWNLOAD_PARALLEL, FileDownload, download_to_stream
 from dfs.client.errors import BadRequest
-from dfs.client.folders import Folder, Folders, matching, one_level
+from dfs.client.folders import Folder, Folders, has_contents, is_marker, matching, one_level
 from dfs.client.history import History, view_of
 from dfs.client.multipart import Multipart, condition
 from dfs.client.names import check_name, check_parallel
@@ -308,7 +308,8 @@ class BaseClient:
     async def delete(
         self, name: str | None = None, *, file_id: int | None = None, if_version: int | None = None
     ) -> FileInfo:
-        """Remove a file by its name or its id (an id also ends an upload in progress).
+        """Remove a file by its name or its id (an id also ends an upload in progress).  A name that ends in ``/`` is
+        the marker of a folder, as in S3.  ``fs.trees.delete`` removes the files in it.
 
         :raises FileNotFound: there is none.
         :raises PreconditionFailed: the name has another version than ``if_version``.
@@ -328,16 +329,21 @@ class BaseClient:
             lambda operation: DeleteFile(operation, name, number, if_version), FileInfo, repeatable=False
         )
 
-    async def rename(self, name: str, target: str, *, replace: bool = False) -> FileInfo:
+    async def rename(self, name: str, target: str, *, replace: bool = False, marker_only: bool = False) -> FileInfo:
         """Rename a file in one step.  At no time does it have both names, or neither.
 
         :param replace: a file that has that name already is deleted with the same step.  So a name can get new
             content at once: upload it under another name, then rename it.
-        :raises FileNotFound: there is no file ``name``.
+        :param marker_only: rename the marker of a folder although its files stay.  ``fs.folders.rename`` moves those.
+        :raises FileNotFound: there is no file ``name``, or it is a folder with files in it.
         :raises FileExists: ``target`` is there, and not to be replaced.
         """
         check_name(name)
         check_name(target)
+        if name.endswith("/") and not marker_only and await has_contents(self.list, name):
+            if is_marker(await self.stat(name)):
+                raise FileNotFound(f"{name!r} is a folder", "fs.folders.rename moves it with its files")
+
         info = await self._context.mutate(
             lambda operation: RenameFile(operation, name, target, replace), FileInfo, repeatable=False
         )
@@ -346,7 +352,9 @@ class BaseClient:
         return info
 
     async def copy(self, /, name: str | Source, target: str, **options: Any) -> FileInfo:
-        """Copy a file, or a range of it, without moving any bytes.  ``options`` are those of :meth:`compose`."""
+        """Copy a file, or a range of it, without moving any bytes.  ``options`` are those of :meth:`compose`.
+        ``fs.trees.rename`` with ``keep`` copies a folder.
+        """
         return await self.compose([name], target, **options)
 
     async def compose(
@@ -580,7 +588,7 @@ class BaseClient:
     @property
     def trees(self) -> Trees:
         """The calls that upload, download, delete or rename many files at once."""
-        return Trees(self._requests, self.list, self.delete, self.rename, self.copy)
+        return Trees(self._requests, self.list, self.delete, partial(self.rename, marker_only=True), self.copy)
 
     # ---- looking after it ------------------------------------------------------------------
 

@@ -20,7 +20,7 @@ from dfs.client.cors import CorsRule, cors_of, with_cors
 from dfs.client.names import check_name
 from dfs.client.s3_metadata import DROPS_SLASHES, MAX_BUCKET_TAGS, tags_of, with_tags
 from dfs.protocol import messages as m
-from dfs.protocol.errors import FileNotFound, FolderNotEmpty, Forbidden, PreconditionFailed
+from dfs.protocol.errors import FileNotFound, FolderNotEmpty, Forbidden, PermissionDenied, PreconditionFailed
 from dfs.protocol.messages import ExpiryRule, FileInfo, FilePage, FolderRename, ListFiles, Usage
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.policies import MAX_SCHEMES
@@ -49,6 +49,14 @@ def under(prefix: str) -> str:
 def is_marker(info: FileInfo) -> bool:
     """Whether a file is a folder marker: empty, with a name that ends in ``/``."""
     return info.name.endswith("/") and not info.size
+
+
+async def has_contents(listing: Callable[[str, int], AsyncIterator[FileInfo]], folder: str) -> bool:
+    """Whether a folder holds more than its marker.  It may do so if this user may not list it, so that counts too."""
+    try:
+        return any([info.name != folder async for info in listing(folder, 2)])
+    except PermissionDenied:
+        return True
 
 
 async def remove_emptied(context: Context, folder: str) -> None:

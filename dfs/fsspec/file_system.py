@@ -503,12 +503,21 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
                 self.makedirs(target, exist_ok=True)
                 return
             with suppress(FileNotFound):  # a folder with files in it needs no marker
-                self._client.rename(under(source), under(target), replace=True)
+                self._client.rename(under(source), under(target), replace=True, marker_only=True)
 
     def mv(self, path1: str, path2: str, recursive: bool = False, maxdepth: int | None = None, **kwargs: Any) -> None:
-        """Rename files: each in one step, but those of a folder one after the other."""
+        """Rename files: each in one step, but those of a folder one after the other.
+
+        :raises IsADirectoryError: a folder is named without ``recursive``, or in a list that has a list of new names.
+        """
+        names = self._strip_protocol(path1 if isinstance(path1, list) else [path1])
+        is_pairs = isinstance(path1, list) and isinstance(path2, list)  # fsspec does not look into their folders
+        if is_pairs or not recursive:
+            for name in filter(self.isdir, names):
+                raise IsADirectoryError(errno.EISDIR, "this is a folder; move it alone, with recursive=True", name)
+
         self.copy(path1, path2, recursive=recursive, maxdepth=maxdepth, on_error="raise", move=True)
-        for name in map(self._strip_protocol, path1 if isinstance(path1, list) else [path1]):
+        for name in names:
             if recursive and "/" not in name and not is_pattern(name) and not self._client.folders.exists(name):
                 self._client.folders.remove_emptied(name)
 

@@ -7,7 +7,7 @@ import argparse
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
-from dfs.cli.files.find import pattern_of
+from dfs.cli.files.find import pattern_of, refuse_marker
 from dfs.cli.output import count, print_json, printable
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
@@ -24,6 +24,7 @@ async def compose(client: Client, options: argparse.Namespace) -> int:
         raise UsageError("name the files, and then the new file", "as in `dfs compose head.csv rows.csv all.csv`")
     names: list[str] = []
     for word in words:
+        await refuse_marker(client, options, word)
         found = [word]
         if pattern := await pattern_of(client, word):
             matches = pattern.matches(client)

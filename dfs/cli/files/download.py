@@ -18,7 +18,18 @@ from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.files import names
-from dfs.cli.files.find import files, groups, is_file, is_folder, missing, named, nothing_below, pattern_of, sole
+from dfs.cli.files.find import (
+    files,
+    groups,
+    is_file,
+    is_folder,
+    missing,
+    named,
+    nothing_below,
+    pattern_of,
+    refuse_marker,
+    sole,
+)
 from dfs.cli.files.names import Move, either, line
 from dfs.cli.files.past import as_of, at_flags
 from dfs.cli.files.tally import Tally, at_once, or_how_to_go_on
@@ -78,6 +89,7 @@ async def download(client: Client, options: argparse.Namespace, settings: Settin
         return await download_many(client, move, options, settings, bar, threads)
     if options.skip_same:
         raise UsageError("--skip-same works only with --recursive", "add --recursive, or leave it out")
+    await refuse_marker(client, options, name, move.target)
     try:
         if move.target is not None and not await threads.run(os.path.isdir, move.target):
             await client.stat(name)  # no folder is made for nothing

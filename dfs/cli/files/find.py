@@ -17,7 +17,7 @@ from dfs.cli.files.names import line
 from dfs.cli.files.tally import Tally
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, FileNotFound, PermissionDenied
-from dfs.client.folders import Folder, fixed_part, is_pattern, under
+from dfs.client.folders import Folder, fixed_part, is_marker, is_pattern, under
 from dfs.client.walk import Skipped
 from dfs.protocol.messages import FileInfo
 
@@ -87,6 +87,29 @@ async def sole(client: Client, options: argparse.Namespace, names: list[str]) ->
     return None if await pattern_of(client, name, options) else name
 
 
+async def names_marker(client: Client, name: str) -> bool:
+    """Whether this is the name of a folder's marker.  The cluster takes that for a file, but people mean the folder."""
+    try:
+        return name.endswith("/") and is_marker(await client.stat(name))
+    except (FileNotFound, PermissionDenied):
+        return False
+
+
+def not_a_file(options: argparse.Namespace, name: str, target: str | None = None) -> FileNotFound:
+    """Return the error for a folder that was named in the place of a file."""
+    if hasattr(options, "recursive"):
+        meant = line(options.typed, "--recursive", under(name), *([target] if target else []))
+    else:
+        meant = line("ls", under(name))
+    return FileNotFound(f"{name!r} is a folder", f"type {meant}")
+
+
+async def refuse_marker(client: Client, options: argparse.Namespace, name: str, target: str | None = None) -> None:
+    """Raise FileNotFound if the name is that of a folder's marker, as for a folder that has none."""
+    if await names_marker(client, name):
+        raise not_a_file(options, name, target)
+
+
 async def missing(
     client: Client, options: argparse.Namespace, name: str, error: FileNotFound, target: str | None = None
 ) -> FileNotFound:
@@ -94,13 +117,7 @@ async def missing(
     if name in (options.name or ()):
         return error
     if name.strip("/") and await is_folder(client, name):
-        verb = options.typed
-        meant = (
-            line("ls", under(name))
-            if verb in ("stat", "cat")
-            else line(verb, "--recursive", under(name), *([target] if target else []))
-        )
-        return FileNotFound(f"{name!r} is a folder", f"type {meant}")
+        return not_a_file(options, name, target)
     if name.startswith("/"):
         return FileNotFound(error.message, f"names in the cluster do not begin with /: try {name.lstrip('/')!r}")
     if options.command == "copy":  # other tools' cp may take files of this machine
@@ -140,6 +157,9 @@ async def files(
             async for info in client.list(under(name)):
                 none = False
                 yield info
+        elif options.command != "stat" and await names_marker(client, name):
+            tally.failed(name, not_a_file(options, name))
+            continue
         try:
             if none or not name.endswith("/"):
                 yield await client.stat(name)

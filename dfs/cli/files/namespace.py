@@ -16,7 +16,20 @@ from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.files import names
-from dfs.cli.files.find import files, groups, is_file, is_folder, missing, named, nothing_below, pattern_of, sole
+from dfs.cli.files.find import (
+    files,
+    groups,
+    is_file,
+    is_folder,
+    missing,
+    named,
+    names_marker,
+    not_a_file,
+    nothing_below,
+    pattern_of,
+    refuse_marker,
+    sole,
+)
 from dfs.cli.files.names import Move, either, line, within
 from dfs.cli.files.past import as_of, at_flags, shared_folder, undoable
 from dfs.cli.files.tally import Tally
@@ -24,7 +37,7 @@ from dfs.cli.output import Bar, print_error, print_json, printable, show_time, t
 from dfs.client.api import Client
 from dfs.client.download.chunk_map import is_composed
 from dfs.client.errors import DFSError, FileNotFound, PermissionDenied
-from dfs.client.folders import Folder, is_pattern, under
+from dfs.client.folders import Folder, has_contents, is_pattern, under
 from dfs.client.upload.upload import show_digest
 from dfs.protocol.messages import ChunkInfo, FileInfo, Replica, Usage
 from dfs.protocol.messages.folders import top_folder
@@ -220,11 +233,26 @@ async def delete(client: Client, options: argparse.Namespace) -> int:
 
     scopes = [await _scope_of_delete(client, options, target) for target in targets]
     whole = await _whole_top_folders(client, options, targets)
+    markers = {target for target in targets if not options.recursive and await names_marker(client, target)}
+    others = [target for target in targets if target not in markers]
     async with undoable(client, options, shared_folder(scopes), tally):
-        await client.trees.delete("", tally.ended, files=files(client, options, targets, tally))
+        await client.trees.delete("", tally.ended, files=files(client, options, others, tally))
+        await client.trees.delete("", tally.ended, files=_emptied(client, options, markers, tally), parallel=1)
         for folder in whole:
             await client.folders.remove_emptied(folder)
     return tally.finish(f"deleted {printable(names.title(targets))}")
+
+
+async def _emptied(
+    client: Client, options: argparse.Namespace, markers: set[str], tally: Tally
+) -> AsyncIterator[FileInfo]:
+    """Yield the markers of those folders that are empty by then, inner ones first.  ``tally`` hears of the others."""
+    for name in sorted(markers, reverse=True):
+        if await has_contents(client.list, name):
+            tally.failed(name, not_a_file(options, name))
+        else:
+            with suppress(FileNotFound):  # somebody else has deleted it
+                yield await client.stat(name)
 
 
 async def _whole_top_folders(client: Client, options: argparse.Namespace, targets: list[str]) -> list[str]:
@@ -252,6 +280,8 @@ async def delete_one(client: Client, options: argparse.Namespace, name: str | No
     """Delete one file by its name or its file id, and print which it was."""
     if name is None and file_id is None:
         (file_id,) = options.id
+    if name is not None and await names_marker(client, name) and await has_contents(client.list, name):
+        raise not_a_file(options, name)
     try:
         info = await client.delete(name, file_id=file_id)
     except FileNotFound as error:
@@ -348,6 +378,7 @@ async def check_not_within(client: Client, options: argparse.Namespace, sources:
 
 async def rename_one(client: Client, options: argparse.Namespace, name: str, target: str) -> int:
     """Rename or copy one file in one step, and print its new name."""
+    await refuse_marker(client, options, name, target)
     if options.to is None and not target.endswith("/") and not await is_file(client, target):
         if await is_folder(client, target):
             raise either(

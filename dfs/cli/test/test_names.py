@@ -247,3 +247,44 @@ class NameTests(CommandCase):
         """Each file that is named is shown."""
         self.assertEqual(self.dfs("stat", "a", "r/b")[1].count("file id"), 2)
         self.assertIn("`dfs ls r/`", self.dfs("stat", "r")[2])
+
+
+class MarkerTests(CommandCase):
+    """Folders that have a marker, as those of `dfs mkdir` and of S3 do."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.files = {"a": b"a", "empty/": b"", "r/": b"", "r/a": b"a", "r/in/": b"", "r/in/b": b"b"}
+        self.cluster.files = dict(self.files)
+
+    def test_never_the_marker_alone(self) -> None:
+        """A command for files refuses the folder, changes nothing, and advises a command that exists."""
+        for line, advice in {
+            "mv r/ p/": "`dfs mv --recursive r/ p/`",
+            "mv r/in/ p": "`dfs mv --recursive r/in/ p`",
+            "mv empty/ p/": "`dfs mv --recursive empty/ p/`",
+            "mv --name r/ --to p/": "`dfs mv --recursive r/ p/`",
+            "mv r/ empty/ p/": "`dfs mv --recursive r/`",
+            "cp r/ p/": "`dfs cp --recursive r/ p/`",
+            "rm r/": "`dfs rm --recursive r/`",
+            "rm r/ r/in/": "`dfs rm --recursive r/`",
+            "get r/": "`dfs get --recursive r/`",
+            "cat r/": "`dfs ls r/`",
+            "head r/": "`dfs ls r/`",
+            "tail r": "`dfs ls r/`",
+            "compose r/ all": "`dfs ls r/`",
+        }.items():
+            code, _, said = self.dfs(*line.split())
+            self.assertEqual((code, self.cluster.files, self.there()), (3, self.files, {}), f"{line}: {said}")
+            self.assertIn(advice, said)
+
+    def test_recursive(self) -> None:
+        """With --recursive the markers move with the files."""
+        self.assertEqual(self.dfs("mv", "--recursive", "r/", "p/")[0], 0)
+        self.assertEqual(sorted(self.cluster.files), ["a", "empty/", "p/r/", "p/r/a", "p/r/in/", "p/r/in/b"])
+
+    def test_emptied(self) -> None:
+        """`dfs rm` deletes the marker of a folder that is empty, also if the same command has emptied it."""
+        self.assertEqual(self.dfs("rm", "empty/")[0], 0)
+        self.assertEqual(self.dfs("rm", "r/", "r/a", "r/in/", "r/in/b")[0], 0)
+        self.assertEqual(list(self.cluster.files), ["a"])

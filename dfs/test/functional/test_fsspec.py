@@ -49,6 +49,22 @@ with blocking.connect() as client:
         remove()
         assert client.folders.usage("spool/") == [], "the quota outlived its folder"
 
+    fs.mkdir("photos")
+    fs.pipe("photos/a", b"a")
+    for move in (
+        lambda: fs.mv("photos", "pictures"),
+        lambda: fs.mv(["photos"], ["pictures"], recursive=True),
+        lambda: client.rename("photos/", "pictures/"),
+    ):
+        try:
+            sys.exit(f"a move of a folder left its files behind: {move()}")
+        except (IsADirectoryError, FileNotFoundError) as error:
+            assert "is a folder" in str(error) and not fs.exists("pictures"), error
+    fs.mv("photos", "pictures", recursive=True)
+    client.trees.rename("pictures", "images", lambda ended: None)
+    assert [info.name for info in client.list("images/")] == ["images/", "images/a"]
+    assert not fs.exists("photos") and not fs.exists("pictures")
+
 reader = fsspec.filesystem("dfs", login=sys.argv[1])
 assert reader.size("t/a.parquet") == fs.size("t/a.parquet") and not reader.exists("t/none")
 assert reader.ls("t/a.parquet", detail=False) == reader.find("t/a.parquet") == ["t/a.parquet"]
