@@ -2,7 +2,7 @@
 
 The log's first entry is the founders' configuration; each later one differs from the one before by one member, so
 any majority of one and any majority of the next have a member in common (Raft thesis 4.1).  Names that were
-removed stay in it for ever and never come back.
+removed stay in it, and are refused, until a new member needs their room.
 
 Version 1, what founders make of their flags; big endian::
 
@@ -55,7 +55,7 @@ class Configuration:
     """The members of the Raft group.  Learners receive entries but neither vote nor count.
 
     :ivar contacts: (name, contact) of the members whose contact is known here; opaque to Raft, host:port in use.
-    :ivar removed: the names that were members once and never will be again.
+    :ivar removed: the names of former members, since the list was last emptied.
     :ivar cluster: 16 bytes that tell this group from every other one.
     :ivar level: the feature level of commands and tables at the founding.
     """
@@ -122,7 +122,7 @@ def with_promoted(configuration: Configuration, name: str) -> Configuration:
 
 
 def without(configuration: Configuration, name: str) -> Configuration:
-    """A copy of the configuration without this member, whose name is recorded so that it is never used again."""
+    """A copy of the configuration without this member, whose name is recorded as removed."""
     return evolve(
         configuration,
         voters=tuple(voter for voter in configuration.voters if voter != name),
@@ -130,6 +130,15 @@ def without(configuration: Configuration, name: str) -> Configuration:
         contacts=tuple(pair for pair in configuration.contacts if pair[0] != name),
         removed=_sorted(configuration.removed, name),
     )
+
+
+def without_removed(configuration: Configuration) -> Configuration:
+    """A copy of the configuration that has forgotten its former members, to make room.
+
+    Raft then no longer tells them of their removal, and no longer refuses their names.  So its user must know a member
+    that has lost its folder by other means, as it must for the present members.
+    """
+    return evolve(configuration, removed=())
 
 
 def with_contacts(configuration: Configuration, known: Mapping[str, str]) -> Configuration:

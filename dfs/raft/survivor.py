@@ -21,7 +21,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.raft.codec import MAX_CONFIGURATION, encode_entry
 from dfs.raft.core.types import HardState, SnapshotMark
 from dfs.raft.errors import StorageCorrupt
-from dfs.raft.membership import Configuration, decode_configuration, encode_configuration, fits
+from dfs.raft.membership import Configuration, decode_configuration, encode_configuration, fits, without_removed
 from dfs.raft.messages import Entry, EntryKind
 from dfs.raft.storage import identity as identities
 from dfs.raft.storage.mirrored_record import MirroredRecord
@@ -144,7 +144,7 @@ def go_on_alone(disk: IDisk, folder: str, name: str, command: bytes, epoch: int 
         removed = tuple(sorted({*former.removed, *former.members} - {name}))
         alone = evolve(former, voters=(name,), learners=(), contacts=(), removed=removed)
         if not fits(alone) or len(encode_configuration(alone)) > MAX_CONFIGURATION // 2:  # new members need room too
-            alone = evolve(alone, removed=())
+            alone = without_removed(alone)
 
         term = max(epoch, end.epoch + 1) * EPOCH
         checksum = storage.view().last_checksum

@@ -110,6 +110,11 @@ def disk_of(member: str) -> str:
     return disk if number.isdecimal() else ""
 
 
+def number_of(member: str) -> int:
+    """How many members `dfs serve` has made on a member's disk, up to this one.  0 if it did not make this one."""
+    return int(member.rpartition(".m")[2]) if disk_of(member) else 0
+
+
 def disk_path(folder: str) -> str:
     """The folder that `dfs serve` was given, from the folder that a chunk server or a member has in it."""
     path, _, name = folder.rpartition("/")

@@ -27,7 +27,8 @@ REBALANCE_THRESHOLD = 50
 """Per mille by which a disk may be fuller than the mean before its data spreads to a new one."""
 
 REPORT_REFUSAL_EVERY = 10
-"""A new member that the cluster refuses is made anew under the next name.  Every so many names, that is an error."""
+"""A new member that the cluster refuses is made anew, under the next name and at a free port.  That ends after the last
+name that its disk has used.  Every so many names, the refusal is logged as an error."""
 
 
 class Actor:

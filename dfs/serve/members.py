@@ -19,13 +19,19 @@ from attrs import frozen
 
 from dfs.client.health.words import in_order
 from dfs.disk.watermarks import Fullness
-from dfs.runtime.local_cluster import disk_of
+from dfs.raft.membership import MAX_MEMBERS
+from dfs.runtime.local_cluster import disk_of, number_of
 
 VOTERS = 3
 
 MACHINE_TIMEOUT = 3600.0
 """Seconds for which the member of a silent machine keeps its vote, if its successor would share a machine. Each
-replacement uses up a name for good, so a reboot should not cause one."""
+replacement copies the tables and leaves a folder behind, so a reboot should not cause one."""
+
+PATIENCE_GROWTH = 4
+MAX_PATIENCE = 14 * 24 * 3600.0
+"""That wait grows with each member that a disk has had, up to so many seconds.  So a machine that is switched off every
+night or weekend soon keeps its member."""
 
 
 @frozen
@@ -61,6 +67,12 @@ class MemberView:
 
     def is_silent_beyond(self, seconds: float) -> bool:
         return self.silent_for is not None and self.silent_for > seconds
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether it has been silent for too long to expect it back soon."""
+        predecessors = min(max(number_of(self.name) - 1, 0), 8)  # more would be beyond MAX_PATIENCE anyway
+        return self.is_silent_beyond(min(MACHINE_TIMEOUT * PATIENCE_GROWTH**predecessors, MAX_PATIENCE))
 
 
 @frozen
@@ -100,7 +112,9 @@ def next_step(
 
     placement = Placement(disks, members, dead_after, prepared)
     for rule in RULES:
-        if (step := rule(placement)) is not None:
+        step = rule(placement)
+        would_be_refused = isinstance(step, Add) and len(placement.learners) >= MAX_MEMBERS
+        if step is not None and not would_be_refused:
             return step
     return None
 
@@ -241,7 +255,7 @@ def _is_given_up(voter: MemberView, placement: Placement) -> bool:
     majority.
     """
     is_one_machine = len({placement.disk(each).machine for each in placement.voters}) == 1
-    is_away = voter.is_silent_beyond(MACHINE_TIMEOUT) and not placement.disk(voter).is_excused
+    is_away = voter.is_overdue and not placement.disk(voter).is_excused
     return is_one_machine and is_away
 
 
@@ -255,7 +269,7 @@ def _replace_unwanted_voter(placement: Placement) -> Step:
     running = {disk.machine for disk in placement.disks.values() if disk.is_alive}
     for voter in placement.unwanted:
         disk = placement.disk(voter)
-        is_due = disk.is_leaving or disk.machine in running or voter.is_silent_beyond(MACHINE_TIMEOUT)
+        is_due = disk.is_leaving or disk.machine in running or voter.is_overdue
         if is_due or not placement.voters_on_machine_of(placement.best):
             return Add(placement.best)
     return None

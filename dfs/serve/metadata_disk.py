@@ -22,7 +22,7 @@ from dfs.serve.machine import Machine
 from dfs.serve.members import DiskView
 
 # A disk gets its second member after ADD_PAUSE times DFS_DEAD_AFTER.  Each further pause is ADD_GROWTH times as long,
-# up to a month.  Each member uses up a name for good, so a disk that fails again and again must not get one each time.
+# up to a month.  Each member is sent the tables, so a disk that fails again and again must not get one each time.
 ADD_PAUSE = 4
 ADD_GROWTH = 3
 MAX_ADDS = 10

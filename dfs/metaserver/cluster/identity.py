@@ -22,8 +22,8 @@ from dfs.metaserver.tables import schema
 from dfs.protocol.errors import DFSError
 
 FOUNDING = "/founding"
-MAX_PINS = 1024
-"""More than all the names that a configuration has room for, former members' among them."""
+MAX_PINS = 1 << 16
+"""Former members keep their pins.  So many last for 90 years if two members are replaced each day."""
 
 
 def founding_of(first_entry: bytes) -> bytes:

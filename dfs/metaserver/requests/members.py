@@ -72,6 +72,7 @@ class MemberRequests:
         except SettingError as error:
             raise BadRequest(str(error)) from None
         if request.change is MemberChange.ADD:
+            await self._check_unused(request.name)
             self._check_address(request.name, address)
         elif request.change is MemberChange.PROMOTE:
             await self._check_pinned(request.name)
@@ -92,6 +93,17 @@ class MemberRequests:
         status = self._raft.status()
         if status.role != "leader":
             raise not_leader(status.leader, self._services.members)
+
+    async def _check_unused(self, name: str) -> None:
+        """Raise BadRequest for the name of a former member.  Raft forgets such names in time, but their pins stay, so a
+        new server of that name would be ignored.
+        """
+        is_pinned = name in await self._services.database.read_stale(pinned)
+        if is_pinned and name not in self._raft.configuration().members:
+            raise BadRequest(
+                f"{name} was removed, and a name cannot be used again: give the server a new one",
+                hint="`dfs meta list` shows the members",
+            )
 
     async def _check_pinned(self, name: str) -> None:
         """Raise NotReady unless a member's incarnation is pinned.  It must be before the member votes, or after a loss

@@ -31,6 +31,7 @@ from dfs.raft.membership import (
     with_learner,
     with_promoted,
     without,
+    without_removed,
 )
 from dfs.raft.messages import Entry, EntryKind
 
@@ -225,6 +226,8 @@ def _let_in(
             return configuration
         return Refusal.NAME_USED_BEFORE, f"{name} is already a member, at {there}: give the new server another name"
     larger = with_contacts(with_learner(configuration, name, contact), known)
+    if not fits(larger):
+        larger = without_removed(larger)
     if not fits(larger):
         return Refusal.TOO_MANY_MEMBERS, f"the list of members has no room for {name}"
     return larger

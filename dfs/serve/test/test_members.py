@@ -104,6 +104,23 @@ class PlanTests(SynchronousTestCase):
         places["c-1"] = DiskView("c", is_alive=False, is_excused=True)
         self.assertIsNone(next_step(places, views("a-1", "b-1", "c-1", c1=MACHINE_TIMEOUT + 1), DEAD_AFTER))
 
+    def test_off_every_night(self):
+        """Its member moves in the first two nights only.  If it stays away for weeks, it is replaced again."""
+        places = disks(a=2, b=2) | {"c-1": DiskView("c", is_alive=False)}
+
+        def moves(number, hours):
+            away = MemberView(f"c-1.m{number}", silent_for=hours * 3600.0)
+            return next_step(places, [*views("a-1", "b-1"), away], DEAD_AFTER) == Add("a-2")
+
+        self.assertEqual([moves(number, 14) for number in (1, 2, 3, 4, 9999)], [True, True, False, False, False])
+        self.assertTrue(moves(9999, 15 * 24))
+
+    def test_no_room_for_a_learner(self):
+        """No member is made that the cluster would refuse."""
+        silent = [MemberView(f"a-{number}.m1", is_voter=False, silent_for=31.0) for number in range(2, 9)]
+        steps = [next_step(disks(a=9), [*views("a-1"), *each], DEAD_AFTER) for each in (silent[:-1], silent)]
+        self.assertEqual(steps, [Add("a-8"), None])
+
     def test_broken_member(self):
         """A member that stays silent on a sound disk is made anew there if there is no other place."""
         self.assertEqual(next_step(disks(a=3), views("a-1", "a-2", "a-3", a2=31.0), DEAD_AFTER), Remove("a-2.m1"))

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.apply.commands import PinMember
 from dfs.metaserver.cluster.members import Members
 from dfs.metaserver.requests.members import ANNOUNCE_SECONDS, MemberRequests
-from dfs.protocol.errors import Unavailable
+from dfs.metaserver.test.bench import Bench
+from dfs.protocol.errors import BadRequest, Unavailable
 from dfs.protocol.messages import ChangeMember, MemberChange
 from dfs.raft.interfaces import RaftStatus
-from dfs.raft.membership import Change, Configuration
+from dfs.raft.membership import AddLearner, Change, Configuration
 
 
 class FakeRaft:
@@ -55,3 +59,25 @@ class RemovalTests(SynchronousTestCase):
         self.now += 1
         self.successResultOf(self.remove())
         self.assertEqual(len(self.raft.changes), 1)
+
+
+class AdditionTests(SynchronousTestCase):
+    def test_name_that_raft_has_forgotten(self) -> None:
+        """R54: the name of a former member is refused by its pin, also after thousands of others."""
+        bench = Bench()
+        for number in range(2000):
+            bench.do(PinMember(f"disk.m{number:04}", bytes(16)))
+
+        async def read_stale(query: Callable[[IKeyValueStore], object]) -> object:
+            return query(bench.machine.store)
+
+        raft: Any = FakeRaft()
+        services: Any = SimpleNamespace(members=Members({}), database=SimpleNamespace(read_stale=read_stale))
+
+        def add(name: str) -> Deferred[Any]:
+            request = ChangeMember(MemberChange.ADD, name, "h:2")
+            return Deferred.fromCoroutine(MemberRequests(services, raft).change(request))
+
+        self.assertIn("cannot be used again", str(self.failureResultOf(add("disk.m1999"), BadRequest).value))
+        self.successResultOf(add("disk.m2000"))
+        self.assertEqual(raft.changes, [AddLearner("disk.m2000", "h:2")])

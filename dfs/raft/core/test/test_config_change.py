@@ -26,6 +26,17 @@ class LimitTests(SynchronousTestCase):
         self.assertEqual(len(cluster.core("a").configuration.voters), 7)
         self.assertEqual(cluster.core("a").role, "leader")
 
+    def test_removed_names_make_room(self) -> None:
+        """R54: members come and go without end, and the one that was removed last cannot come back."""
+        cluster = Cluster("a", NoRandomness(), config=Config("?"))
+        cluster.elect("a")
+        for number in range(100):
+            name = f"{number:0100}"
+            for change in AddLearner(name, ""), Remove(name):
+                self.assertIsNone(cluster.do("a", "change", change).refusal, number)
+                cluster.settle()
+            self.assertEqual(cluster.do("a", "change", AddLearner(name, "")).refusal, Refusal.NAME_USED_BEFORE)
+
 
 class LeavingTests(SynchronousTestCase):
     """A member that was removed and is still being told so (R57)."""
