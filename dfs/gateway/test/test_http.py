@@ -1,7 +1,7 @@
 """HTTP's flow control and time-outs, and what the end of a connection looks like to the client."""
 
 from socket import SO_RCVBUF, SO_SNDBUF, SOL_SOCKET, create_server
-from socket import socket as RealSocket
+from socket import socket as real_socket
 from types import SimpleNamespace
 
 from twisted.internet import reactor
@@ -207,7 +207,7 @@ class KernelTests(TestCase):
             return Response(body=content)
 
         server = HttpServer(SimpleNamespace(reactor=reactor, wall_time=float, descriptors=4), respond, sent.callback)
-        client = RealSocket()
+        client = real_socket()
         self.addCleanup(client.close)
         client.settimeout(60)
         client.setsockopt(SOL_SOCKET, SO_RCVBUF, 4096)  # so most of the answer stays with the sender
