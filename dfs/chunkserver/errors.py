@@ -5,6 +5,9 @@ from __future__ import annotations
 from dfs.disk.errors import DiskError, DiskFull, ReadOnly
 from dfs.protocol.errors import DFSError, DiskFailed, NoSpace, ReplicaCorrupt
 
+CHECK_FOLDER = "check that this is the right disk, and with twistd check --data and --key-file"
+"""The advice for a folder that holds another cluster's data."""
+
 
 class RefusedStart(Exception):
     """The server cannot start on this folder or with these settings.  The message says what to do."""

@@ -58,6 +58,9 @@ class Parser(argparse.ArgumentParser):
     def takes(self, flag: str) -> bool:
         return flag in self._option_string_actions
 
+    def takes_value(self, flag: str) -> bool:
+        return self._option_string_actions[flag].nargs != 0
+
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
         """Parse as argparse does, but take leftover arguments as plain names, or else raise UsageError."""
         words = list(args)

@@ -11,7 +11,9 @@ from itertools import islice
 from attrs import frozen
 
 from dfs.cli.errors import UsageError
+from dfs.cli.flags import parser_of
 from dfs.cli.minio_environment import listen_address
+from dfs.cli.serve.command import SERVE
 from dfs.client.names import is_bucket_name
 from dfs.protocol.messages.safety import MAX_LABELS
 from dfs.runtime.local_cluster import BESIDE_MINIO
@@ -21,6 +23,7 @@ ADDRESS_FLAGS = {"--address": "--gateway", "--console-address": "--console"}
 NEEDLESS = ("--quiet", "--anonymous")  # dfs logs little, and no secret
 CERTIFICATES = "for HTTPS, use `dfs serve --cert FILE --cert-key FILE --https PORT` as the command"
 HINTS = {"--certs-dir": CERTIFICATES, "-S": CERTIFICATES, "--json": "set DFS_LOG_FORMAT=json instead"}
+NOT_PASSED_ON = ("--json", "--config", "--dir")  # MinIO means something else by the first two
 PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore", ".DS_Store"}
 
 
@@ -38,13 +41,14 @@ class Translation:
 
 def translate(words: Sequence[str], volumes: str = "", base: str = "/") -> Translation:
     """Translate the arguments of ``minio server`` into flags and folders of `dfs serve`.  Raises UsageError for what
-    dfs cannot obey.
+    dfs cannot obey.  The flags of `dfs serve` are passed on, because its messages advise them.
 
     :param words: what follows ``minio server``.
     :param volumes: MINIO_VOLUMES, which counts if no folder is named.
     :param base: the folder in which MinIO would run.
     """
     found = Translation([], [], [])
+    own = parser_of("dfs serve", "", SERVE)
     rest = iter(words)
     patterns = []
     for word in rest:
@@ -57,6 +61,8 @@ def translate(words: Sequence[str], volumes: str = "", base: str = "/") -> Trans
                 found.flags.append(f"{ADDRESS_FLAGS[flag]}={address}")
         elif word in NEEDLESS:
             found.dropped.append(word)
+        elif own.takes(flag) and flag not in NOT_PASSED_ON:
+            found.flags.append(word if has_value or not own.takes_value(flag) else _with_value(flag, rest))
         elif word.startswith("-"):
             raise UsageError(f"dfs has nothing like MinIO's {flag}", HINTS.get(flag, "leave it out of the command"))
         else:
@@ -69,6 +75,13 @@ def translate(words: Sequence[str], volumes: str = "", base: str = "/") -> Trans
     if len(found.folders) > MAX_LABELS:
         raise UsageError(f"a machine has at most {MAX_LABELS} disks", "name fewer folders")
     return found
+
+
+def _with_value(flag: str, rest: Iterator[str]) -> str:
+    """Join a flag and the next word."""
+    if (value := next(rest, "--")).startswith("--"):
+        raise UsageError(f"{flag} needs a value", "see `dfs serve --help`")
+    return f"{flag}={value}"
 
 
 def prepared_buckets(volume: str) -> list[str] | None:

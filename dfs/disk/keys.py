@@ -126,7 +126,7 @@ class DiskKeys:
         if key is None:
             raise WrongKey(
                 f"{what} is encrypted with the disk key {wanted.hex()}, which is not in {self.path}: give the right"
-                " --disk-key-file"
+                " disk key file"
             )
         try:
             return _cipher(key, head).decrypt(NONCE, sealed[START:], head + purpose)

@@ -165,7 +165,7 @@ class Issuer:
         try:
             ring = Ring.decode(read_key_file(RealDisk(), self._key_file))
         except (DiskError, DFSError) as error:
-            raise SettingError(f"--key-file: {error}") from None
+            raise SettingError(f"the cluster key: {error}") from None
         if self._folder and ring != self._published:
             _keep(self._folder, {TRUSTED: authority.authorities(ring)})
             self._published = ring
@@ -265,7 +265,7 @@ def _keep(folder: str, files: dict[str, bytes]) -> None:
         for name, content in files.items():
             _write(os.path.join(folder, name), content, 0o600 if name == OWN_KEY else 0o644)
     except OSError as error:
-        raise SettingError(f"cannot keep a certificate in {folder}: {error.strerror}; choose another --data") from None
+        raise SettingError(f"cannot keep a certificate in {folder}: {error.strerror}; choose another folder") from None
 
 
 def _write(path: str, content: bytes, mode: int) -> None:

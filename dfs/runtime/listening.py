@@ -29,7 +29,8 @@ def server_endpoint(reactor: Any, description: str) -> IStreamServerEndpoint:
             except TypeError:
                 """It was named by its place: tcp:PORT:INTERFACE:BACKLOG."""
     except Exception as error:  # noqa: BLE001 - each kind of endpoint has errors of its own
-        raise SettingError(f"--listen {description}: {error}; write it as in tcp:7000:interface=127.0.0.1") from None
+        hint = "write it as in tcp:7000:interface=127.0.0.1"
+        raise SettingError(f"twistd's --listen {description}: {error}; {hint}") from None
     return endpoint
 
 
@@ -65,7 +66,7 @@ def check_port_free(description: str) -> None:
         failure.trap(OSError, OverflowError)
         raise SettingError(
             f"cannot listen at {description}: {getattr(failure.value, 'strerror', None) or failure.value}; stop the "
-            "program that uses the port, or choose another --listen"
+            "program that uses the port, or with twistd choose another --listen"
         )
 
 

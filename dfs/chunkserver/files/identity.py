@@ -21,7 +21,7 @@ from __future__ import annotations
 from attrs import evolve
 from crc32c import crc32c
 
-from dfs.chunkserver.errors import RefusedStart
+from dfs.chunkserver.errors import CHECK_FOLDER, RefusedStart
 from dfs.chunkserver.files.numbers import format_numbers
 from dfs.chunkserver.files.paths import HEX, chunk_folders
 from dfs.codec.record import record
@@ -97,7 +97,7 @@ def open_folder(disk: IDisk, root: str, node: str, cluster: bytes) -> OpenFolder
         disk.make_folders(root)
         lock = disk.lock(f"{root}/lock")
     except Locked as error:
-        raise RefusedStart(f"{root} is in use by another process; stop it, or choose another --data") from error
+        raise RefusedStart(f"{root} is in use by another process; stop it, or choose another folder") from error
     except DiskError as error:
         raise RefusedStart(explain(root, error)) from error
     try:
@@ -146,8 +146,7 @@ def _read(disk: IDisk, root: str, node: str, cluster: bytes) -> FolderIdentity |
     found = read(disk, root)
     if found.cluster != cluster:
         raise RefusedStart(
-            f"{root} belongs to cluster {found.cluster.hex()}, but the key is for {cluster.hex()}: check --data and "
-            "--key-file"
+            f"{root} belongs to cluster {found.cluster.hex()}, but the key is for {cluster.hex()}: {CHECK_FOLDER}"
         )
     if found.node != node:
         raise RefusedStart(f"{root} belongs to node {found.node}, not {node}: each node needs its own folder")

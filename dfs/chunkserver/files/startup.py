@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from dfs.chunkserver.errors import RefusedStart
+from dfs.chunkserver.errors import CHECK_FOLDER, RefusedStart
 from dfs.chunkserver.files import paths
 from dfs.chunkserver.files.footer import BadFooter, Footer
 from dfs.chunkserver.files.paths import Layout
@@ -161,8 +161,8 @@ def examine(disk: IDisk, layout: Layout, folder: str, name: str) -> Footer:
         file.close()
     if footer.cluster != layout.cluster:
         raise RefusedStart(
-            f"{path} is a replica of cluster {footer.cluster.hex()}, but the key is for {layout.cluster.hex()}: check "
-            "--data and --key-file"
+            f"{path} is a replica of cluster {footer.cluster.hex()}, but the key is for {layout.cluster.hex()}: "
+            f"{CHECK_FOLDER}"
         )
     if path != layout.path(footer.ref):
         raise BadFooter("misnamed", "the footer names another chunk")

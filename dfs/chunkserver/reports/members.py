@@ -188,4 +188,4 @@ class Reporters:
             self._refusing.add(address)
         served = self._status.number or self._status.founding.known
         if not served and self._refusing.issuperset(self._given):
-            self._refused(f"{error.message}; check --key-file and --meta")
+            self._refused(f"{error.message}; check --meta, and with twistd --key-file")

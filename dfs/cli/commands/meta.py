@@ -174,7 +174,9 @@ def backup_document(backups: Backups) -> dict[str, Any]:
 
 
 def _add_member_flags(parser: Parser) -> None:
-    parser.add_argument("--name", required=True, help="the server's --node-id; a name cannot be used twice")
+    parser.add_argument(
+        "--name", required=True, help="its name in `twistd dfs-meta --node-id`; a name cannot be used twice"
+    )
     parser.add_argument(
         "--address", required=True, metavar="HOST:PORT", help="the address at which the other servers reach it"
     )
@@ -197,7 +199,7 @@ META = (
     Action("list", "List the metadata servers and how far each has caught up.", Command(meta)),
     Action(
         "add",
-        "Add a server that was started with --join. It votes once it has caught up.",
+        "Add a server of `twistd dfs-meta --join`. It votes once it has caught up.",
         Command(meta, _add_member_flags),
     ),
     Action("promote", "Let a learner vote, once it has caught up.", Command(meta, _member_flags)),

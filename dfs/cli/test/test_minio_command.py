@@ -7,6 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import UsageError
 from dfs.cli.minio_command import Translation, translate
+from dfs.cli.parse import parse
 
 
 class TranslationTests(SynchronousTestCase):
@@ -26,6 +27,15 @@ class TranslationTests(SynchronousTestCase):
         found = translate(["--address=minio:9000", "--console-address=:0", "./data"])
         self.assertEqual(found, Translation(["--gateway=172.18.0.2:9000"], ["/data"], ["--console-address"]))
 
+    def test_flags_of_dfs(self):
+        """The flags of `dfs serve` are passed on, such as the one that the refusal of Unraid's share advises."""
+        found = translate(["--any-folder", "/data", "--metadata", "/ssd", "--trusted-proxy=10.0.0.1"])
+        self.assertEqual(
+            found, Translation(["--any-folder", "--metadata=/ssd", "--trusted-proxy=10.0.0.1"], ["/data"], [])
+        )
+        options = parse(["serve", *found.flags, *found.folders])
+        self.assertEqual((options.any_folder, options.metadata, options.names), (True, "/ssd", ["/data"]))
+
     def test_variable(self):
         """MINIO_VOLUMES counts where the command names no folder."""
         self.assertEqual([translate(words, "/a /b").folders for words in ([], ["/c"])], [["/a", "/b"], ["/c"]])
@@ -36,6 +46,8 @@ class TranslationTests(SynchronousTestCase):
             "http://minio{1...4}/data": "--peers",
             "--certs-dir /certs /data": "--cert",
             "--ftp=address=:8021 /data": "leave it out",
+            "--config minio.yaml /data": "leave it out",
+            "/data --metadata": "dfs serve --help",
             "/d{4...1}": "{1...4}",
             "/d{1...99999999999}": "fewer",
         }.items():

@@ -1,4 +1,6 @@
-"""Every command, flag and variable that a message names exists.  The messages are found in the source."""
+"""Every command, flag and variable that a message names exists, and each flag is taken by the program that its reader
+runs.  The messages are found in the source.
+"""
 
 import ast
 import re
@@ -11,6 +13,7 @@ from dfs.chunkserver import tap as chunk_tap
 from dfs.cli.command import Command
 from dfs.cli.errors import UsageError
 from dfs.cli.flags import common, parser_of
+from dfs.cli.minio_command import translate
 from dfs.cli.parse import _choose, _top_menu
 from dfs.cli.serve.command import VARIABLES
 from dfs.cli.table import ROWS, load
@@ -26,6 +29,7 @@ VALUE = "VALUE"
 """Stands for what a message computes."""
 
 COMMAND = re.compile(r"`(?:sudo )?(dfs [^`]*)`")
+NAMED_COMMAND = re.compile(rf"\b(?:dfs}}?|{VALUE}) (?=([a-z][a-z-]*))")  # the path of dfs may be computed
 FLAG = re.compile(r"(?<![\w-])--[a-z][a-z0-9-]*[a-z0-9](?![\w-])")
 VARIABLE = re.compile(r"\bDFS_[A-Z0-9_]*[A-Z0-9]\b")
 OF_OTHER_PROGRAMS = {
@@ -33,6 +37,65 @@ OF_OTHER_PROGRAMS = {
     "useradd": ("--system", "--home-dir", "--shell"),
     "systemctl": ("--now",),
 }
+
+SERVE = "serve", "minio"
+"""`dfs serve`, and the container with MinIO's command."""
+
+READERS = {
+    # Only those who start a server by hand get these.
+    "chunkserver/tap": ("dfs-chunk",),
+    "metaserver/options": ("dfs-meta",),
+    "gateway/tap": ("dfs-gateway",),
+    "runtime/daemon": ("dfs-meta", "dfs-chunk", "dfs-gateway"),
+    "cli/commands/install": ("init|dfs-meta|dfs-chunk|dfs-gateway",),  # it also writes the units of all three
+    # Servers answer commands with these.
+    "metaserver/access/own_keys": ("user",),
+    "metaserver/apply/cluster/users": ("user",),
+    "metaserver/apply/files/uploads": ("upload",),
+    "metaserver/apply/files/": ("upload", "copy", "rename", "compose"),
+    "metaserver/requests/nodes": ("node",),
+    "gateway/console/sign_on": ("login",),
+    "protocol/messages/space": ("trash|history",),
+    "protocol/security/backup_keys": ("mirror",),
+    # Whoever starts the server gets these, by hand or not.
+    "metaserver/requests/at_rest": (*SERVE, "dfs-meta", "dfs-chunk"),
+    "metaserver/requests/metrics": (*SERVE, "dfs-gateway"),
+    "metaserver/apply/cluster/nodes": (*SERVE, "dfs-chunk"),
+    "metaserver/requests/chunk_servers": (*SERVE, "dfs-chunk"),
+    "metaserver/": (*SERVE, "dfs-meta"),
+    "protocol/connection/hello": (*SERVE, "dfs-meta"),
+    "chunkserver/": (*SERVE, "dfs-chunk"),
+    "gateway/": (*SERVE, "dfs-gateway"),
+    "client/sync/importing/proxies": (*SERVE, "dfs-gateway"),
+    "client/health/": SERVE,
+    "serve/": SERVE,
+    "cli/serve/": SERVE,
+    # The client's errors, by the commands that print them.
+    "client/admin/keys": ("key",),
+    "client/admin/replica_lists": ("rebuild",),
+    "client/download/": ("download",),
+    "client/small/write_files": ("download",),
+    "client/trees": ("download",),
+    "client/upload/": ("upload",),
+    "client/walk": ("upload",),
+    "client/history": ("undo",),
+    "client/oidc/": ("sso",),
+    "client/sync/importing/": ("import",),
+    "client/sync/mirror/": ("mirror",),
+    "client/sync/": ("sync|mirror|import",),
+    "client/": ("dfs",),
+    "cli/": ("dfs",),
+    "protocol/connecting/": ("dfs",),
+    "runtime/errors": ("dfs",),
+    "": (*SERVE, "dfs-meta", "dfs-chunk"),
+}
+"""The programs that are run by those who read a module's messages.  The first row whose path fits counts.
+
+Each of the programs must take the flags that a message advises, unless the message names the program that it means.
+``a|b`` is one of two commands, and ``dfs`` is any.  A module that defines commands is read by their users.
+"""
+
+PLUGINS = {"dfs-meta": meta_tap, "dfs-chunk": chunk_tap, "dfs-gateway": gateway_tap}
 
 
 def text_of(node):
@@ -83,12 +146,46 @@ def parsers_below(entry):
 
 
 @cache
-def known_flags():
-    parsers = [_top_menu(), *(parser for row in ROWS for parser in parsers_below(row))]
-    daemons = [tap.Options() for tap in (meta_tap, chunk_tap, gateway_tap)]
-    flags = {flag for parser in parsers for flag in parser._option_string_actions}
-    flags |= {f"--{name.rstrip('=')}" for daemon in daemons for name in daemon.longOpt}
-    return flags.union(*OF_OTHER_PROGRAMS.values())
+def flags_of(program):
+    """The flags that a program of READERS takes, as its real parser says."""
+    if "|" in program:
+        return set().union(*map(flags_of, program.split("|")))
+    if program in PLUGINS:
+        return {f"--{name.rstrip('=')}" for name in PLUGINS[program].Options().longOpt}
+    if program in OF_OTHER_PROGRAMS:
+        return set(OF_OTHER_PROGRAMS[program])
+    if program == "minio":
+        return set(filter(minio_takes, flags_of("serve")))
+    if program == "dfs":
+        return set(_top_menu()._option_string_actions).union(*(flags_of(row.name) for row in ROWS))
+    rows = [row for row in ROWS if program in (row.name, row.short)]
+    return {flag for row in rows for parser in parsers_below(row) for flag in parser._option_string_actions}
+
+
+def minio_takes(flag):
+    try:
+        return bool(translate([flag, "9000"]).flags)
+    except UsageError:
+        return False
+
+
+def readers_of(path):
+    module = path.removeprefix("dfs/").rpartition(".")[0]
+    if commands := [row.name for row in ROWS if f"cli.{row.place}".startswith(f"{module.replace('/', '.')}:")]:
+        return ("|".join(commands),)
+    return next(programs for prefix, programs in READERS.items() if module.startswith(prefix))
+
+
+def fault_of_flag(flag, text, path):
+    """Why somebody who reads this text could not use the flag, or ""."""
+    readers = readers_of(path)
+    named = NAMED_COMMAND.findall(text) + [name for name in OF_OTHER_PROGRAMS if name in text]
+    if "twistd" in text:
+        named += [name for name in PLUGINS if name in text] or [name for name in readers if name in PLUGINS]
+    if meant := [program for program in named if flag in flags_of(program)]:
+        readers = SERVE if meant == ["serve"] and "minio" in readers else ()
+    refusing = [program for program in readers if flag not in flags_of(program)]
+    return f"{flag} is not taken by {', '.join(refusing)}" if refusing else ""
 
 
 @cache
@@ -124,21 +221,21 @@ def fault_of_command(line):
     return f"`{line}` takes no {unknown[0]}" if unknown else ""
 
 
-def faults_of(text):
+def faults_of(text, path):
     faults = [fault for line in COMMAND.findall(text) if (fault := fault_of_command(line))]
     if " " in text:  # a flag by itself is declared, or given to another program
         outside = re.sub(r"`[^`]*`", lambda code: code[0] if code[0].startswith("`--") else "", text)
-        faults += [f"there is no flag {flag}" for flag in FLAG.findall(outside) if flag not in known_flags()]
+        faults += [fault for flag in FLAG.findall(outside) if (fault := fault_of_flag(flag, text, path))]
         faults += [f"nothing reads {name}" for name in VARIABLE.findall(text) if name not in known_variables()]
     return faults
 
 
 class NamedCommandTests(SynchronousTestCase):
     def test_product(self):
-        """No message or advice of the product names what does not exist."""
+        """No message or advice of the product names what does not exist, or a flag that its reader cannot use."""
         texts = product_texts()
         self.assertGreater(sum(len(COMMAND.findall(text)) for _, text in texts), 300)
-        self.assertEqual([f"{path}: {fault}" for path, text in texts for fault in faults_of(text)], [])
+        self.assertEqual([f"{path}: {fault}" for path, text in texts for fault in faults_of(text, path)], [])
 
     def test_faults_are_seen(self):
         """A wrong command, action, flag or variable is found in a message, an f-string and the words of advice."""
@@ -146,8 +243,24 @@ class NamedCommandTests(SynchronousTestCase):
             ('fail("run `dfs heal`")', "there is no command `dfs heal`"),
             ('fail(f"run `dfs --dir {disk} meta erase {folder}`")', "erase"),
             ('Advice(commands=(("dfs", "retire", name, "--recover"),))', "takes no --recover"),
-            ('fail("start it with --no-such-flag")', "there is no flag --no-such-flag"),
+            ('fail("start it with --no-such-flag")', "--no-such-flag is not taken"),
             ('fail(f"raise DFS_NO_SUCH to {size}")', "nothing reads DFS_NO_SUCH"),
         ):
-            (found,) = (each for text in texts_in(source) for each in faults_of(text))
+            (found,) = (each for text in texts_in(source) for each in faults_of(text, "dfs/cli/run.py"))
             self.assertIn(fault, found)
+
+    def test_flag_of_another_program(self):
+        """A flag that exists is a fault where some reader's program lacks it, unless the message says whose it is."""
+        for path, text, faults in (
+            (
+                "chunkserver/server.py",
+                "add --disk-is-encrypted yes",
+                ["--disk-is-encrypted is not taken by serve, minio"],
+            ),
+            ("chunkserver/server.py", "with twistd, choose another --data", []),
+            ("chunkserver/server.py", "with twistd, add --peers", ["--peers is not taken by dfs-chunk"]),
+            ("gateway/origin.py", "add --any-folder", ["--any-folder is not taken by dfs-gateway"]),
+            ("serve/machine.py", "start `dfs serve` with --json", ["--json is not taken by minio"]),
+            ("cli/files/ends.py", "add --recursive", ["--recursive is not taken by head|tail"]),
+        ):
+            self.assertEqual(faults_of(text, f"dfs/{path}"), faults)

@@ -51,8 +51,8 @@ WAIT_FOR_HEALING = Advice("Wait: it heals by itself.", is_wait=True)
 WAIT_FOR_CONVERSION = Advice("Wait: files are being converted to the redundancy of their buckets.", is_wait=True)
 FIND_SINGLE_COPIES = Advice(
     "See which buckets have one copy.",
-    "A file that was stored with `--replication 1`, or that a recovery has added with one copy, keeps its one copy "
-    "until it is stored again.",
+    "A file that was stored by `dfs put --replication 1`, or that a recovery has added with one copy, keeps its one "
+    "copy until it is stored again.",
     (("dfs", "redundancy"),),
 )
 SEE_CONVERSION = Advice(
@@ -593,7 +593,7 @@ def _renew_key(name: str, layout: Layout) -> Advice:
     servers: list[Disk | Member] = [*layout.disks, *layout.members]
     where = next((layout.machine_name(each.host) for each in servers if each.name == name), "its machine")
     text = f"Copy the key file that `dfs key retire` wrote over the old one on {where}, and restart dfs there."
-    return Advice(text, "That file is the --key-file of that command, or else cluster.key in its --dir.")
+    return Advice(text, "That file is the --key-file of `dfs key retire`, or else cluster.key in its --dir.")
 
 
 def _check_metadata_disk(kind: ProblemKind, name: str, layout: Layout) -> list[Advice]:

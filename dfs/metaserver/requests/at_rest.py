@@ -55,7 +55,8 @@ class AtRestRequests:
         if plain := [name for name, disk in disks if disk is not None and not disk.encrypted]:
             raise BadRequest(
                 f"these chunk servers have disks that are not encrypted: {', '.join(plain[:MAX_NAMED])}",
-                hint="convert them as `dfs manual security` says; on dm-crypt, start them with --disk-is-encrypted yes",
+                hint="convert them as `dfs manual security` says; on dm-crypt, start them with "
+                "DFS_DISK_IS_ENCRYPTED=yes",
             )
         if unknown := [name for name, disk in disks if disk is None]:
             names = ", ".join(unknown[:MAX_NAMED])
@@ -70,5 +71,5 @@ def check_admitted(services: Services, request: m.Register) -> None:
     if services.machine.accounts.at_rest and not request.encrypted:
         raise Forbidden(
             f"this cluster stores files only on encrypted disks, and that of {request.name} is not",
-            hint="start it with an empty folder and --disk-key-file, or run `dfs protect off --at-rest`",
+            hint="start it with an empty folder and DFS_DISK_KEY_FILE, or run `dfs protect off --at-rest`",
         )

@@ -330,7 +330,7 @@ def _check_rack(request: Register) -> None:
     """
     if not request.rack.isprintable():
         raise Forbidden(
-            f"{request.rack!r} is not a valid rack name", hint="start it with a --rack that has no control characters"
+            f"{request.rack!r} is not a valid rack name", hint="give twistd a --rack that has no control characters"
         )
 
 

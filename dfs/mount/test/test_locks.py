@@ -12,6 +12,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.mount import locks
 from dfs.mount.locks import Lock, Locks
 
+F_OFD_SETLK = 37  # some builds of Python lack the name
+
 
 def record(owner, first, last, is_exclusive=True):
     return Lock(owner, owner, False, first, last, is_exclusive)
@@ -44,7 +46,7 @@ class LockTests(SynchronousTestCase):
                         wanted = is_granted(fcntl.flock, file, how | fcntl.LOCK_NB)
                     else:
                         request = struct.pack("hhqqi4x", kind, 0, first, length, 0)
-                        wanted = is_granted(fcntl.fcntl, file, fcntl.F_OFD_SETLK, request)
+                        wanted = is_granted(fcntl.fcntl, file, F_OFD_SETLK, request)
                     lock = Lock(owner, owner, is_flock, first, first + length - 1, kind == fcntl.F_WRLCK)
                     if kind == fcntl.F_UNLCK:
                         table.unlock("file", lock)

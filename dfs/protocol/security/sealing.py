@@ -37,5 +37,7 @@ def read_key(path: str, keys: DiskKeys | None, disk: IDisk = _REAL) -> bytes:
     if not (sealed := sealed_content(path, disk)):
         return read_key_file(disk, path)
     if keys is None:
-        raise WrongKey(f"{path} is encrypted, and needs the disk key: give --disk-key-file or set DFS_DISK_KEY_FILE")
+        raise WrongKey(
+            f"{path} is encrypted, and needs the disk key: give `dfs serve` --disk-key-file, or set DFS_DISK_KEY_FILE"
+        )
     return keys.unseal(PURPOSE, sealed, path)

@@ -94,7 +94,7 @@ def register(state: Transaction, command: RegisterNode) -> NodeRegistered:
     if record.name != command.name:
         raise Forbidden(
             f"this folder belongs to {quoted(record.name)}, not {quoted(command.name)}",
-            hint=f"start it with --node-id {record.name}, or give {quoted(command.name)} a folder of its own",
+            hint=f"give twistd --node-id {record.name}, or give {quoted(command.name)} a folder of its own",
         )
 
     returned = record.standing == Standing.DEAD
@@ -116,7 +116,7 @@ def _check_holder_is_dead(state: Transaction, name: str, holder: int) -> None:
     if record is not None and record.standing != Standing.DEAD:
         raise Unavailable(
             f"{quoted(name)} is alive with another folder",
-            hint="if that folder is gone, wait until the node is declared dead; else choose another --node-id",
+            hint="if that folder is gone, wait until the node is declared dead; else give twistd another --node-id",
         )
 
 
