@@ -30,6 +30,8 @@ from dfs.client.health.assessment import assess
 from dfs.client.health.capacity import used_space
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import layout_of
+from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.levels import LEVEL_8
 from dfs.protocol.messages import (
     Authority,
     Backups,
@@ -38,6 +40,7 @@ from dfs.protocol.messages import (
     GetAuthority,
     GetBackups,
     GetChunkMetrics,
+    GetGatewayLevel,
     GetLineage,
     GetMembers,
     GetMetrics,
@@ -67,6 +70,7 @@ from dfs.protocol.messages import (
     SpaceUse,
     Status,
     Trends,
+    Understood,
     Unprotected,
     Usage,
 )
@@ -243,6 +247,13 @@ class Monitor:
     async def report(self, report: ReportGateway) -> None:
         """For gateways: send their counters to the leader."""
         await self._context.ask(report, Done)
+
+    async def gateway_level(self) -> int:
+        """For gateways: ask the leader for a feature level that all gateways have."""
+        try:
+            return (await self._context.ask(GetGatewayLevel(), Understood)).level
+        except UnknownRequest:
+            return LEVEL_8
 
     async def poll_notifications(self, poll: PollNotifications) -> Notifications:
         """For gateways: ask the leader who sends notifications, and to whom."""

@@ -8,6 +8,7 @@ call         one authenticated request, as an operation sees it
 encryption   SSE-S3, while all disks are encrypted
 headers      which headers are refused, because no operation would obey them
 payload      a request's body: ``aws-chunked``, and every check of its bytes
+ids          the ids of uploads and the continuation tokens, as text
 conditions   If-Match and the like, and ranges
 auth/        who sent a request
 forms/       uploads by a browser's form

@@ -5,7 +5,6 @@ request to the metadata servers; nothing is cached.
 from __future__ import annotations
 
 import re
-from base64 import b64decode, urlsafe_b64encode
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -19,6 +18,7 @@ from dfs.gateway.s3.auth.actions import may_see_tags, tagged
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, Markup, answer, element, escape, exact_timestamp, timestamp
 from dfs.gateway.s3.errors import S3Error
+from dfs.gateway.s3.ids import parse_token, show_token
 from dfs.gateway.s3.versions import FOREIGN, parse_id, show_id
 from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.messages import GUEST, Action, FileInfo, FilePage, Layer
@@ -135,16 +135,13 @@ async def list_objects(call: Call) -> Response:
 async def list_objects_v2(call: Call) -> Response:
     token = call.query.get("continuation-token")
     start = call.query.get("start-after")
-    try:
-        after = b64decode(token, b"-_", validate=True).decode() if token else start or ""
-    except ValueError:
-        raise S3Error("InvalidArgument", "the continuation token is not one that a listing gave") from None
+    after = parse_token(token) if token else start or ""
     elements, last = await _page(call, after, OWNED if call.query.get("fetch-owner") == "true" else "")
     position = {
         "KeyCount": len(elements["Contents"]) + len(elements["CommonPrefixes"]),
         "StartAfter": start and encoder(call)(start),
         "ContinuationToken": token,
-        "NextContinuationToken": last and urlsafe_b64encode(last.encode()).decode(),
+        "NextContinuationToken": last and show_token(last),
     }
     return answer("ListBucketResult", position | elements)
 

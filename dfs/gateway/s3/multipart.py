@@ -20,6 +20,7 @@ from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.checksums import COMPOSITE, FULL_OBJECT
 from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
+from dfs.gateway.s3.ids import parse_upload_id, show_upload_id
 from dfs.gateway.s3.listing import encoder
 from dfs.gateway.s3.objects import copy_source, source_header
 from dfs.protocol.errors import FileNotFound, UploadGone
@@ -33,18 +34,13 @@ WANTED_CHECKSUM = f"{metadata.S3}checksum"  # of an open upload: the algorithm, 
 OWNERS = {"Initiator": OWNER, "Owner": OWNER, "StorageClass": "STANDARD"}
 
 
-def _show_id(upload: MultipartUpload) -> str:
-    return f"{upload.upload_id:016x}"
-
-
-def _parse_id(text: str) -> int:
-    if not re.fullmatch("[0-9a-f]{16}", text):
-        raise S3Error("NoSuchUpload", "there is no upload of this id")
-    return int(text, 16)
+async def _gateway_level(call: Call) -> int:
+    """A feature level that all gateways have.  The client may hand an upload's id to any of them."""
+    return await (await call.services.client()).monitor.gateway_level()
 
 
 async def _upload(call: Call) -> MultipartUpload:
-    return await call.fs.multipart.get(call.name, _parse_id(call.query["uploadId"]))
+    return await call.fs.multipart.get(call.name, parse_upload_id(call.query["uploadId"]))
 
 
 def _wanted_checksum(upload: MultipartUpload) -> tuple[str, str]:
@@ -81,8 +77,9 @@ async def create(call: Call) -> Response:
         with suppress(FileNotFound):
             await call.fs.stat(call.name)
             raise conditions.failed()
+    level = await _gateway_level(call)
     upload = await call.fs.multipart.begin(call.name, properties, call.services.config.replication, lock=lock)
-    result = {"Bucket": call.bucket, "Key": call.key, "UploadId": _show_id(upload)}
+    result = {"Bucket": call.bucket, "Key": call.key, "UploadId": show_upload_id(upload.upload_id, level)}
     return answer("InitiateMultipartUploadResult", result, headers)
 
 
@@ -211,7 +208,7 @@ async def list_parts(call: Call) -> Response:
     result = {
         "Bucket": call.bucket,
         "Key": call.key,
-        "UploadId": _show_id(upload),
+        "UploadId": call.query["uploadId"],
         "ChecksumAlgorithm": algorithm or None,
         "ChecksumType": kind or None,
         "PartNumberMarker": after,
@@ -229,7 +226,8 @@ async def list_uploads(call: Call) -> Response:
     prefix, delimiter, marker, id_marker = (call.query.get(name, "") for name in names)
     limit = call.limit("max-uploads")
     encode = encoder(call)
-    after = call.folder + marker, _parse_id(id_marker) if id_marker else LAST_ID
+    level = await _gateway_level(call)
+    after = call.folder + marker, parse_upload_id(id_marker) if id_marker else LAST_ID
     uploads: list[dict[str, Any]] = []
     folders: list[dict[str, str]] = []
     last = marker
@@ -243,7 +241,7 @@ async def list_uploads(call: Call) -> Response:
             continue
         if more := len(uploads) + len(folders) == limit:
             break
-        last, last_id = (folder, "") if folder else (key, _show_id(upload))
+        last, last_id = (folder, "") if folder else (key, show_upload_id(upload.upload_id, level))
         if folder:
             folders.append({"Prefix": encode(folder)})
         else:

@@ -34,7 +34,7 @@ async def put(call: Call) -> Response:
     tags = tags_in(await call.document())
     limit = MAX_TAGS if call.key else MAX_BUCKET_TAGS
     version_id = await call.change_properties(lambda former: with_tags(former, tags, limit))
-    return Response(200 if call.key else 204, id_header(version_id, call.version_id))
+    return Response(200, id_header(version_id, call.version_id))
 
 
 async def delete(call: Call) -> Response:

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from bench.s3.setup import served
 from dfs.gateway.test.clients import SCRIPTS, boto_client, client_environment, run_script
-from dfs.gateway.test.clients.installed import CONDA_FORGE, programs
+from dfs.gateway.test.clients.installed import CONDA_FORGE, NPM, programs
 from dfs.manual import pages
 from dfs.test.pieces import ROOT
 
@@ -47,15 +47,15 @@ class ClientTests(SynchronousTestCase):
 
     def test_python_clients(self):
         """aws, boto3, pandas, pyarrow, pyiceberg, s3cmd and s3fs do their ordinary work."""
-        self.run_scripts(SCRIPTS.keys() - CONDA_FORGE)
+        self.run_scripts(SCRIPTS.keys() - CONDA_FORGE - NPM.keys())
 
     def test_other_clients(self):
-        """DuckDB, mc, rclone, restic and s5cmd do their ordinary work."""
-        self.run_scripts(CONDA_FORGE)
+        """DuckDB, mc, MinIO's SDK for JavaScript, rclone, restic and s5cmd do their ordinary work."""
+        self.run_scripts(CONDA_FORGE | NPM)
 
     def test_recipes(self):
         """Each recipe of the manual stores something, with the keys of a user who has only that bucket."""
-        self.assertEqual(SCRIPTS.keys() - {name for name, _, _ in recipes()}, {"boto3", "s3fs"})
+        self.assertEqual(SCRIPTS.keys() - {name for name, _, _ in recipes()}, {"boto3", "minio_js", "s3fs"})
         missing = []
         with served() as gateway:
             gateway.cluster.dfs("mkdir", "app")

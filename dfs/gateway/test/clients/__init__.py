@@ -11,10 +11,11 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from dfs.gateway.test.clients.installed import programs
+from dfs.gateway.test.clients.installed import NPM, node_modules, programs
 
 REGION = "us-east-1"
 SCRIPTS = {path.stem.removeprefix("with_"): path for path in sorted(Path(__file__).parent.glob("with_*"))}
+INTERPRETERS = {".sh": ["bash", "-euxo", "pipefail"], ".py": [sys.executable], ".cjs": ["node"]}
 TREE = {"empty": 0, "a b+c=d&é.txt": 100, "deep/er/100%.bin": 70_000, "large": 17 << 20}
 
 
@@ -43,6 +44,7 @@ def client_environment(url: str, keys: tuple[str, str], home: str, certificate: 
         "AWS_MAX_ATTEMPTS": "1",
         "SSL_CERT_FILE": certificate,
         "REQUESTS_CA_BUNDLE": certificate,
+        "NODE_EXTRA_CA_CERTS": certificate,
         "RCLONE_CONFIG_DFS_TYPE": "s3",
         "RCLONE_CONFIG_DFS_PROVIDER": "Other",
         "RCLONE_CONFIG_DFS_ENDPOINT": url,
@@ -55,18 +57,18 @@ def client_environment(url: str, keys: tuple[str, str], home: str, certificate: 
 def run_script(name: str, environment: dict[str, str]) -> None:
     """Raises AssertionError with the end of its output if it fails, SkipTest if the client is missing."""
     script = SCRIPTS[name]
-    shell = ["bash", "-euxo", "pipefail"] if script.suffix == ".sh" else [sys.executable]
+    command = [*INTERPRETERS[script.suffix], str(script)]
     environment = {
         **environment,
         "PATH": f"{programs(name)}:{environment['PATH']}",
         "PYTHON": sys.executable,
         "BUCKET": f"{name}-{os.urandom(4).hex()}",
     }
+    if name in NPM:
+        environment["NODE_PATH"] = str(node_modules(name))
     with tempfile.TemporaryDirectory() as folder:
         for path, size in TREE.items():
             Path(folder, "tree", path).parent.mkdir(parents=True, exist_ok=True)
             Path(folder, "tree", path).write_bytes(os.urandom(size))
-        done = subprocess.run(
-            [*shell, script], cwd=folder, env=environment, capture_output=True, text=True, timeout=300
-        )
+        done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=300)
     assert not done.returncode, f"{name}, {environment['AWS_ENDPOINT_URL']}\n{done.stdout[-500:]}{done.stderr[-2000:]}"

@@ -20,6 +20,21 @@ CONDA_FORGE = {  # the packages of a program, and arguments that show whether it
         ["-unsigned", "-c", "SET autoinstall_known_extensions = false; LOAD httpfs"],  # as with_duckdb.sh does
     ),
 }
+NPM = {"minio_js": ("minio", 8)}  # the package of a library for Node.js, and its major version
+
+
+def node_modules(name: str) -> Path:
+    """The folder in which Node.js finds a client, which npm installs.  Raises SkipTest if it cannot be had."""
+    package, version = NPM[name]
+    done = FOLDER / name / "installed"
+    if not done.exists():
+        install = ["npm", "install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix"]
+        with suppress(FileNotFoundError, subprocess.SubprocessError):
+            subprocess.run([*install, done.parent, f"{package}@{version}"], check=True, timeout=INSTALL_TIMEOUT)
+            done.touch()
+    if not done.exists() or not shutil.which("node"):
+        raise SkipTest(f"install node on PATH, and an npm that reaches the package {package}")
+    return done.parent / "node_modules"
 
 
 def programs(name: str) -> Path:
