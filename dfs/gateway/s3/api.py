@@ -4,6 +4,7 @@ errors.
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from functools import partial
 
@@ -32,7 +33,15 @@ from dfs.protocol.values import MAX_NAME
 
 SUBRESOURCES = {route.partition("?")[2].removesuffix(" copy") for route in OPERATIONS}
 OF_OBJECTS = {"attributes", "tagging", "acl", "retention", "legal-hold", "uploadId", "torrent", "annotation"}
-"""The subresources that S3 has for reading an object.  There any other parameter is a link's own, as against caches."""
+"""The subresources that S3 has for reading an object."""
+
+UNSUPPORTED = {
+    "abac", "accelerate", "analytics", "annotation", "default-storage-class", "intelligent-tiering", "inventory",
+    "max-directory-buckets", "metadataAnnotationTable", "metadataConfiguration", "metadataInventoryTable",
+    "metadataJournalTable", "metadataTable", "metrics", "part", "renameObject", "restore", "select", "session",
+    "torrent",
+}  # fmt: skip
+"""The parameters that choose an operation which dfs lacks, whatever value they have."""
 
 MAY_BE_EMPTY = (
     "prefix", "delimiter", "marker", "start-after", "continuation-token", "fetch-owner", "key-marker", "max-",
@@ -49,11 +58,11 @@ def route_of(request: Request, bucket: str, key: str) -> str:
     names = {
         name
         for name, value in request.query.items()
-        if name in SUBRESOURCES or not (value or name.lower().startswith(MAY_BE_EMPTY))
+        if name in SUBRESOURCES or name in UNSUPPORTED or not (value or name.lower().startswith(MAY_BE_EMPTY))
     }
     is_read = request.method in ("GET", "HEAD")
-    if is_read and key:
-        names &= OF_OBJECTS
+    if is_read and key and names and _is_plain_read(request, names):
+        names.clear()
     if "partNumber" in request.query and not is_read and "uploadId" not in names:
         names.add("partNumber")
 
@@ -65,6 +74,17 @@ def route_of(request: Request, bucket: str, key: str) -> str:
         path = "/"
     copy = " copy" if request.method == "PUT" and "x-amz-copy-source" in request.headers else ""
     return f"{request.method} {path}{'?' if names else ''}{'&'.join(sorted(names))}{copy}"
+
+
+def _is_plain_read(request: Request, names: set[str]) -> bool:
+    """Whether these parameters of a read of an object are a link's own, as against caches, and not subresources.
+
+    An SDK signs in a header.  If it sends a word without a value, that chooses an operation, perhaps a very new one.
+    """
+    bare = {name for name in names if not request.query[name]}
+    if OF_OBJECTS & names:
+        return False
+    return "authorization" not in request.headers or not any(re.fullmatch("[A-Za-z-]+", name) for name in bare)
 
 
 def _with_hoisted_headers(request: Request) -> Request:

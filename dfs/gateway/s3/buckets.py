@@ -8,14 +8,14 @@ from contextlib import suppress
 from dfs.client.admin.users import require_actions
 from dfs.client.api import Client
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
-from dfs.client.s3_metadata import LOCATION, MAX_BUCKET_TAGS, with_tags
+from dfs.client.s3_metadata import LOCATION, MAX_BUCKET_TAGS, OWNERSHIP, with_tags
 from dfs.gateway.http import Response
 from dfs.gateway.s3 import locks
 from dfs.gateway.s3.auth.signature import REGION
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
-from dfs.gateway.s3.public import canned_acl
+from dfs.gateway.s3.public import canned_acl, ownership_of_new_bucket
 from dfs.protocol.errors import Forbidden, UploadGone
 from dfs.protocol.messages import Action
 from dfs.protocol.messages.history import VersionPage
@@ -60,13 +60,15 @@ async def create_bucket(call: Call) -> Response:
         raise S3Error("NotImplemented", f"dfs does not support the element {min(unknown)}; it has no directory buckets")
     location = document.findtext("LocationConstraint")
     tags = [(tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in document.iter("Tag")]
-    properties = with_tags(Properties().changed({LOCATION: location or None}), tags, MAX_BUCKET_TAGS)
     acl = canned_acl(call)
+    ownership = ownership_of_new_bucket(call, acl)
+    settings = Properties().changed({LOCATION: location or None, OWNERSHIP: ownership})
+    properties = with_tags(settings, tags, MAX_BUCKET_TAGS)
     is_locking = locks.is_wanted_for_bucket(call)
     if (bucket := await call.buckets.find(call.bucket)) is None:
         if not is_bucket_name(call.bucket):
             raise S3Error("InvalidBucketName", BUCKET_NAMES)
-        if acl:
+        if acl or ownership:
             await require_actions(call.fs.users, Action.PUT_PUBLIC, call.folder)
         if is_locking:
             await require_actions(call.fs.users, Action.PUT_VERSIONING | Action.PUT_LOCKING, call.folder)
@@ -81,6 +83,8 @@ async def create_bucket(call: Call) -> Response:
         raise S3Error("BucketAlreadyExists", f"the bucket exists, and this key has no right in {call.folder}")
     elif tags or acl not in (None, bucket.settings.public.acl):
         raise S3Error("BucketAlreadyOwnedByYou", "the bucket exists; change it with PutBucketTagging or PutBucketAcl")
+    elif ownership not in (None, bucket.properties.get(OWNERSHIP)):
+        raise S3Error("BucketAlreadyOwnedByYou", "the bucket exists; change it with PutBucketOwnershipControls")
     elif is_locking and bucket.settings.locking is None:
         raise S3Error("BucketAlreadyOwnedByYou", "the bucket exists; enable versioning and then object lock for it")
     return Response()

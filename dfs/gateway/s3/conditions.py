@@ -1,4 +1,4 @@
-"""Conditional requests and ranges (RFC 9110, sections 13 and 14)."""
+"""Conditional requests and ranges (RFC 9110, sections 13 and 14), and S3's own conditions of a delete."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from email.utils import mktime_tz, parsedate_tz
 
 from dfs.client.api import Client
 from dfs.client.s3_metadata import etag_of
-from dfs.gateway.s3.errors import S3Error
+from dfs.codec.record import record
+from dfs.gateway.s3.errors import S3Error, number
 from dfs.protocol.errors import FileNotFound
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import ANYTHING, NOTHING
@@ -61,6 +62,35 @@ async def replaceable(fs: Client, name: str, headers: dict[str, str]) -> int:
     if (wanted is not None and not matches(wanted, info)) or (unwanted is not None and matches(unwanted, info)):
         raise failed()
     return info.file_id
+
+
+@record
+class DeleteCondition:
+    """What must hold of an object that is to be deleted.  None stands for any value.
+
+    :ivar modified: in seconds, as Last-Modified has it.
+    """
+
+    etags: str | None
+    size: int | None
+    modified: int | None
+
+    @classmethod
+    def parse(cls, etags: str | None, size: str | None, modified: str | None) -> DeleteCondition | None:
+        """Parse the texts of a request.  Returns None if it has none.  Raises S3Error."""
+        if etags is None and size is None and modified is None:
+            return None
+        seconds = _seconds(modified)
+        if modified is not None and seconds is None:
+            raise S3Error("InvalidArgument", "write the time of a condition like Tue, 15 Oct 2024 15:04:05 GMT")
+        return cls(etags, None if size is None else number(size, "the size of a condition"), seconds)
+
+    def holds(self, info: FileInfo | None) -> bool:
+        """Whether it holds of this object, or with None of a delete marker."""
+        if info is None:
+            return self == DeleteCondition("*", None, None)
+        has_etag = self.etags is None or matches(self.etags, info)
+        return has_etag and self.size in (None, info.size) and self.modified in (None, info.last_change_ms // 1000)
 
 
 def parse_range(header: str) -> tuple[int | None, int | None]:

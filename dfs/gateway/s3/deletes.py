@@ -11,6 +11,7 @@ from attrs import evolve
 from dfs.gateway.http import Response
 from dfs.gateway.s3 import conditions, locks, versions
 from dfs.gateway.s3.call import MAX_PAGE, Bucket, Call
+from dfs.gateway.s3.conditions import DeleteCondition
 from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error, translate
 from dfs.protocol.errors import BadRequest, DeleteMarker, FileNotFound, Forbidden, PermissionDenied, PreconditionFailed
@@ -18,18 +19,26 @@ from dfs.protocol.messages.history import Version
 from dfs.runtime.concurrency import gather
 
 AT_ONCE = 128
+CONDITION_HEADERS = ("if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time")
+CONDITION_ELEMENTS = ("ETag", "Size", "LastModifiedTime")
 
 
-async def _delete(call: Call, bucket: Bucket, etags: str | None) -> Version | None:
+async def _checked_file(call: Call, condition: DeleteCondition) -> int:
+    """The id of the file that meets the condition, or 0 for a delete marker that does.  Raises S3Error."""
+    try:
+        info = await call.reader.stat(call.name)
+    except DeleteMarker:
+        info = None
+    if not condition.holds(info):
+        raise conditions.failed()
+    return info.file_id if info else 0
+
+
+async def _delete(call: Call, bucket: Bucket, condition: DeleteCondition | None) -> Version | None:
     """Delete one object or version.  Returns the delete marker that was added or the version that was erased, and None
     for a plain delete.  Raises FileNotFound if there was nothing to do.
     """
-    try:
-        file_id = 0 if etags is None else await conditions.replaceable(call.reader, call.name, {"if-match": etags})
-    except DeleteMarker:
-        if etags != "*":
-            raise conditions.failed() from None
-        file_id = 0
+    file_id = await _checked_file(call, condition) if condition else 0
 
     if call.version_id is not None:
         try:
@@ -56,7 +65,7 @@ async def _keep_bucket(call: Call, bucket: Bucket) -> None:
 async def delete_object(call: Call) -> Response:
     bucket = await call.buckets.get(call.bucket, cached=True)
     try:
-        version = await _delete(call, bucket, call.headers.get("if-match"))
+        version = await _delete(call, bucket, DeleteCondition.parse(*map(call.headers.get, CONDITION_HEADERS)))
     except FileNotFound:
         is_named = call.version_id not in (None, versions.FOREIGN)
         return Response(204, versions.id_header(call.version_id or 0, call.version_id) if is_named else {})
@@ -77,11 +86,13 @@ async def delete_objects(call: Call) -> Response:
         text = entry.findtext("VersionId")
         named: dict[str, Any] = {"Key": key, "VersionId": text}
         try:
-            if unknown := {each.tag for each in entry} - {"Key", "VersionId", "ETag"}:
-                raise S3Error("NotImplemented", f"a delete may have the ETag as its condition, not {min(unknown)}")
+            if unknown := {each.tag for each in entry} - {"Key", "VersionId", *CONDITION_ELEMENTS}:
+                known = ", ".join(CONDITION_ELEMENTS)
+                raise S3Error("NotImplemented", f"the conditions of a delete are {known}, and not {min(unknown)}")
+            condition = DeleteCondition.parse(*map(entry.findtext, CONDITION_ELEMENTS))
             version_id = versions.id_in(bucket, text)
             key = await call.buckets.stored_key(call.bucket, key)
-            version = await _delete(evolve(call, key=key, version_id=version_id), bucket, entry.findtext("ETag"))
+            version = await _delete(evolve(call, key=key, version_id=version_id), bucket, condition)
         except FileNotFound:
             return named
         except (S3Error, Forbidden, BadRequest, PreconditionFailed) as error:

@@ -100,6 +100,16 @@ async def put_ownership(call: Call) -> Response:
     return Response()
 
 
+def ownership_of_new_bucket(call: Call, acl: int | None) -> str | None:
+    """The ownership that x-amz-object-ownership asks for, None without that header.  Raises S3Error."""
+    ownership = call.headers.get("x-amz-object-ownership") or None
+    if ownership not in (None, *OWNERSHIPS):
+        raise S3Error("InvalidArgument", f"x-amz-object-ownership must be one of {', '.join(OWNERSHIPS)}")
+    if acl and ownership == NO_ACL:
+        raise S3Error("InvalidBucketAclWithObjectOwnership", f"a bucket with {NO_ACL} has no public ACL; use a policy")
+    return ownership
+
+
 async def delete_ownership(call: Call) -> Response:
     await call.change_properties(lambda former: former.changed({OWNERSHIP: None}))
     return Response(204)

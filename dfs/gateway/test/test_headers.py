@@ -2,9 +2,11 @@
 
 import re
 from base64 import b64encode
+from datetime import timedelta
 from hashlib import md5, sha256
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 
 import botocore.session
 from botocore.auth import SigV4Auth
@@ -12,6 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import dfs
 from dfs.client import s3_metadata as metadata
+from dfs.gateway.http import parse_query
 from dfs.gateway.s3 import api, headers
 from dfs.gateway.s3.operations import OPERATIONS
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
@@ -20,7 +23,6 @@ from dfs.protocol.messages import Right, Rule
 WITHOUT_EFFECT = {
     "x-amz-confirm-remove-self-bucket-access": "a policy takes no right from anyone",
     "x-amz-request-payer": "nobody pays",
-    "x-amz-object-ownership": "objects have no owner",
     "x-amz-object-annotation-directive": "objects have no annotations",
     "x-amz-optional-object-attributes": "no object is archived",
     "x-amz-skip-destination-validation": "a target of events is not called when its rule is set",
@@ -28,6 +30,31 @@ WITHOUT_EFFECT = {
 }
 COMPOSED = ("x-amz-checksum-", "x-amz-copy-source-if-", "x-amz-metadata-directive", "x-amz-tagging-directive")
 """The operations read these by names that they put together."""
+NEWER = {"GetBucketDefaultStorageClass", "GetPart", "PutBucketDefaultStorageClass"}
+"""The operations that the newest botocore has, and the pinned one lacks."""
+RENAMED = {
+    "GetBucketLifecycle": "GetBucketLifecycleConfiguration",
+    "PutBucketLifecycle": "PutBucketLifecycleConfiguration",
+    "GetBucketNotification": "GetBucketNotificationConfiguration",
+    "PutBucketNotification": "PutBucketNotificationConfiguration",
+}
+
+
+def routed(operation, value):
+    """The name of the operation that the gateway takes one of botocore's model for; None if it is refused.
+
+    :param value: of the parameters that need none.
+    """
+    path, _, query = operation.http["requestUri"].partition("?")
+    given = {"querystring": {name: text or value for name, text in parse_query(query).items()}, "header": {}}
+    members = operation.input_shape.members
+    for name, member in members.items():
+        place = member.serialization.get("location")
+        if place == "querystring" or (place == "header" and name in operation.input_shape.required_members):
+            given[place][member.serialization["name"]] = "1"
+    request = SimpleNamespace(method=operation.http["method"], query=given["querystring"], headers=given["header"])
+    found = OPERATIONS.get(api.route_of(request, "box" * ("Bucket" in path), "k" * ("Key" in path)))
+    return found and found.name
 
 
 class ModelTests(SynchronousTestCase):
@@ -55,11 +82,18 @@ class ModelTests(SynchronousTestCase):
         text = (doc / "s3.md").read_text() + (doc / "internals/gateway.md").read_text()
         rows = re.findall(r"^\| (works|refused) \| (.*?) \|", text, re.MULTILINE)
         told = sorted((name, outcome) for outcome, names in rows for name in names.split(", "))
-        ours = {each.name for each in OPERATIONS.values()} | {"GetBucketLifecycle", "PutBucketLifecycle"}
-        ours |= {"GetBucketNotification", "PutBucketNotification"}
-        self.assertEqual(
-            told, [(name, "works" if name in ours else "refused") for name in sorted({*ours, *model.operation_names})]
-        )
+        ours = {each.name for each in OPERATIONS.values()} | RENAMED.keys()
+        names = sorted({*ours, *NEWER, *model.operation_names})
+        self.assertEqual(told, [(name, "works" if name in ours else "refused") for name in names])
+
+    def test_none_is_taken_for_another(self):
+        """Each operation of botocore's model reaches its own handler or none, also if its subresource has a value."""
+        model = botocore.session.get_session().get_service_model("s3")
+        ours = {each.name for each in OPERATIONS.values()}
+        for name in model.operation_names:
+            own = RENAMED.get(name, name)
+            for value in ("", "true"):
+                self.assertEqual(routed(model.operation_model(name), value), own if own in ours else None, name)
 
 
 class HeaderTests(GatewayCase):
@@ -85,8 +119,8 @@ class HeaderTests(GatewayCase):
             ("NotImplemented", s3.copy_object, {**copy, "CopySourceSSECustomerAlgorithm": "AES256"}),
         ]:
             self.assertEqual(outcome(call, **arguments), code, arguments)
-        answer = s3.delete_objects(**BOX, Delete={"Objects": [{"Key": "k", "Size": 99}]})
-        self.assertEqual(answer["Errors"][0]["Code"], "NotImplemented")
+        unknown = b"<Delete><Object><Key>k</Key><Owner>anna</Owner></Object></Delete>"
+        self.assertIn(b"<Code>NotImplemented<", self.send("POST", "/box?delete=", unknown).content)
         for answer in (
             self.send("PUT", "/box/k", b"x", Content_Range="bytes 4-4/5"),
             self.send("PUT", "/box/k", b"x", If_Unmodified_Since="Sat, 01 Jan 2000 00:00:00 GMT"),
@@ -101,11 +135,77 @@ class HeaderTests(GatewayCase):
             (self.get("k", ExpectedBucketOwner="dfs"), s3.list_objects_v2(**BOX)["KeyCount"]), (b"kept", 1)
         )
 
+    def test_unknown_subresources(self):
+        """They are refused.  Only a link to an object may have parameters of its own."""
+        upload = self.s3.create_multipart_upload(**BOX, Key="k")["UploadId"]
+        for method, path in (
+            ("GET", f"/box/k?part=&partNumber=1&uploadId={upload}"),
+            ("GET", "/box/k?future=&tagging="),
+            ("GET", "/box/k?future="),
+            ("DELETE", "/box/k?annotation=true"),
+            ("DELETE", "/box?replication=true"),
+        ):
+            self.assertEqual(self.send(method, path).status, 501, path)
+        self.assertEqual(self.send("GET", "/box/k?1699999999=&part=2").content, b"kept")
+        self.cluster.run(self.fs.users.set_public("box/", Right.READ))
+        for query in ("future", "1699999999", "part=2", "session=1", "location=home"):
+            self.assertEqual(self.ask("GET", f"/box/k?{query}").content, b"kept", query)
+
+    def test_conditions_of_a_delete(self):
+        """The ETag, the size and the time must all hold, in DeleteObject and in DeleteObjects."""
+
+        def one(**given):
+            names = {"ETag": "IfMatch", "Size": "IfMatchSize", "LastModifiedTime": "IfMatchLastModifiedTime"}
+            return outcome(self.s3.delete_object, Key="k", **{names[name]: given[name] for name in given})
+
+        def many(**given):
+            errors = self.s3.delete_objects(**BOX, Delete={"Objects": [{"Key": "k", **given}]}).get("Errors")
+            return errors[0]["Code"] if errors else ""
+
+        for status, delete in (None, one), (None, many), ("Enabled", one), ("Enabled", many):
+            if status:
+                self.s3.put_bucket_versioning(**BOX, VersioningConfiguration={"Status": status})
+            self.s3.put_object(**BOX, Key="k", Body=b"kept")
+            [listed] = self.s3.list_objects_v2(**BOX)["Contents"]
+            right = {"ETag": listed["ETag"], "Size": 4, "LastModifiedTime": listed["LastModified"]}
+            wrong = {"ETag": '"other"', "Size": 0, "LastModifiedTime": listed["LastModified"] - timedelta(seconds=1)}
+            for name, value in wrong.items():
+                self.assertEqual({delete(**{name: value}), delete(**right | {name: value})}, {"PreconditionFailed"})
+            self.assertEqual(self.get("k"), b"kept")
+            self.assertEqual((delete(**right), outcome(self.s3.head_object, Key="k")), ("", "404"))
+
+    def test_unreadable_condition_of_a_delete(self):
+        """It is refused, and deletes nothing."""
+        for given in ({"x_amz_if_match_size": "four"}, {"x_amz_if_match_last_modified_time": "today"}):
+            self.assertEqual(self.send("DELETE", "/box/k", **given).status, 400)
+        self.assertEqual(self.get("k"), b"kept")
+
+    def test_sandbox(self):
+        """Only what every browser takes for a sound, a video or a PDF is sent without it, stored or overridden."""
+        free = (
+            "application/pdf", "Application/PDF ; x=y", "audio/wav", "application/ogg", "video/webm;codecs=vp8,opus",
+            'video/mp4; codecs="avc1.4d002a, mp4a.40.2"',
+        )  # fmt: skip
+        sandboxed = (
+            "text/html", "TEXT/HTML; x=video/mp4", "image/svg+xml", "application/xml", "video/x+xml", "audio/x+XML;a=b",
+            "video/mp4,text/html", "video/mp4; x=y, text/html", "application/pdf;,text/html", "video/mp4 text/html",
+            "application/pdfx", "video/", "video", "*/*", "multipart/x-mixed-replace; boundary=video",
+        )  # fmt: skip
+        for kind in (*free, *sandboxed):
+            self.s3.put_object(**BOX, Key="typed", ContentType=kind)
+            self.s3.put_object(**BOX, Key="k", ContentType="text/html" if kind in free else "video/mp4")
+            for arguments in ({"Key": "typed"}, {"Key": "k", "ResponseContentType": kind}):
+                sent = self.s3.get_object(**BOX, **arguments)["ResponseMetadata"]["HTTPHeaders"]
+                guards = sent.get("content-security-policy"), sent["x-content-type-options"]
+                self.assertEqual(guards, (None if kind in free else "sandbox", "nosniff"), kind)
+
     def test_obeyed(self):
         """A new bucket gets its tags, a copy its source's checksum, and a named origin may send credentials."""
         tags = [{"Key": "team", "Value": "a"}]
         self.s3.create_bucket(Bucket="new", CreateBucketConfiguration={"Tags": tags})
         self.assertEqual(self.s3.get_bucket_tagging(Bucket="new")["TagSet"], tags)
+        tagged = self.s3.put_bucket_tagging(**BOX, Tagging={"TagSet": tags})
+        self.assertEqual(tagged["ResponseMetadata"]["HTTPStatusCode"], 200)  # MinIO's SDK for JavaScript takes no other
         copy = self.s3.copy_object(**BOX, Key="k2", CopySource="box/k", ChecksumAlgorithm="CRC32")
         self.assertIn("ChecksumCRC32", copy["CopyObjectResult"])
         stored = self.send("PUT", "/box/k3", b"x", x_amz_sdk_checksum_algorithm="SHA1")

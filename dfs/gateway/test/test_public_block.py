@@ -69,3 +69,18 @@ class BlockTests(GatewayCase):
         self.s3.put_bucket_acl(**BOX, ACL="public-read")
         refusal = outcome(self.s3.put_bucket_ownership_controls, **enforced)
         self.assertEqual(refusal, "InvalidBucketAclWithObjectOwnership")
+
+    def test_ownership_of_a_new_bucket(self):
+        """CreateBucket sets it, or makes no bucket."""
+        create = self.s3.create_bucket
+        new = {"Bucket": "new", "ObjectOwnership": "BucketOwnerEnforced"}
+        writer = self.boto(self.user("writer", Rule("new/", Right.WRITE | Right.LIST)))
+        self.assertEqual(outcome(create, **new, ACL="public-read"), "InvalidBucketAclWithObjectOwnership")
+        self.assertEqual(outcome(create, Bucket="new", ObjectOwnership="Mine"), "InvalidArgument")
+        self.assertEqual(outcome(writer.create_bucket, **new), "AccessDenied")
+        self.assertEqual(outcome(self.s3.head_bucket, Bucket="new"), "404")
+
+        self.assertEqual([outcome(create, **new), outcome(create, **new), outcome(create, Bucket="new")], ["", "", ""])
+        refusal = outcome(self.s3.put_bucket_acl, Bucket="new", ACL="public-read")
+        self.assertEqual(refusal, "AccessControlListNotSupported")
+        self.assertEqual(outcome(create, ObjectOwnership="ObjectWriter"), "BucketAlreadyOwnedByYou")
