@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import SetClock
 from dfs.metaserver.apply.machine import MAX_IDLE_MS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic_job import PeriodicJob
-from dfs.metaserver.tables import clock
+from dfs.metaserver.tables import clock, queries
 from dfs.metaserver.tables.history import present_stamp
 from dfs.protocol.messages import ProblemKind
 
@@ -42,10 +43,14 @@ async def set_clock(leader: Leader) -> bool:
 async def check_clock(leader: Leader) -> bool:
     """Raise or clear the alarm about a wall clock that is plainly wrong."""
     services = leader.services
-    clocks = await services.database.read_stale(clock.read)
-    head = await leader.head.read_stale()
-    if head is not None and leader.active:
-        found = clock.describe_problem(clocks, present_stamp(head), services.wall_ms())
+    found = await services.database.read_stale(_clock_problem, services.wall_ms())
+    if leader.active:
         message = f"the cluster's clock, which is that of {services.config.node}, {found}"
         services.alarms.replace(ProblemKind.CLOCK, {"": message} if found else {})
     return False
+
+
+def _clock_problem(store: IKeyValueStore, wall_ms: int) -> str:
+    """This runs on the tables' thread, because an old cluster has recorded thousands of clocks."""
+    head = queries.head(store)
+    return clock.describe_problem(clock.read(store), present_stamp(head), wall_ms) if head is not None else ""

@@ -7,16 +7,17 @@ from itertools import pairwise
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import SetClock
 from dfs.metaserver.tables.clock import MINUTE_MS
-from dfs.metaserver.tables.records import MAX_CLOCKS, NumberRecord
+from dfs.metaserver.tables.records import FORMER_MAX_CLOCKS, MAX_CLOCKS, NumberRecord
 from dfs.metaserver.tables.schema import CLOCKS
 from dfs.metaserver.tables.transaction import MAX_TIME_MS, Transaction
-from dfs.protocol.levels import LEVEL_5, LEVEL_6
+from dfs.protocol.levels import AGE_LEVEL, LEVEL_5, LEVEL_6
 
 
 def set_clock(state: Transaction, command: SetClock) -> Changed:
     state.head.wall_offset_ms = max(1, min(command.wall_ms, MAX_TIME_MS) - state.head.time_ms)
     if state.has_level(LEVEL_5):
-        if len(stamps := state.keys(CLOCKS, MAX_CLOCKS)) == MAX_CLOCKS:
+        limit = MAX_CLOCKS if state.has_level(AGE_LEVEL) else FORMER_MAX_CLOCKS
+        if len(stamps := state.keys(CLOCKS, limit)) == limit:
             state.put(CLOCKS, _clock_to_drop(state, [stamp for (stamp,) in stamps]), None)
         state.put(CLOCKS, state.stamp(), NumberRecord(state.head.wall_offset_ms))
     return Changed(1)

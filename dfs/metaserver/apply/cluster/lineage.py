@@ -20,16 +20,21 @@ from dfs.protocol.tally import Tallies
 from dfs.raft.survivor import epoch_of
 
 MAX_SKIPPED_IDS = 1 << 30
-"""A run skips up to so many file ids.  The 48 bits of the counter last for half a million runs."""
+"""A run skips up to so many file ids."""
+
+SKIPPED_SHARE = 1 << 17
+"""Nor does it skip more than this part of the ids that are left.  So the 48 bits of the counter last for
+millions of runs, as of a server that starts again and again for months."""
 
 MAX_STAMP_LEAD_MS = 1000
 """Stamps run ahead of the cluster time by a microsecond for each change in the same millisecond."""
 
 
 def draw(entropy: Callable[[int], bytes], time_ms: int, wall_ms: int, first_id: int) -> BeginRun:
-    return BeginRun(
-        int.from_bytes(entropy(8)), time_ms, wall_ms, first_id, int.from_bytes(entropy(4)) % MAX_SKIPPED_IDS
-    )
+    """A BeginRun command with a random id and a random count of skipped file ids, which the proposer draws."""
+    ids_left = (1 << 48) - first_id % (1 << 48)
+    most_skipped = min(MAX_SKIPPED_IDS, ids_left // SKIPPED_SHARE + 1)
+    return BeginRun(int.from_bytes(entropy(8)), time_ms, wall_ms, first_id, int.from_bytes(entropy(4)) % most_skipped)
 
 
 def lineage_of(head: Head, runs: tuple[Run, ...], tallies: Tallies = ()) -> Lineage:

@@ -11,7 +11,7 @@ from dfs.metaserver.apply.test.test_folders import DAY, FolderCase
 from dfs.metaserver.apply.test.test_past import COMPLIANCE, GOVERNANCE, WALL, PastCase
 from dfs.metaserver.tables import clock, expiry, history
 from dfs.metaserver.tables.mirrors import list_mirrors
-from dfs.metaserver.tables.records import FileRecord, History
+from dfs.metaserver.tables.records import FORMER_MAX_CLOCKS, FileRecord, History
 from dfs.protocol import errors
 from dfs.protocol import messages as m
 from dfs.protocol.messages import Locking, Retention, Versioning
@@ -124,8 +124,18 @@ class MomentTests(ClockCase):
         self.wait(1)
         self.assertEqual(self.second(end + 1500), second)
 
+    def test_off_every_night(self):
+        """A moment keeps its meaning through more starts than 0.6.0 had rows for."""
+        self.bench.upgrade()
+        at, second = self.mark()
+        for _ in range(FORMER_MAX_CLOCKS + 10):
+            self.start(outage=8 * HOUR)
+            self.bench.time_ms += 1000
+        self.assertEqual(self.second(at), second)
+
     def test_restless_clock(self):
         """A clock that jumps more often than the table has rows leaves the older rows there."""
+        self.bench.upgrade()
         self.patch(rules, "MAX_CLOCKS", 5)
         marks = []
         for _ in range(2):
