@@ -6,6 +6,7 @@ The production code runs unmodified; only what it is given (clock, network, disk
 ::
 
     world/       the simulated clock, network, disks, threads and hosts; the trace
+    thresholds/  small values for the servers' thresholds, so that short runs cross them
     cluster/     metadata servers, chunk servers and clients on these hosts; access to their memory and disks
     history/     what clients asked and were answered, and whether that is linearizable
     faults/      the faults that are drawn from a seed

@@ -31,6 +31,8 @@ from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.faults import Faults
 from dfs.simulation.faults.context import FaultContext
 from dfs.simulation.mirror.sites import DAY, FAULTS, SETTINGS, client_of
+from dfs.simulation.thresholds.draw import REAL, draw_thresholds
+from dfs.simulation.thresholds.table import Needs
 from dfs.simulation.workload.plan import Result, result_of
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import SimulatedHost, World
@@ -239,12 +241,21 @@ class Hunt:
             self._expected.append((name, event, size))
 
 
-def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callable[[str], Any] | None = None) -> Result:
-    """Simulate bucket notifications with one seed, and return the result.  See World for ``write_trace``."""
+def run_hunt(
+    seed: int,
+    keep: Collection[int] | None = None,
+    write_trace: Callable[[str], Any] | None = None,
+    is_real: bool = False,
+) -> Result:
+    """Simulate bucket notifications with one seed, and return the result.  See World for ``write_trace``.
+
+    :param is_real: the seed draws no small thresholds.
+    """
     began = time.perf_counter()
+    thresholds = REAL if is_real else draw_thresholds(seed, Needs.NOTHING)
     world = World(seed, write_trace)
     violations = []
-    with LogCheck(world) as logs:
+    with LogCheck(world) as logs, thresholds.in_force():
         hunt = Hunt(world, keep)
         try:
             world.run_until(Deferred.fromCoroutine(hunt.run()), 3600.0)
@@ -253,4 +264,5 @@ def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callab
         for host in hunt.gateways:
             host.kill()
     ends = [f"{name} ended: {why}" for name, node in hunt.cluster.nodes.items() for why in node.fatal]
-    return result_of(world, began, hunt.faults.context.counts, hunt.operations, [*violations, *ends, *logs.failures])
+    result = result_of(world, began, hunt.faults.context.counts, hunt.operations, [*violations, *ends, *logs.failures])
+    return evolve(result, thresholds=thresholds.values)

@@ -85,8 +85,9 @@ def asked_for(options: argparse.Namespace) -> Asked:
         raise UsageError("--fresh does not work with --scenario, --hours, --calm, --keep, --clients or --phase")
     _check_kind_of_run(options, scenario)
 
+    focus = options.focus or ""
     runs = (
-        Run(seed, scenario, keep, options.clients, options.phase, options.calm, options.focus or "")
+        Run(seed, scenario, keep, options.clients, options.phase, options.calm, focus, options.real_thresholds)
         for seed in (count(seeds[0]) if options.hours else seeds)
     )
     return Asked(runs, options.hours or 0.0, options.jobs, options.trace or "", options.shrink, batch)
@@ -189,7 +190,15 @@ def _sim_flags(parser: Parser) -> None:
         "--hours", type=flags.positive, metavar="H", help="run further seeds until H hours of virtual time have passed"
     )
     parser.add_argument("--calm", action="store_true", help="simulate hours with few faults instead of 30 s with many")
-    parser.add_argument("--focus", choices=FOCUSES, help="make short runs that exercise only this feature")
+    parser.add_argument(
+        "--focus",
+        choices=FOCUSES,
+        help="make short runs that exercise only this feature; `ordinary` is `serve` without rollbacks, clones "
+        "and recoveries",
+    )
+    parser.add_argument(
+        "--real-thresholds", action="store_true", help="draw no small values for the servers' thresholds"
+    )
     parser.add_argument(
         "--trace", metavar="FILE", type=flags.local_path, help="write every event to FILE, to compare runs"
     )

@@ -243,7 +243,7 @@ class Collector:
             work.freed.append(Freed(order.index, order.node))
         self._advance(order.file_id, work)
 
-    def commands(self, limit: int = MAX_FILES, held: Container[int] = ()) -> list[CollectGarbage]:
+    def commands(self, limit: int, held: Container[int] = ()) -> list[CollectGarbage]:
         """Return about ``limit`` commands to propose now, and expect a call of :meth:`collected` for each.  A file
         waits until all nodes with orders have answered, so that one command drops all their records.
 

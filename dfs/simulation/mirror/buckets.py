@@ -26,6 +26,8 @@ from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.mirror.events import MIRROR_TIMEOUT
 from dfs.simulation.mirror.folder import paths_of
 from dfs.simulation.mirror.sites import COPY, NAME, TRANSFER, Sites, client_of
+from dfs.simulation.thresholds.draw import REAL, Thresholds
+from dfs.simulation.thresholds.table import MAX_RUNS
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import World
 
@@ -39,13 +41,15 @@ class BucketHunt:
     """One simulated run of a mirror of all buckets.
 
     :param keep: the numbers of the steps that happen; None is all.
+    :param thresholds: those that are in force.
     """
 
-    def __init__(self, world: World, keep: Collection[int] | None = None) -> None:
+    def __init__(self, world: World, keep: Collection[int] | None = None, thresholds: Thresholds = REAL) -> None:
         self.sites = Sites(world)
         self.events: Counter[str] = Counter()
         self._world = world
         self._keep = keep
+        self._thresholds = thresholds
         self._files = self.sites.files
         self._contents: dict[str, bytes] = {}
         self._logins: dict[Login, bool] = {}  # whether each still works
@@ -64,6 +68,8 @@ class BucketHunt:
             if self._keep is None or step in self._keep:
                 await self._step(step, Dice(self._world.random(f"step {step}")))
         sites.heal()
+        if MAX_RUNS in self._thresholds.values:
+            await self._start_daily(Dice(self._world.random("daily starts")))
         await self._catch_up()
         unprotected = (await self._files.mirrors.unprotected()).buckets
         sites.check(not unprotected, f"after calm these have no backup: {unprotected}")
@@ -85,7 +91,9 @@ class BucketHunt:
 
     async def write(self, dice: Dice) -> None:
         """Upload a few files into a bucket, which may be new, or outside all buckets."""
-        bucket = dice.pick((*BUCKETS, ""))
+        await self._write_to(dice.pick((*BUCKETS, "")), dice)
+
+    async def _write_to(self, bucket: str, dice: Dice) -> None:
         for _ in range(1 + dice.below(3)):
             name = f"{bucket}{dice.below(4)}"
             self._contents[name] = dice.content(dice.pick((0, 10, 300)))
@@ -128,6 +136,24 @@ class BucketHunt:
             login = dice.pick(working)
             await dice.pick((self._files.users.revoke, self._files.users.remove))(login.user)
             self._logins[login] = False
+
+    async def _start_daily(self, dice: Dice) -> None:
+        """Switch everything off and on until the source lists none of its present runs, while most buckets stay quiet.
+        Then write to each of those.
+        """
+        self._world.note("the source starts daily")
+        self.events["daily starts"] += 1
+        busy, *quiet = dice.shuffled(BUCKETS)
+        write_chance = dice.pick([0.0, 0.5, 1.0])
+        await self._catch_up()
+        for _ in range(int(self._thresholds.values[MAX_RUNS]) + 1):
+            await self.sites.blackout(1.0)
+            if dice.chance(write_chance):
+                await self._write_to(busy, dice)
+            await self._catch_up()
+            await self.sites.sleep(DEFAULT_INTERVAL)
+        for bucket in quiet:
+            await self._write_to(bucket, dice)
 
     # ---- checks
 

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Collection
 from math import inf
 from typing import Any
 
+from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.client.errors import DFSError
@@ -23,6 +24,8 @@ from dfs.simulation.mirror.clocks import WrongClocks
 from dfs.simulation.mirror.events import EVENTS, Event, Owner
 from dfs.simulation.mirror.moments import Moments
 from dfs.simulation.mirror.sites import COPY, FOLDER, NAME, Sites
+from dfs.simulation.thresholds.draw import REAL, draw_thresholds
+from dfs.simulation.thresholds.table import Needs
 from dfs.simulation.workload.plan import Result, result_of
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import World
@@ -105,14 +108,24 @@ async def _watch(sites: Sites) -> None:
     raise AssertionError("the run does not end")
 
 
-def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callable[[str], Any] | None = None) -> Result:
+def run_hunt(
+    seed: int,
+    keep: Collection[int] | None = None,
+    write_trace: Callable[[str], Any] | None = None,
+    is_real: bool = False,
+) -> Result:
     """Simulate a mirror with one seed, and return the result.  One seed in four has a mirror of all buckets.  See World
     for ``write_trace``.
+
+    :param is_real: the seed draws no small thresholds.
     """
     began = time.perf_counter()
+    has_all_buckets = seed % 4 == 1
+    offers = Needs.ONE_HISTORY if has_all_buckets else Needs.NOTHING  # the source of one bucket may be put back
+    thresholds = REAL if is_real else draw_thresholds(seed, offers)
     world = World(seed, write_trace)
-    with LogCheck(world) as logs:
-        hunt = BucketHunt(world, keep) if seed % 4 == 1 else Hunt(world, keep)
+    with LogCheck(world) as logs, thresholds.in_force():
+        hunt = BucketHunt(world, keep, thresholds) if has_all_buckets else Hunt(world, keep)
         sites = hunt.sites
         ended: Deferred[None] = Deferred()
         for part in hunt.run(), _watch(sites):
@@ -124,4 +137,5 @@ def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callab
         sites.mirror.host.kill()
     faults = sum((context.counts for context in sites.contexts), hunt.events)
     ends = [*sites.mirror.ends, *(f"{name} ended: {why}" for name, node in sites.nodes.items() for why in node.fatal)]
-    return result_of(world, began, faults, sites.operations, [*sites.violations, *ends, *logs.failures])
+    result = result_of(world, began, faults, sites.operations, [*sites.violations, *ends, *logs.failures])
+    return evolve(result, thresholds=thresholds.values)

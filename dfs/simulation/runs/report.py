@@ -28,6 +28,9 @@ class Totals:
         self.failed_seeds: list[int] = []
         self.virtual_seconds = 0.0
         self._runs = 0
+        self._ordinary_runs = 0
+        self._ordinary_violations = 0
+        self._thresholds: Counter[str] = Counter()
         self._wall_seconds = 0.0
         self._events = 0
         self._faults: Counter[str] = Counter()
@@ -46,6 +49,10 @@ class Totals:
         self._faults.update(result.faults)
         self._operations.update(result.operations)
         self._decisions.update({reason: int(count > 0) for reason, count in result.decisions.items()})
+        self._thresholds.update(result.thresholds.keys())
+        if result.is_ordinary:
+            self._ordinary_runs += 1
+            self._ordinary_violations += len(result.violations)
         self._traces.update(result.trace.encode())
         self._last_trace = result.trace
         self.violated += len(result.violations)
@@ -59,10 +66,12 @@ class Totals:
         order.
 
         ``decisions`` tells in how many runs the product gave each reason, where the runs count that.
+        ``thresholds`` tells in how many each was small, and ``ordinary`` counts the runs with only ordinary events.
 
         :param wall_seconds: from the first run's begin to the last one's end, where several ran at once.
         """
         wall = self._wall_seconds if wall_seconds is None else wall_seconds
+        ordinary = {"seeds": self._ordinary_runs, "violations": self._ordinary_violations}
         return {
             "seeds": self._runs,
             "virtual_seconds": round(self.virtual_seconds, 3),
@@ -71,6 +80,8 @@ class Totals:
             "faults": dict(sorted(self._faults.items())),
             "operations": dict(sorted(self._operations.items())),
             **({"decisions": dict(sorted(self._decisions.items()))} if self._decisions else {}),
+            **({"thresholds": dict(sorted(self._thresholds.items()))} if self._thresholds else {}),
+            **({"ordinary": ordinary} if self._ordinary_runs else {}),
             "violations": self._violations,
             "trace": self._last_trace if self._runs == 1 else self._traces.hexdigest(),
         }
@@ -82,9 +93,11 @@ class Totals:
         wall = total["wall_seconds"]
         faults = ", ".join(f"{kind} {count}" for kind, count in total["faults"].items())
         unreached = [reason for reason, runs in total.get("decisions", {}).items() if not runs]
+        ordinary = f"ordinary events only: {self._ordinary_runs} runs, {self._ordinary_violations} violations"
         return [
             *([f"never decided: {', '.join(unreached)}"] if unreached else []),
             f"faults: {faults or 'none'}",
+            *([ordinary] if self._ordinary_runs else []),
             f"{total['seeds']} runs: {virtual / 3600:.2f} virtual hours in {wall:.1f} s "
             f"({virtual / max(wall, 0.001):.0f} times faster than real time), {total['events']} events, "
             f"{sum(total['faults'].values())} faults, {operations(total['operations'])} checked, "
@@ -98,14 +111,23 @@ def operations(counts: Mapping[str, int]) -> str:
     return f"{sum(counts.values()) - requests} operations and {requests} metadata requests"
 
 
+def _thresholds(values: Mapping[str, float]) -> str:
+    """Format small thresholds, each with the last two parts of its name."""
+    return " ".join(f"{'.'.join(name.split('.')[-2:])}={value:g}" for name, value in values.items())
+
+
 def lines(run: Run, result: Result) -> list[str]:
     """The lines to print for one run."""
     what = f"seed {run.seed}" + (f" {run.scenario}" if run.scenario else "")
+    if result.is_ordinary:
+        what += " (ordinary)"
     reported = [
         f"{what}: {result.virtual_seconds:.1f} virtual s in {result.wall_seconds:.2f} s, {result.events} events, "
         f"{sum(result.faults.values())} faults, {operations(result.operations)}, "
         f"{len(result.violations)} violations, trace {result.trace[:16]}"
     ]
+    if result.thresholds:
+        reported.append(f"  small thresholds: {_thresholds(result.thresholds)}")
     reported += [f"  VIOLATION {violation}" for violation in result.violations]
     if result.violations:
         reported.append(f"  repeat it: {run.command}")

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import gc
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from attrs import evolve, frozen
@@ -19,6 +20,8 @@ from dfs.simulation.mirror import hunt as mirror
 from dfs.simulation.scenarios import SCENARIOS
 from dfs.simulation.scenarios.scenario import run_scenario
 from dfs.simulation.serve import hunt as serve
+from dfs.simulation.thresholds.draw import REAL, draw_thresholds
+from dfs.simulation.thresholds.table import Needs
 from dfs.simulation.workload.draw import FOCUS, calm_plan_of, plan_of
 from dfs.simulation.workload.plan import Plan, Result
 from dfs.simulation.workload.workload import run_plan
@@ -26,7 +29,12 @@ from dfs.simulation.workload.workload import run_plan
 Say = Callable[[str], None]
 
 NO_FAULT = "none"
-HUNTS = {"serve": serve.run_hunt, "mirror": mirror.run_hunt, "events": events.run_hunt}
+HUNTS: dict[str, Callable[[int, frozenset[int] | None, Say | None, bool], Result]] = {
+    "serve": serve.run_hunt,
+    "ordinary": partial(serve.run_hunt, is_ordinary=True),
+    "mirror": mirror.run_hunt,
+    "events": events.run_hunt,
+}
 """The focuses that draw events of their own, and have no plan."""
 FOCUSES = (*FOCUS, *HUNTS)
 
@@ -39,6 +47,7 @@ class Run:
     :ivar clients, seconds: replace the number of clients and the time with faults that the seed draws.
     :ivar calm: hours with few faults (:mod:`dfs.simulation.workload.draw`), not half a minute with many.
     :ivar focus: the one feature that a short run exercises; one of ``FOCUSES``.
+    :ivar is_real: the seed draws no small thresholds.  A scenario never does.
     """
 
     seed: int
@@ -48,6 +57,7 @@ class Run:
     seconds: float | None = None
     calm: bool = False
     focus: str = ""
+    is_real: bool = False
 
     @property
     def command(self) -> str:
@@ -59,6 +69,8 @@ class Run:
             command += " --calm"
         if self.focus:
             command += f" --focus {self.focus}"
+        if self.is_real:
+            command += " --real-thresholds"
         if self.keep is not None:
             command += f" --keep {','.join(map(str, sorted(self.keep))) or NO_FAULT}"
         if self.clients is not None:
@@ -88,10 +100,16 @@ class Run:
         in pieces of text.
         """
         if self.focus in HUNTS:
-            return [HUNTS[self.focus](self.seed, self.keep, write_trace)]
-        if not self.scenario:
-            return [run_plan(self.seed, self.plan, write_trace)]
-        return [run_scenario(scenario, self.seed, write_trace) for scenario in SCENARIOS[self.scenario]]
+            return [HUNTS[self.focus](self.seed, self.keep, write_trace, self.is_real)]
+        if self.scenario:
+            return [run_scenario(scenario, self.seed, write_trace) for scenario in SCENARIOS[self.scenario]]
+
+        # A plan has small limits of its own, and enough operations to cross some real thresholds.
+        draws_thresholds = self.seed % 4 == 1 and not self.is_real
+        thresholds = draw_thresholds(self.seed, Needs.NOTHING) if draws_thresholds else REAL
+        with thresholds.in_force():
+            result = run_plan(self.seed, self.plan, write_trace)
+        return [evolve(result, thresholds=thresholds.values)]
 
 
 def parse_seeds(text: str) -> range:

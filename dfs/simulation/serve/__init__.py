@@ -10,8 +10,10 @@
     holdings   which pieces and entries lie on a drive
     ledger     checks that only an event takes the last piece or entry away
     served     checks that no machine steps back from what it has served
+    indexes    checks that the replicas which a chunk server lists are on its drive
     owner      what the owner types and sees
     events     the faults and actions that a seed draws
+    ageing     events that cross the small thresholds
     images     events that bring an older state back
     mix        what a seed draws before it begins
     rest       the owner follows the advice until the cluster is at rest

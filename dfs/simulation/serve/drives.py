@@ -13,11 +13,12 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
+from dfs.chunkserver.files.segment_format import BODY
 from dfs.disk.errors import DiskError
 from dfs.protocol.messages import ServeOutage
 from dfs.runtime.address import Address
 from dfs.runtime.interfaces import ISerialExecutor, IThreads
-from dfs.runtime.local_cluster import KEY_FILE
+from dfs.runtime.local_cluster import KEY_FILE, METADATA
 from dfs.serve.mounts import FileSystem, Hardware
 from dfs.serve.system import MINIO_FOLDER, Folder, LockedFolder
 from dfs.simulation.cluster.disk_view import clone, paths, peek
@@ -36,15 +37,18 @@ _ERASING = frozenset(("unlink", "remove_tree", "truncate", "rename"))
 
 
 class _WatchedDisk(SimulatedDisk):
-    """A disk that reports each operation which may erase something."""
+    """A disk that reports each operation which may erase something, and each append to a segment."""
 
     on_erasure: Callable[[], None]
+    on_append: Callable[[], None]
 
     def begin(self, operation: str, path: str, length: int = 0, offset: int = 0) -> None:
         super().begin(operation, path, length, offset)
         is_overwritten = operation == "pwrite" and (path.endswith(".seg") or KEY_FILE in path)
         if operation in _ERASING or is_overwritten:
             self.on_erasure()
+        if operation == "pwrite" and path.endswith(".seg") and length > BODY:  # a mark rewrites only a header
+            self.on_append()
 
     def crash(self, random: Random) -> None:
         super().crash(random)
@@ -56,19 +60,26 @@ class Drive:
 
     :ivar files: its file system.  That is a new one after each failure, and the former stays shut down.
     :ivar on_erasure: is called in the course of each operation that may erase something, and of a power cut.
+    :ivar on_append: is called in the course of each append to a segment.
     """
 
     def __init__(self, name: str, host: SimulatedHost) -> None:
         self.name = name
         self.on_erasure: Callable[[], None] = lambda: None
+        self.on_append: Callable[[], None] = lambda: None
         self._now = host.wall_time
         self.files = self._format()
 
     def _format(self) -> SimulatedDisk:
         files = _WatchedDisk(CAPACITY, self._now)
         files.on_erasure = lambda: self.on_erasure()
+        files.on_append = lambda: self.on_append()
         files.make_folders(ROOT)
         return files
+
+    @property
+    def has_member(self) -> bool:
+        return self.files.tree.find(f"{ROOT}/{METADATA}") is not None
 
     @property
     def hangs(self) -> bool:

@@ -336,8 +336,7 @@ async def owner_follows_advice(owner: Owner, machine: ServedMachine, dice: Dice)
         await _recover_when_told(owner, machine)
     if await owner.choose(dice.chance(0.5), machine):
         return
-    if len(list(owner.drives())) + len(owner.shelf) < MAX_DRIVES:
-        await _replace_when_told(owner, machine)
+    await owner_replaces_when_told(owner, machine, dice)
 
 
 async def owner_recovers_unasked(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
@@ -354,7 +353,10 @@ async def _recover_when_told(owner: Owner, machine: ServedMachine) -> None:
         await owner.sleep(3.0)
 
 
-async def _replace_when_told(owner: Owner, machine: ServedMachine) -> None:
+async def owner_replaces_when_told(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """Mount an empty drive in the place of a missing one, if status advises that."""
+    if len(list(owner.drives())) + len(owner.shelf) >= MAX_DRIVES:
+        return
     away = [path for path in machine.data_paths if not machine.is_mounted(path)]
     health = await owner.health(machine) if away else None
     advice = [step for problem in health.problems for step in problem.advice] if health else []

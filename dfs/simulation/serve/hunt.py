@@ -26,16 +26,22 @@ from dfs.simulation.serve import decisions, events, images
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.events import Event
 from dfs.simulation.serve.holdings import gives_file, is_shut_out
+from dfs.simulation.serve.indexes import check_indexes
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.machines import ServedMachine
-from dfs.simulation.serve.mix import Mix, draw_mix
+from dfs.simulation.serve.mix import Mix, draw_mix, draw_ordinary_mix
 from dfs.simulation.serve.owner import Owner
 from dfs.simulation.serve.rest import Rest, Work
+from dfs.simulation.thresholds.draw import REAL, draw_thresholds
+from dfs.simulation.thresholds.table import Needs
 from dfs.simulation.workload.plan import Result, result_of
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import TimedOut, World
 
 STEPS = 6
+AGEING_STEPS = (0, 3)
+"""The steps of a mix's ageing events.  The first finds a healthy cluster, and leaves an old one to the others."""
+
 PAUSES = (0.05, 0.5, 3.0, 3.0, 5.0, 1.5 * DEAD_AFTER)
 LENGTHS = (100, 100, 70_000)
 SLOW_LENGTH = 2 * MIN_CHUNK_SIZE + 100
@@ -84,15 +90,18 @@ class Hunt:
 
     # ---- the steps
 
-    async def run(self) -> None:
+    async def run(self, is_ordinary: bool) -> None:
         dice = Dice(self.world.random("mix"))
-        mix = draw_mix(dice)
+        mix = draw_ordinary_mix(dice, self.owner.thresholds) if is_ordinary else draw_mix(dice)
         self.world.note(f"mix: {mix}")
         try:
             await self._begin(mix, dice)
             for step in range(STEPS):
                 await self._step(step, mix)
             await self.finish(dice.chance(0.5), partial(self._work, dice=dice, delete_chance=0.8))
+            if is_ordinary:
+                assert self.owner.ledger.is_whole, "ordinary events have needed a recovery"
+                await check_indexes(self.owner)
             if health := await self.owner.health():
                 self.operations["discard"] += await self.owner.discard(health)
         except (AssertionError, DFSError) as error:
@@ -126,7 +135,9 @@ class Hunt:
         if self._keep is not None and step not in self._keep:
             return
 
-        if mix.takes_images and dice.chance(0.25):
+        if step in AGEING_STEPS[: len(mix.ageing)]:
+            await self._happen(step, mix.ageing[AGEING_STEPS.index(step)], dice)
+        elif mix.takes_images and dice.chance(0.25):
             await self._happen(step, images.image_is_taken, dice)
         else:
             if mix.cuts_links:
@@ -137,7 +148,8 @@ class Hunt:
                 await self._happen(step, events.owner_recovers_unasked, dice)
             await owner.sleep(dice.pick(PAUSES))
         if dice.chance(mix.haste):
-            await self._happen(step, events.owner_follows_advice, dice)
+            response = events.owner_replaces_when_told if mix.is_ordinary else events.owner_follows_advice
+            await self._happen(step, response, dice)
         self.operations["retire"] += owner.shelve_retired()
 
     async def _happen(self, step: int, event: Event, dice: Dice) -> None:
@@ -254,18 +266,33 @@ class Hunt:
                 self._violations.append(f"{record.name} has used up {record.member_number} names for its members")
 
 
-def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callable[[str], Any] | None = None) -> Result:
-    """Simulate `dfs serve` with one seed, and return the result.  See World for ``write_trace``."""
+def run_hunt(
+    seed: int,
+    keep: Collection[int] | None = None,
+    write_trace: Callable[[str], Any] | None = None,
+    is_real: bool = False,
+    is_ordinary: bool = False,
+) -> Result:
+    """Simulate `dfs serve` with one seed, and return the result.  See World for ``write_trace``.
+
+    :param is_real: the seed draws no small thresholds.
+    :param is_ordinary: it has only ordinary events.  An even seed has only those anyway.
+    """
     began = time.perf_counter()
+    is_ordinary = is_ordinary or seed % 2 == 0
+    offers = Needs.SERVE | Needs.ONE_HISTORY if is_ordinary else Needs.SERVE
+    thresholds = REAL if is_real else draw_thresholds(seed, offers)
     world = World(seed, write_trace)
     timeouts = []
-    with LogCheck(world) as logs, decisions.counting() as counts:
+    with LogCheck(world) as logs, decisions.counting() as counts, thresholds.in_force():
         hunt = Hunt(world, keep)
+        hunt.owner.thresholds = thresholds
         logs.observe = hunt.observe
         try:
-            world.run_until(Deferred.fromCoroutine(hunt.run()), 3600.0)
+            world.run_until(Deferred.fromCoroutine(hunt.run(is_ordinary)), 3600.0)
         except TimedOut as error:
             timeouts.append(f"TimedOut: {error}")
     defects = [each.getTraceback() for machine in hunt.owner.all_machines for each in machine.defects]
     violations = [*hunt.violations, *timeouts, *logs.failures, *defects]
-    return evolve(result_of(world, began, hunt.events, hunt.operations, violations), decisions=dict(counts))
+    result = result_of(world, began, hunt.events, hunt.operations, violations)
+    return evolve(result, decisions=dict(counts), thresholds=thresholds.values, is_ordinary=is_ordinary)

@@ -19,6 +19,7 @@ from dfs.runtime.interfaces import LocalServers, Runtime
 from dfs.serve.launching import Start
 from dfs.simulation.cluster.nodes import Program, SimulatedNode
 from dfs.simulation.serve.drives import ROOT, SimulatedSystem
+from dfs.simulation.thresholds.draw import REAL, Thresholds
 from dfs.simulation.world.host import SimulatedHost
 
 PORT = 7000
@@ -52,7 +53,8 @@ class SimulatedLauncher:
 
     :param machine: the host of `dfs serve` itself.  The servers' ports are forwarded from its IP.
     :ivar running: the servers that were started and are not known to have ended, by the number of their start.
-    :ivar member_config: for the members that start from now on.  The same holds for ``lifetimes``.
+    :ivar member_config: for the members that start from now on.  The same holds for ``lifetimes`` and
+        ``thresholds``.
     :ivar on_new_host: is called when a server gets a host that was not there before.
     """
 
@@ -62,6 +64,7 @@ class SimulatedLauncher:
         self.running: dict[int, tuple[Start, SimulatedNode]] = {}
         self.member_config = MetaConfig
         self.lifetimes = Lifetimes()
+        self.thresholds = REAL
         self.on_new_host: Callable[[], None] = lambda: None
         self._machine = machine
         self._system = system
@@ -96,7 +99,9 @@ class SimulatedLauncher:
         host.restart()
         self._forward(parse_address(flags["advertise"]).port, host)
         build = partial(_member, self.member_config, self._local_servers) if plugin == "dfs-meta" else _chunk_server
-        node = SimulatedNode(host, partial(build, self.lifetimes, flags, f"{ROOT}/{folder}", self._key))
+        node = SimulatedNode(
+            host, partial(build, self.lifetimes, self.thresholds, flags, f"{ROOT}/{folder}", self._key)
+        )
         self.running[start.number] = start, node
         node.start()
         return start
@@ -142,6 +147,7 @@ def _member(
     kind: type[MetaConfig],
     local_servers: LocalServers,
     lifetimes: Lifetimes,
+    thresholds: Thresholds,
     flags: Mapping[str, str],
     folder: str,
     key: bytes,
@@ -169,6 +175,7 @@ def _member(
         lowers_quorum=True,
         is_backed_up=True,
         upload_ttl=lifetimes.upload,
+        **thresholds.settings_of(MetaConfig),
     )
     server = MetaServer(config, evolve(runtime, neighbours=local_servers), disk, end)
     server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`
@@ -177,6 +184,7 @@ def _member(
 
 def _chunk_server(
     lifetimes: Lifetimes,
+    thresholds: Thresholds,
     flags: Mapping[str, str],
     folder: str,
     key: bytes,
@@ -192,6 +200,7 @@ def _chunk_server(
         meta=tuple(flags["meta"].split(",")),
         key=key,
         quarantine=lifetimes.quarantine,
+        **thresholds.settings_of(ChunkServerConfig),
     )
     server = ChunkServer(config, runtime, disk, end)
     server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`

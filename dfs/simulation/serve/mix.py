@@ -2,15 +2,20 @@
 testing).
 
 With all kinds in every seed, each would be too rare to meet itself or one certain other kind within a few steps.
+
+An *ordinary* seed has only what the first row of the table in doc/consistency.md names: disks, power and links fail,
+but nothing is put back, cloned or recovered.  Most of them begin as owners do, with one machine of three to six disks.
 """
 
 from __future__ import annotations
 
 from attrs import frozen
 
-from dfs.simulation.serve import events, images
+from dfs.simulation.serve import ageing, events, images
 from dfs.simulation.serve.events import Event
 from dfs.simulation.serve.launcher import Lifetimes
+from dfs.simulation.thresholds import table
+from dfs.simulation.thresholds.draw import Thresholds
 from dfs.simulation.world.dice import Dice
 
 SHORT_LIFETIMES = Lifetimes(trash=3.0, upload=10.0, quarantine=5.0)
@@ -38,6 +43,23 @@ KINDS: tuple[tuple[tuple[Event, ...], float], ...] = (
 )
 """The events that come together, with the weight by which a seed draws them."""
 
+BEYOND_THE_ORDINARY = frozenset(
+    (
+        events.tables_are_lost,
+        events.power_surges,
+        images.drives_are_put_back,
+        images.image_is_plugged,
+        images.drive_is_lent,
+        images.stand_in_recovers,
+    )
+)
+"""The events that bring an older state back, or may take a majority of the members for good."""
+
+ORDINARY_KINDS = (
+    *((kind, weight) for kind, weight in KINDS if BEYOND_THE_ORDINARY.isdisjoint(kind)),
+    ((ageing.member_is_left_behind,), 1.0),
+)
+
 NEED_IMAGES = frozenset((images.drives_are_put_back, images.image_is_plugged, images.stand_in_recovers))
 
 
@@ -51,6 +73,8 @@ class Mix:
     :ivar slow_uploads: the chance that an upload is in flight during a step's event.
     :ivar haste: the chance that the owner follows the advice after a step, and does not wait for the end.
     :ivar panic: the chance that the owner types `--recover` after a step, without any advice.
+    :ivar is_ordinary: the cluster must do without a recovery, so the owner follows no advice to recover.
+    :ivar ageing: events that happen once each, between the others, in order to cross the small thresholds.
     """
 
     disks: tuple[int, ...]
@@ -61,18 +85,49 @@ class Mix:
     haste: float
     panic: float
     lifetimes: Lifetimes
+    is_ordinary: bool = False
+    ageing: tuple[Event, ...] = ()
 
     @property
     def takes_images(self) -> bool:
         return any(NEED_IMAGES.intersection(kind) for kind in self.kinds)
 
     def __str__(self) -> str:
-        kinds = ", ".join(kind[0].__name__ for kind in self.kinds)
+        kinds = ", ".join(kind[0].__name__ for kind in (*self.kinds, *zip(self.ageing)))
         owner = f"haste {self.haste}; panic {self.panic}"
         return f"disks {self.disks}; {kinds}; cuts {self.cuts_links}; {owner}; {self.lifetimes}"
 
 
+def draw_ordinary_mix(dice: Dice, thresholds: Thresholds) -> Mix:
+    """Draw the plan of an ordinary seed, with the events that cross those of the thresholds that few files do not."""
+    one_machine = (dice.pick([3, 3, 4, 4, 4, 5, 6]),)
+    disks = dice.weighted(
+        [(one_machine, 14.0), ((1,), 1.0), ((2,), 1.0), ((2, 2), 1.0), ((1, 1, 1), 2.0), ((2, 1, 1), 1.0)]
+    )
+
+    compacts = table.SEGMENT_SIZE in thresholds.values
+    crossings: list[Event] = []
+    if compacts:
+        crossings.append(ageing.compaction_is_cut_short)
+    if table.MAX_RUNS in thresholds.values:
+        crossings.append(ageing.machines_start_daily)
+
+    return Mix(
+        disks=disks,
+        has_ssd=dice.chance(0.12),
+        kinds=tuple(dice.weighted(ORDINARY_KINDS) for _ in range(dice.pick([2, 2, 3]))),
+        cuts_links=len(disks) > 1 and dice.chance(0.6),
+        slow_uploads=dice.pick([0.0, 0.0, 0.5]),
+        haste=dice.pick([0.0, 0.3, 0.7]),
+        panic=0.0,
+        lifetimes=SHORT_LIFETIMES if compacts else dice.pick([Lifetimes(), SHORT_LIFETIMES]),
+        is_ordinary=True,
+        ageing=tuple(dice.shuffled(crossings)),
+    )
+
+
 def draw_mix(dice: Dice) -> Mix:
+    """Draw the plan of a seed in which anything may happen."""
     machines = dice.weighted([(1, 4.0), (2, 2.0), (3, 3.0)])
     if machines == 1:
         sizes = [1, 2, 2, 2, 2, 3, 3, 3, 4, 5]

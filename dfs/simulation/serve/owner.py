@@ -40,6 +40,7 @@ from dfs.simulation.serve.machines import ServedMachine
 from dfs.simulation.serve.majority import has_majority
 from dfs.simulation.serve.served import STRAY_TIMEOUT, ServedCheck
 from dfs.simulation.serve.switch import Switch
+from dfs.simulation.thresholds.draw import REAL
 from dfs.simulation.world.disk import SimulatedDisk
 from dfs.simulation.world.host import SimulatedHost, World
 
@@ -108,6 +109,7 @@ class Owner:
         self.served = ServedCheck(self.ledger)
         self.switch = Switch(world)
         self.lifetimes = Lifetimes()
+        self.thresholds = REAL
         self.machines: list[ServedMachine] = []
         self.stand_ins: list[ServedMachine] = []
         self.shelf: list[Shelved] = []
@@ -357,6 +359,7 @@ class Owner:
     def _new_machine(self, name: str) -> ServedMachine:
         machine = ServedMachine(self.world, name)
         machine.launcher.lifetimes = self.lifetimes
+        machine.launcher.thresholds = self.thresholds
         machine.launcher.on_new_host = self.switch.apply
         machine.on_message = partial(self._read_message, machine)
         return machine

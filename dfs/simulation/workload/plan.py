@@ -75,6 +75,8 @@ class Result:
     """The result of a run.  ``trace`` is the digest of everything that happened, ``schedule`` lists the faults.
 
     :ivar decisions: how often the product gave each reason to erase or choose; empty where a run does not count them.
+    :ivar thresholds: the small values that it drew (:mod:`dfs.simulation.thresholds`).
+    :ivar is_ordinary: it is a run of `dfs serve` with only ordinary events.
     """
 
     seed: int
@@ -87,6 +89,8 @@ class Result:
     violations: tuple[str, ...]
     schedule: tuple[Decision, ...] = ()
     decisions: dict[str, int] = field(factory=dict)
+    thresholds: Mapping[str, float] = field(factory=dict)
+    is_ordinary: bool = False
 
 
 def result_of(

@@ -121,11 +121,11 @@ class SimulatedHost:
             origin=1000.0 + 100_000.0 * seeded(seed, f"{boot}:origin").random(),
             on_stop=self.kill,
         )
-        threads = SimulatedThreads(self.reactor, seeded(seed, f"{boot}:threads"), self.disk, self._crashed)
+        self.threads = SimulatedThreads(self.reactor, seeded(seed, f"{boot}:threads"), self.disk, self._crashed)
         entropy = seeded(seed, f"{boot}:entropy")
         self.runtime = Runtime(
             reactor=self.reactor,
-            threads=threads,
+            threads=self.threads,
             random=seeded(seed, f"{boot}:random"),
             wall_time=self.wall_time,
             entropy=lambda length: entropy.getrandbits(8 * length).to_bytes(length, "big") if length else b"",

@@ -143,6 +143,11 @@ class SimulatedThreads:
         self._pool = SimulatedWorkers("pool", size, self)
         self._executors: list[SimulatedWorkers] = []
         self._stopped = False
+        self._stalls: deque[float] = deque()
+
+    def stall(self, after_calls: int, seconds: float) -> None:
+        """Let so many calls begin as usual, and make the next one wait for the disk.  Later calls may overtake it."""
+        self._stalls = deque([0.0] * after_calls + [seconds])
 
     def wait(self) -> float:
         """Draw the seconds before a call on a thread begins: a thread switch, and up to a sync's time in the disk's
@@ -150,7 +155,8 @@ class SimulatedThreads:
         """
         disk = self.disk
         draw = self._draw
-        return draw() * SWITCH + draw() * disk.costs.sync * disk.slowness
+        stall = self._stalls.popleft() if self._stalls else 0.0
+        return draw() * SWITCH + draw() * disk.costs.sync * disk.slowness + stall
 
     def rest(self) -> float:
         """Draw the seconds from the end of a call to its result: the disk's time for what it did, and a switch to the

@@ -32,6 +32,8 @@ class AskedTests(SynchronousTestCase):
         self.assertEqual(self.runs("--seeds", "2..4", "--scenario", "S24"), [Run(seed, "S24") for seed in (2, 3, 4)])
         self.assertEqual(self.runs("--seeds", "2..3", "--hours", "1"), [Run(seed) for seed in (2, 3, 4, 5, 6)])
         self.assertEqual(self.runs("--seed", "7", "--calm"), [Run(7, calm=True)])
+        real = Run(7, focus="ordinary", is_real=True)
+        self.assertEqual(self.runs("--seed", "7", "--focus", "ordinary", "--real-thresholds"), [real])
         cut = Run(7, keep=frozenset({3, 17}), clients=1, seconds=2.5)
         self.assertEqual(self.runs("--seed", "7", "--keep", "3,17", "--clients", "1", "--phase", "2.5"), [cut])
 

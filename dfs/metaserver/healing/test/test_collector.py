@@ -48,7 +48,7 @@ class CollectorTests(SynchronousTestCase):
         return orders
 
     def propose(self) -> None:
-        for command in self.collector.commands():
+        for command in self.collector.commands(collector.MAX_FILES):
             self.collector.collected(command.file_id, self.bench.do(command).finished)
 
     def carry_out(self, now: float = 0.0, reachable: tuple[int, ...] = ALL, turns: int = 30) -> list[Delete]:
@@ -90,7 +90,7 @@ class CollectorTests(SynchronousTestCase):
         orders = self.turn()
         for order in orders:
             self.collector.result(order.job, True)
-        self.assertEqual(self.collector.commands(held={orders[0].file_id}), [])
+        self.assertEqual(self.collector.commands(collector.MAX_FILES, held={orders[0].file_id}), [])
         self.propose()
         self.assertEqual(self.left(), [])
 
@@ -228,7 +228,7 @@ class CollectorTests(SynchronousTestCase):
     def test_unknown_result(self) -> None:
         """A result of a former leadership's order is nobody's."""
         self.collector.result(12345, True)
-        self.assertEqual(self.collector.commands(), [])
+        self.assertEqual(self.collector.commands(collector.MAX_FILES), [])
 
     def test_quiet(self) -> None:
         """Without garbage it reads one short page a sweep."""

@@ -10,7 +10,7 @@ class HuntTests(SynchronousTestCase):
         """No promise is broken, and each kind of check has had something to judge."""
         checked = set()
         for seed in (10, 7, 6):
-            (result,) = Run(seed, focus="mirror").results()
+            (result,) = Run(seed, focus="mirror", is_real=True).results()
             self.assertEqual(result.violations, (), seed)
             checked.update(result.operations)
         self.assertLessEqual({"restore", "promotion", "held", "read by time", "ended by age", "health"}, checked)
@@ -19,7 +19,7 @@ class HuntTests(SynchronousTestCase):
         """Buckets and users come and go under a mirror of all buckets, and a new cluster gets what was there last."""
         checked = set()
         for seed in (1, 5):
-            (result,) = Run(seed, focus="mirror").results()
+            (result,) = Run(seed, focus="mirror", is_real=True).results()
             self.assertEqual(result.violations, (), seed)
             checked.update(result.operations)
         self.assertLessEqual({"restore of all", "bucket held"}, checked)

@@ -44,6 +44,7 @@ class RunTests(SynchronousTestCase):
         self.assertEqual(Run(3).command, "dfs sim --seed 3")
         self.assertEqual(Run(3, calm=True).command, "dfs sim --seed 3 --calm")
         self.assertEqual(Run(3, focus="coding").command, "dfs sim --seed 3 --focus coding")
+        self.assertEqual(Run(3, is_real=True).command, "dfs sim --seed 3 --real-thresholds")
         self.assertEqual(Run(4, "S24").command, "dfs sim --seed 4 --scenario S24")
         cut = Run(3, keep=frozenset({17, 3}), clients=1, seconds=2.5)
         self.assertEqual(cut.command, "dfs sim --seed 3 --keep 3,17 --clients 1 --phase 2.5")
@@ -77,6 +78,17 @@ class ReportTests(SynchronousTestCase):
             totals.add(result(seed), "")
         self.assertEqual(totals.closing()[0], "faults: kill 2")
         self.assertIn("2 runs: 0.03 virtual hours in 1.0 s (120 times faster", totals.closing()[1])
+
+    def test_thresholds_and_ordinary_runs(self) -> None:
+        """A run prints what it drew, and the summary counts the ordinary runs apart."""
+        ordinary = evolve(result(2, "lost"), is_ordinary=True, thresholds={"protocol.lineage.MAX_RUNS": 6})
+        self.assertEqual(lines(Run(2), ordinary)[1], "  small thresholds: lineage.MAX_RUNS=6")
+        totals = Totals()
+        totals.add(ordinary, "")
+        totals.add(result(3, "lost too"), "")
+        self.assertIn("ordinary events only: 1 runs, 1 violations", totals.closing())
+        self.assertEqual(totals.document()["ordinary"], {"seeds": 1, "violations": 1})
+        self.assertEqual(totals.document()["thresholds"], {"protocol.lineage.MAX_RUNS": 1})
 
     def test_document(self) -> None:
         """The document has the fields that scripts rely on."""

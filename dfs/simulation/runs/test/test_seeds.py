@@ -56,7 +56,7 @@ class SeedTests(SynchronousTestCase):
         for seed in seeds:
             result = run_seed(seed)
             self.flushLoggedErrors()  # what is a defect among them is a violation
-            self.assertEqual(result.violations, (), f"repeat it: dfs sim --seed {seed}")
+            self.assertEqual(result.violations, (), f"repeat it: dfs sim --seed {seed} --real-thresholds")
             done += result.operations.get("upload done", 0)
         self.assertGreater(done, 20, "these seeds show nothing")
 
