@@ -120,7 +120,10 @@ def _found(
 
     def is_of_forgotten_file(commit: ChunkCommit) -> bool:
         """Whether the replica's file has ended, and this lineage has issued its id after the last recovery (S85)."""
-        if not has_ended(state, commit) or not lineage.has_issued(state.head, runs(), commit.file_id):
+        if not has_ended(state, commit):
+            return False
+        is_recent = lineage.has_issued(state.head, runs(), commit.file_id)
+        if not is_recent and not lineage.has_issued_long_ago(store, commit.file_id):
             return False
         last = rebuild()
         return last is None or commit.file_id > last.file_id

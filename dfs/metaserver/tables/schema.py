@@ -94,6 +94,7 @@ EVENTS_AND_BALANCE = Table(b"O", "", r.EventsAndBalance)
 SPACE = Table(b"%", "", r.SpaceRecord)
 BACKUPS = Table(b"^", "Q", r.BackupRecord)  # file id
 LINEAGE = Table(b"~", "", r.LineageRecord)
+ISSUED = Table(b"_", "Q", r.NumberRecord)  # the last file id of a run that the lineage no longer lists: its first one
 REBUILD = Table(b"B", "", r.RebuildRecord)
 DELETED = Table(b"Z", "Q", r.NumberRecord)  # file id: it was recovered and then deleted, so it is never recovered again
 

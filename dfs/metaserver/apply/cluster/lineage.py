@@ -6,13 +6,14 @@ from collections.abc import Callable
 
 from attrs import evolve
 
+from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import BeginRun
 from dfs.metaserver.apply.files import mirrors
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.records import Head, LineageRecord, Skip
+from dfs.metaserver.tables.records import Head, LineageRecord, NumberRecord, Skip
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.levels import REOPEN_LEVEL, SPARING_LEVEL
+from dfs.protocol.levels import AGE_LEVEL, REOPEN_LEVEL, SPARING_LEVEL
 from dfs.protocol.lineage import Lineage, Run, contains, is_too_old, newest, without_runs
 from dfs.protocol.messages import EndForks, ReportWitness
 from dfs.protocol.messages.forks import MAX_FORKS, with_evidence, with_fork
@@ -69,8 +70,7 @@ def begin_run(state: Transaction, command: BeginRun) -> Changed:
     if record.runs or head.file_counter:
         head.file_counter = max(head.file_counter, head.reserved) + command.skipped % MAX_SKIPPED_IDS
     head.changes = max(1, lineage.changes)
-    skips = (*record.skips, Skip(after, head.incarnation << 48 | head.file_counter))
-    state.put(schema.LINEAGE, evolve(record, runs=lineage.runs, skips=newest(skips)))
+    state.put(schema.LINEAGE, evolve(record, runs=lineage.runs, skips=_add_skip(state, record.skips, after)))
     return Changed(1)
 
 
@@ -79,8 +79,21 @@ def note_skip(state: Transaction, after: int) -> None:
     them.
     """
     if (record := read(state)).runs:
-        skip = Skip(after, state.head.incarnation << 48 | state.head.file_counter)
-        state.put(schema.LINEAGE, evolve(record, skips=newest((*record.skips, skip))))
+        state.put(schema.LINEAGE, evolve(record, skips=_add_skip(state, record.skips, after)))
+
+
+def _add_skip(state: Transaction, skips: tuple[Skip, ...], after: int) -> tuple[Skip, ...]:
+    """Return the list of skips with that from ``after`` to the present id.  If the oldest leaves the list, the ids that
+    were issued behind it get a row, since a disk may come back with their replicas at any time.
+    """
+    skips = (*skips, Skip(after, state.head.incarnation << 48 | state.head.file_counter))
+    kept = newest(skips)
+    if len(kept) < len(skips) and state.has_level(AGE_LEVEL):
+        first = skips[0].upto + 1
+        last = skips[1].after
+        if first <= last:
+            state.put(schema.ISSUED, last, NumberRecord(first))
+    return kept
 
 
 def has_issued(head: Head, record: LineageRecord, file_id: int) -> bool:
@@ -89,6 +102,11 @@ def has_issued(head: Head, record: LineageRecord, file_id: int) -> bool:
     if not record.skips or not record.skips[0].after < file_id <= head.incarnation << 48 | head.file_counter:
         return False
     return not any(each.after < file_id <= each.upto for each in record.skips)
+
+
+def has_issued_long_ago(store: IKeyValueStore, file_id: int) -> bool:
+    """Like :func:`has_issued`, for the runs that are no longer listed."""
+    return any(first.number <= file_id for _, first in schema.ISSUED.page(store, 1, start=(file_id,)))
 
 
 def note_evidence(state: Transaction, command: ReportWitness) -> Changed:

@@ -2,6 +2,7 @@
 
 from dfs.protocol import lineage
 from dfs.serve.contents import SET_ASIDE
+from dfs.simulation.serve.mix import SHORT_LIFETIMES
 from dfs.simulation.serve.test.test_data_disks import DataDiskCase
 from dfs.simulation.serve.test.test_recovery import THREE
 
@@ -47,3 +48,22 @@ class OldStateTests(AgeCase):
         self.assertEqual(len(self.forks()), 1)
         self.finish()
         self.assertEqual((self.names()[:3], self.kept(nas)), (["files/00", "files/01", "files/02"], [THREE]))
+
+    def test_returning_disk_with_an_old_deleted_file(self):
+        """The cluster still knows that it issued the file's id, so it erases the copy and calls nothing unknown."""
+        self.owner.lifetimes = SHORT_LIFETIMES
+        nas = self.machine(3)
+        for _ in range(RUNS + 1):
+            nas.start()
+            self.wait(3.0)
+        old = nas.drives[THREE]
+        nas.pull(THREE)
+        self.owner.replace(nas, THREE)
+        self.wait()
+        self.do(self.owner.delete(nas, "files/00"))
+        self.wait()
+
+        self.assertTrue(self.owner.ledger.holdings([old]).replicas)
+        self.owner.bring_back(self.owner.shelf[0])
+        self.wait()
+        self.assertEqual((self.problems(), self.owner.ledger.holdings([old]).replicas), ([], set()))
