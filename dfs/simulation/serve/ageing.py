@@ -1,11 +1,15 @@
-"""Events that take a cluster across its small thresholds: small files come and go, and a machine starts many times."""
+"""Events that take a cluster across its small thresholds: small files come and go, machines start many times, and
+members move.
+"""
 
 from __future__ import annotations
 
 from functools import partial
 
 from dfs.chunkserver.server import ChunkServer
+from dfs.client.api import Client
 from dfs.protocol import lineage
+from dfs.serve.members import VOTERS
 from dfs.simulation.serve.drives import Drive
 from dfs.simulation.serve.events import sound_health
 from dfs.simulation.serve.indexes import check_indexes
@@ -17,6 +21,7 @@ from dfs.simulation.world.dice import Dice
 SMALL_FILES = 10
 COMPACTION_TIMEOUT = 15.0  # seconds from the last delete in which the short trash ends and a compaction begins
 STALL = 5.0  # seconds for which a drive retries one request
+MOVES = 9  # after which the removed names have filled a small configuration
 START_TIMEOUT = 3 * DEAD_AFTER
 
 
@@ -81,6 +86,29 @@ async def machines_start_daily(owner: Owner, machine: ServedMachine, dice: Dice)
             return
         if dice.chance(upload_chance):
             await owner.store(machine, dice.content(100))
+
+
+async def members_move_often(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """Remove one follower after another, as `dfs meta remove` does.  Each must be replaced."""
+    if len(list(owner.drives())) < VOTERS or not await sound_health(owner):
+        return
+    async with owner.client(machine) as client:
+        for _ in range(MOVES):
+            membership = await client.membership.members()
+            followers = [each.name for each in membership.members if each.name != membership.leader]
+            await client.membership.remove(dice.pick(followers))
+            if not await _regains_voters(owner, client):
+                return
+
+
+async def _regains_voters(owner: Owner, client: Client) -> bool:
+    """Wait until all members vote again, and return whether they do.  The end of the run insists on that."""
+    for _ in range(int(START_TIMEOUT)):
+        await owner.sleep(1.0)
+        members = (await client.membership.members()).members
+        if len(members) == VOTERS and all(each.voter for each in members):
+            return True
+    return False
 
 
 async def _restart(owner: Owner, *machines: ServedMachine) -> bool:

@@ -39,7 +39,7 @@ from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import TimedOut, World
 
 STEPS = 6
-AGEING_STEPS = (0, 3)
+AGEING_STEPS = (0, 2, 4)
 """The steps of a mix's ageing events.  The first finds a healthy cluster, and leaves an old one to the others."""
 
 PAUSES = (0.05, 0.5, 3.0, 3.0, 5.0, 1.5 * DEAD_AFTER)

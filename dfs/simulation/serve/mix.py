@@ -111,6 +111,8 @@ def draw_ordinary_mix(dice: Dice, thresholds: Thresholds) -> Mix:
         crossings.append(ageing.compaction_is_cut_short)
     if table.MAX_RUNS in thresholds.values:
         crossings.append(ageing.machines_start_daily)
+    if table.MAX_CONFIGURATION in thresholds.values:
+        crossings.append(ageing.members_move_often)
 
     return Mix(
         disks=disks,

@@ -54,6 +54,7 @@ class LeftAlone:
 
 
 SEGMENT_SIZE = "chunkserver.config.ChunkServerConfig.segment_size"
+MAX_CONFIGURATION = "raft.codec.MAX_CONFIGURATION"
 MAX_RUNS = "protocol.lineage.MAX_RUNS"
 
 GROUPS = (
@@ -141,7 +142,8 @@ GROUPS = (
     ),
     Group(
         "little room for the names of removed members",
-        {"raft.codec.MAX_CONFIGURATION": (400, 500)},
+        {MAX_CONFIGURATION: (205,)},  # four members take up to 202 bytes, and a removed name about 10
+        chance=0.15,
         needs=Needs.SERVE | Needs.ONE_HISTORY,
     ),
     Group("tables of many blocks", {"kv.sorted_keys.BLOCK_KEYS": (2, 8), "kv.stream.BLOCK_BYTES": (KIB, 4 * KIB)}),

@@ -5,6 +5,7 @@ from dfs.chunkserver.store.saved import SavedIndex
 from dfs.protocol import lineage
 from dfs.serve.contents import SET_ASIDE
 from dfs.simulation.cluster.disk_view import paths
+from dfs.simulation.cluster.inspection import core_of
 from dfs.simulation.serve import ageing
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.indexes import check_indexes
@@ -58,6 +59,16 @@ class AgeingTests(ServeCase):
         after = self.ask(lambda client: client.monitor.lineage()).lineage
         self.assertEqual((len(after.runs), set(before.runs) & set(after.runs)), (lineage.MAX_RUNS, set()))
         self.assertTrue(any(drive.files.exists(f"{ROOT}/{SET_ASIDE}") for drive in nas.drives.values()))
+
+    def test_members_move(self):
+        """The removed names fill the configuration, so that it forgets some, and each member is still replaced."""
+        self.draw("little room for the names of removed members")
+        nas = self.machine(3)
+        self.happen(ageing.members_move_often, nas)
+        membership = self.ask(lambda client: client.membership.members())
+        self.assertEqual([each.voter for each in membership.members], [True] * 3)
+        self.assertEqual(sum(each.member_number for each in self.owner.records()), 3 + ageing.MOVES)
+        self.assertLess(len(core_of(nas.launcher.members()[0])._state.configuration.removed), ageing.MOVES)
 
     def test_listed_replica_is_gone(self):
         """The check of the indexes notices that, although the other disks have the file."""
