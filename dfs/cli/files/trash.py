@@ -10,6 +10,7 @@ from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.errors import UsageError
+from dfs.cli.files.names import line
 from dfs.cli.output import count, print_error, print_json, printable
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, FileNotFound, PermissionDenied
@@ -103,13 +104,17 @@ def _check_empty(options: argparse.Namespace) -> None:
 
 async def id_of(client: Client, word: str) -> int:
     """Return the id of the file in the trash that last had the name ``word``, or else ``word`` itself as an id.  Raises
-    FileNotFound.
+    FileNotFound, also for a folder with deleted files, of which only the marker would come back.
     """
     found = 0
     async for each in client.trash(word, TrashOrder.BY_NAME):
-        if each.info.name != word:
+        if each.info.name == word:
+            found = each.info.file_id
+        elif word.endswith("/") and each.info.name.startswith(word):
+            raise FileNotFound(f"{word!r} is a folder", f"{line('undo', word, '--to', 'TIME')} brings its files back")
+        else:
             break
-        found = each.info.file_id
+
     if not found and word.isascii() and word.isdigit() and len(word) <= 20 and 0 < int(word) < 1 << 64:
         return int(word)
     if not found:

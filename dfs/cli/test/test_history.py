@@ -272,6 +272,16 @@ class UndoTests(HistoryCase):
 
         self.assertEqual((self.cluster.run(restore_one()).restored, list(self.settings_of("p/")[1])), (1, []))
 
+    def test_trash_restore_of_a_folder(self):
+        """`dfs trash restore` does not bring a folder back without its files.  It restores one that was empty."""
+        self.put("p/", b"")
+        for line in "mkdir q/empty", "rm -r p q/empty":
+            self.dfs(line)
+        self.dfs("trash restore p/", 3)
+        self.assertIn("`dfs undo p/ --to TIME`", self.err)
+        self.dfs("trash restore q/empty/")
+        self.assertEqual(list(self.contents()), ["q/d", "q/empty/"])
+
     def test_folder_without_marker(self):
         """`rm -r` of a top folder ends its settings even if it has no marker.  To delete what it holds does not."""
         for line in "quota set p 100", "quota set q 100", "rm -r 'p/*' q":

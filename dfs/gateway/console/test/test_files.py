@@ -73,6 +73,17 @@ class ListTests(ConsoleCase):
         self.assertNotIn("size", self.root(moment=self.moment())[0])
 
 
+class RenameTests(ConsoleCase):
+    def test_folder_with_a_marker(self):
+        """A folder is renamed with its files, and never by its marker alone."""
+        self.store("box/old/", content=b"")
+        self.store("box/old/a")
+        self.call("POST rename", 404, source="box/old", parent="box/", name="new")
+        self.assertEqual(self.call("POST rename", source="box/old/", parent="box/", name="new"), {"left": 0})
+        self.assertEqual(self.contents(), {"box/new/a": b"box/old/a"})
+        self.assertFalse(self.cluster.run(self.fs.folders.exists("box/old")))
+
+
 class PastTests(ConsoleCase):
     def test_restore(self):
         """A restore changes only what its preview showed, needs the right to write, and can be taken back."""
