@@ -85,10 +85,12 @@ class EmptySegment:
 
     :ivar is_whole: the scan could account for every byte.
     :ivar replica_count: the records that are not marked as removed.
+    :ivar listed_count: the records that are so marked, and that the index lists all the same.
     """
 
     is_whole: bool
     replica_count: int
+    listed_count: int
 
 
 @frozen
@@ -148,12 +150,14 @@ class DiscardedFolder:
 class DiskKey:
     """The facts that decide whether the cluster's key may be deleted from a disk, which shuts that disk out for good.
 
+    :ivar has_chunk_server: False for a disk that holds only metadata.
     :ivar is_refused_as_removed: the cluster has refused the disk's chunk server as removed.  A leader does that only
         if it contains the folder's position, and the folder has no replica that it does not know.
     :ivar members: :attr:`MemberFolder.logged` of each member's folder on the disk, also of those that are set aside.
     :ivar served: the lineage of the leader.
     """
 
+    has_chunk_server: bool
     is_refused_as_removed: bool
     members: tuple[Lineage | None, ...]
     served: Lineage

@@ -132,7 +132,7 @@ def _decide_duplicate(proof: DuplicatePiece) -> Verdict:
 
 
 def _decide_segment(proof: EmptySegment) -> Verdict:
-    if proof.replica_count:
+    if proof.replica_count or proof.listed_count:
         return Verdict.SEGMENT_KEPT_IN_USE
     if not proof.is_whole:
         return Verdict.SEGMENT_KEPT_DAMAGED
@@ -174,7 +174,7 @@ def _decide_discarded_folder(proof: DiscardedFolder) -> Verdict:
 
 
 def _decide_disk_key(proof: DiskKey) -> Verdict:
-    if not proof.is_refused_as_removed:
+    if proof.has_chunk_server and not proof.is_refused_as_removed:
         return Verdict.KEY_KEPT_NOT_REMOVED
     for logged in proof.members:
         if logged is None:

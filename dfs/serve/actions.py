@@ -90,7 +90,8 @@ class Actor:
             case plan.RenameDisk() if disk in machine.namesakes():
                 machine.rename(disk, [node.name for node in seen.listed if node.state is not NodeState.DEAD])
             case plan.RetireDisk() if disk.record is not None:
-                self._retire(disk, served)
+                is_refused = any(each.is_refused for each in seen.disks if each.path == disk.path)
+                self._retire(disk, served, is_refused)
             case plan.ConfirmMember() if disk.record is not None:
                 disk.record = evolve(disk.record, member_epoch=seen.epoch)
             case plan.CreateMember() if disk.record is not None and not disk.record.member:
@@ -110,8 +111,8 @@ class Actor:
                 "the cluster, so keep it if you have run a recovery or restored a disk since it was last served"
             )
 
-    def _retire(self, disk: Disk, served: LineageReport) -> None:
-        if (proof := set_aside.key_proof(disk, served)) is None:
+    def _retire(self, disk: Disk, served: LineageReport, is_refused: bool) -> None:
+        if (proof := set_aside.key_proof(disk, served, is_refused)) is None:
             return
         verdict = self._machine.retire(disk, proof)
         if not verdict.is_allowed and self._kept_keys.get(disk.path) != verdict.value:

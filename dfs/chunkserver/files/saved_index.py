@@ -26,6 +26,8 @@ the reservation.  Everything here blocks.  Big endian::
 Flag 2 says that no more holes can be punched in the segment.  Releases up to 0.5.0 punched none.  They wrote 1 for a
 segment with a summary, which is not read any more, and take 2 for the same.
 
+Flag 4 says that the index lists no removed record of the segment.  Releases up to 0.6.0 neither write nor read it.
+
 Version 1 is still read.  It lists only replicas with a file of their own and has no markers: behind the cluster id come
 blocks of length u32, sum of hashes (16) and records of 72 bytes, then a CRC-32C of all that, and the reservation u64.
 """
@@ -63,6 +65,7 @@ _BLOCK_1 = struct.Struct(">I16s")
 _RECORD_1 = struct.Struct(">32s32x8s")
 _SEGMENT = struct.Struct(">IQQB")
 _PUNCHED = 2
+_CHECKED = 4
 
 
 @record
@@ -95,6 +98,12 @@ class Batch:
             is_unpunched = gone > 0 and not flags & _PUNCHED
             yield number, Usage(length, gone, True, is_unpunched) if length else None
 
+    def unchecked_upto(self) -> int:
+        """The highest number of a known segment that lacks flag 4, or 0."""
+        rows = _SEGMENT.iter_unpack(self.segments)
+        is_unchecked = {number: length and not flags & _CHECKED for number, length, _, flags in rows}
+        return max(filter(is_unchecked.get, is_unchecked), default=0)
+
     def each_change(self) -> Iterator[bytes]:
         at = 0
         while at < len(self.changes):
@@ -116,17 +125,20 @@ class Loaded:
     end: int
 
 
-def encode_segments(segments: Iterable[tuple[int, Usage | None]]) -> bytes:
+def encode_segments(segments: Iterable[tuple[int, Usage | None]], unchecked_upto: int = 0) -> bytes:
     """Encode pairs of a segment's number and its usage as the rows of a batch.  A segment is *known* if it is whole and
     the index lists its replicas exactly, so that a start need not read it.  None stands for one that is not known, or
     is gone.
+
+    :param unchecked_upto: the segments up to this number do not get flag 4.
     """
     rows = bytearray()
     for number, usage in segments:
         if usage is None or not usage.whole:
             rows += _SEGMENT.pack(number, 0, 0, 0)
         else:
-            rows += _SEGMENT.pack(number, usage.length, usage.gone, 0 if usage.is_unpunched else _PUNCHED)
+            flags = (0 if usage.is_unpunched else _PUNCHED) | (_CHECKED if number > unchecked_upto else 0)
+            rows += _SEGMENT.pack(number, usage.length, usage.gone, flags)
     return bytes(rows)
 
 

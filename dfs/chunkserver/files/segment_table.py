@@ -10,7 +10,7 @@ Pure; used on the reactor thread only, once the store is open.
 from __future__ import annotations
 
 from array import array
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
@@ -170,6 +170,11 @@ class SegmentTable:
     def numbers_from(self, lowest: int) -> list[int]:
         """The numbers of all segments from ``lowest`` on."""
         return self._numbers[bisect_left(self._numbers, lowest) :].tolist()
+
+    def last_upto(self, highest: int) -> int:
+        """The number of the last segment up to ``highest``, or 0 if there is none."""
+        at = bisect_right(self._numbers, highest)
+        return self._numbers[at - 1] if at else 0
 
     def rank(self, number: int) -> int:
         at = self._find(number)

@@ -5,7 +5,8 @@
 - *Unreadable* (a media error): it goes to the quarantine as well, and the disk is not given up for one bad sector.
   More than MAX_UNREADABLE since the start tell of the disk, not of replicas: then they stay where they are and are
   only removed from the list, until the disk reads them again, and the node reports that its disk is in trouble.
-- *Missing*: somebody else removed its file; it is removed from the list.
+- *Missing*: somebody else removed its file; it is removed from the list.  If it is a record that is marked as removed
+  and still intact, a copy goes to the quarantine.
 
 Before a replica counts as unreadable the disk is probed.  If the whole disk has failed, the replica stays on the list,
 so it counts again when the disk comes back.
@@ -21,7 +22,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from attrs import frozen
+from attrs import evolve, frozen
 from twisted.logger import Logger
 
 from dfs.chunkserver.errors import CorruptPiece, RefusedStart, Unreadable
@@ -68,11 +69,15 @@ MAX_UNREADABLE_FILES = 65_536
 
 @frozen
 class Damage:
-    """A damaged replica.  ``offset`` is that of the first bad piece, None where it is not known."""
+    """A damaged replica.  ``offset`` is that of the first bad piece, None where it is not known.
+
+    :ivar rescued: the intact copy in the quarantine of a replica that is missing.
+    """
 
     replica: ListedReplica
     kind: DamageKind
     offset: int | None
+    rescued: Entry | None = None
 
 
 class UnreadableFiles:
@@ -256,6 +261,8 @@ class DamageCheck:
                 why=why,
             )
             location = index.location(ref)
+            if location is not None and damage.kind is DamageKind.MISSING:
+                damage = evolve(damage, rescued=await self._packed.rescue(ref, location, held.length))
             with self._saved.changing(location.segment if location else ref):
                 await self._take_off(ref, damage)
         self.on_damage(damage)

@@ -17,10 +17,13 @@ from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.quarantine import Entry
 from dfs.chunkserver.files.segment_format import BODY, RecordLocation
 from dfs.chunkserver.store import copies
-from dfs.disk.errors import MEDIA_ERRORS, DiskError
+from dfs.disk.errors import MEDIA_ERRORS, DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.erasing.proofs import Copy
 from dfs.protocol.values import ChunkRef
+
+RESCUED = "rescued"
+"""The reason in the quarantine of a replica that was listed, and whose record was marked as removed."""
 
 
 @frozen
@@ -62,9 +65,31 @@ def copy_aside(
     again = _body_if_readable(disk, layout, ref, location, length)
     if written is not None and written == again:
         return Copied(entry, evolve(copy, sha256=sha256(written).digest()), sha256(again).digest())
-    disk.unlink(path)
-    disk.sync_folder(layout.quarantine)
+    _take_back(disk, layout, entry)
     return None
+
+
+def rescue(
+    disk: IDisk, layout: Layout, ref: ChunkRef, location: RecordLocation, length: int, at_ms: int, nonce: bytes
+) -> Entry | None:
+    """Durably copy a record that is marked as removed into the quarantine.  Returns None, and leaves no file, unless
+    its bytes are still intact.  A hole spares a record's first page, so those of a short one are.  Raises DiskError.
+    """
+    try:
+        body = _without_head(disk, layout, location, length)
+    except NotFound:
+        return None
+    entry = quarantine.set_bytes_aside(disk, layout, ref, body, RESCUED, at_ms, nonce)
+    if copies.examined(disk, layout, ref, f"{layout.quarantine}/{entry.name}").sha256 is not None:
+        return entry
+    _take_back(disk, layout, entry)
+    return None
+
+
+def _take_back(disk: IDisk, layout: Layout, entry: Entry) -> None:
+    """Delete a copy that has just been made and is of no use.  Its source stays."""
+    disk.unlink(f"{layout.quarantine}/{entry.name}")
+    disk.sync_folder(layout.quarantine)
 
 
 def _content_if_readable(disk: IDisk, path: str) -> bytes | None:

@@ -63,12 +63,15 @@ class SavedIndex:
     :ivar unknown_segments: returns the few segments whose replicas the index may not list exactly.
     :ivar must_list: returns whether the index lacks a file that may be there, which the next start has to find.
     :ivar is_marking: changes need markers.
+    :ivar unchecked_upto: the index may list removed records of the segments up to this number, because an earlier
+        release has saved it (dfs.chunkserver.upkeep.index_check).
     """
 
     def __init__(self, disk: StoreDisk, index: ReplicaIndex, segments: SegmentTable) -> None:
         self.unknown_segments: Callable[[], Set[int]] = set
         self.must_list: Callable[[], bool] = bool
         self.is_marking = False
+        self.unchecked_upto = 0
         self._disk = disk
         self._index = index
         self._locks = RefLocks()
@@ -102,6 +105,7 @@ class SavedIndex:
         self._end = loaded.end
         if loaded.batch.segments:
             await self._disk.run(_fill, self._segments, loaded.batch)
+            self.unchecked_upto = await self._disk.run(loaded.batch.unchecked_upto)
         self._changes = bytearray()
         self._is_due = True
         self._begin_marking()
@@ -154,6 +158,11 @@ class SavedIndex:
             async with self._locks.hold(_HEAD):
                 if self._end:
                     await self._disk.with_files(_announce, self._end, wanted)
+
+    def checked(self, number: int) -> None:
+        """Note that the index lists no removed record of this segment, nor of a later one."""
+        self.unchecked_upto = number - 1
+        self._segment_changed(number)
 
     def _changed(self, change: bytes) -> None:
         if self._changes is not None:
@@ -213,11 +222,12 @@ class SavedIndex:
         unknown = self.unknown_segments()
         batch = Batch(bytes(changes or b""), b"", self.must_list())
         if changes is None:
-            write = partial(_write_snapshot, self._index.snapshot(), self._segments.copy(), unknown, batch)
+            segments = self._segments.copy()
+            write = partial(_write_snapshot, self._index.snapshot(), segments, unknown, self.unchecked_upto, batch)
         else:
             numbers = sorted(changed_segments | (unknown ^ self._saved_unknown))
             rows = ((number, None if number in unknown else self._segments.get(number)) for number in numbers)
-            batch = evolve(batch, segments=saved_index.encode_segments(rows))
+            batch = evolve(batch, segments=saved_index.encode_segments(rows, self.unchecked_upto))
             write = partial(saved_index.append, end=self._end, batch=batch)
 
         busy = list(self._busy)
@@ -275,10 +285,16 @@ class SavedIndex:
 
 
 def _write_snapshot(
-    snapshot: Snapshot, segments: SegmentTable, unknown: Set[int], batch: Batch, disk: IDisk, layout: Layout
+    snapshot: Snapshot,
+    segments: SegmentTable,
+    unknown: Set[int],
+    unchecked_upto: int,
+    batch: Batch,
+    disk: IDisk,
+    layout: Layout,
 ) -> int:
     """Write a new index with the rows of all known segments, and return its end."""
-    rows = saved_index.encode_segments(row for row in segments.items() if row[0] not in unknown)
+    rows = saved_index.encode_segments((row for row in segments.items() if row[0] not in unknown), unchecked_upto)
     return saved_index.write(disk, layout, snapshot, evolve(batch, segments=rows))
 
 

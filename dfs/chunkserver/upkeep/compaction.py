@@ -16,6 +16,7 @@ where no record begins is left alone: what is damaged there is kept as it is.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import islice
 from typing import Any
 
@@ -30,6 +31,7 @@ from dfs.chunkserver.files.segment_table import EMPTY, NOT_DUE, SHORT, SPARSE
 from dfs.chunkserver.files.segment_writer import Record
 from dfs.chunkserver.store import copies
 from dfs.chunkserver.store.store import ChunkStore
+from dfs.chunkserver.upkeep import index_check
 from dfs.disk.interfaces import IDisk
 from dfs.erasing import gate
 from dfs.erasing.gate import ErasurePermit
@@ -146,7 +148,8 @@ class Compactor:
     async def _round(self) -> None:
         packing = self._store.packed
         end = self._seconds() + self._interval / TIME_SHARE_DIVISOR
-        for step in (self.round, packing.summarise, packing.punch_next):
+        check = partial(index_check.check_next, self._store)
+        for step in (check, self.round, packing.summarise, packing.punch_next):
             while await step() and self._seconds() < end and not self._rounds.stopped:
                 pass
 
@@ -220,7 +223,8 @@ class Compactor:
 
         # Only a scan after the moves proves that the segment is empty.
         left = await packing.scan(number) if found.replicas else found
-        permit = gate.try_permit(EmptySegment(left.whole, len(left.replicas)))
+        listed = await index_check.drop_removed(store, left)
+        permit = gate.try_permit(EmptySegment(left.whole, len(left.replicas), listed))
         if permit is not None:
             await store.disk.with_files(remove_segment, number, permit)
             packing.forget(number)

@@ -32,6 +32,7 @@ from dfs.chunkserver.files.footer import Footer
 from dfs.chunkserver.files.quarantine import Entry
 from dfs.chunkserver.store import copies
 from dfs.chunkserver.store.local_copy import copy_within_disk
+from dfs.chunkserver.store.record_copy import RESCUED
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.erasing import gate
 from dfs.erasing.gate import ErasurePermit
@@ -60,7 +61,7 @@ MAX_FAILURES = 8
 UNFINISHED = "unfinished"
 """The reason of garbage that is in doubt (dfs.protocol.messages.Job)."""
 
-TRIMMED = frozenset((UNFINISHED, *(kind.name.lower() for kind in RemovalKind)))
+TRIMMED = frozenset((UNFINISHED, RESCUED, *(kind.name.lower() for kind in RemovalKind)))
 """Reasons of replicas that were whole when they were set aside."""
 
 MAX_CLOCK_SKEW_MS = 60_000
@@ -103,6 +104,7 @@ class QuarantineReview:
         ] = []  # a heap: when the next is due, and how many there were
         self._order = itertools.count()
         self._staying: set[Entry] = set()  # were offered early, and had to stay
+        self._urgent: list[Entry] = []  # do not wait for their turn
         self._ask_at = 0.0
         self._ask_again = FIRST_RETRY_DELAY
         self._rounds = Rounds(runtime.reactor, self._interval, self.round, "quarantine", expected=(DFSError,))
@@ -130,6 +132,18 @@ class QuarantineReview:
         while due := self._due(now_ms):
             await self._review_entries(due, now_ms)
             now_ms = self._store.quarantine.time_ms() or now_ms  # else what expires meanwhile is due again and again
+        await self._review_urgent()
+
+    def review_soon(self, entry: Entry) -> None:
+        """Review an entry without waiting for its turn, because it may be the last copy of its chunk."""
+        self._urgent.append(entry)
+        self._rounds.extra(self._review_urgent)
+
+    async def _review_urgent(self) -> None:
+        while batch := self._urgent[:BATCH_ENTRIES]:
+            del self._urgent[:BATCH_ENTRIES]
+            due = [(entry, entry.ref) for entry in batch if entry.ref and entry in self._store.quarantine]
+            await self._review_entries(due, self._store.quarantine.time_ms())
 
     def review_unfinished(self) -> None:
         """Review the quarantined replicas of unfinished uploads now, because a fork has opened or another branch may

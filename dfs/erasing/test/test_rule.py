@@ -6,10 +6,13 @@ The truth is a state's whole list of entries.  The expected answers compare sets
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import combinations, product
+from itertools import chain, combinations, product
+from typing import get_args
 
+from attrs import fields
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.erasing import gate, proofs
 from dfs.erasing.proofs import (
     Cause,
     Copy,
@@ -26,6 +29,7 @@ from dfs.erasing.proofs import (
     RemovedRecords,
 )
 from dfs.erasing.rule import Verdict, decide
+from dfs.protocol.errors import Forbidden
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.values import ChunkRef, FileId, Generation
 
@@ -81,8 +85,8 @@ def local_erasures() -> Iterator[Case]:
         is_replaced = ref is refs[0] and place in others and sha256 is not None and own in (None, sha256)
         proof = DuplicatePiece(Copy(refs[0], here, own), Copy(ref, place, sha256), listed)
         yield proof, is_replaced and listed is not here
-    for is_whole, count in product(BOOLEANS, range(3)):
-        yield EmptySegment(is_whole, count), is_whole and count == 0
+    for is_whole, count, listed_count in product(BOOLEANS, range(3), range(3)):
+        yield EmptySegment(is_whole, count, listed_count), is_whole and count + listed_count == 0
     for is_whole, is_durable in product(BOOLEANS, BOOLEANS):
         yield RemovedRecords(is_whole, is_durable), is_whole and is_durable
 
@@ -110,9 +114,17 @@ def discarded_folders() -> Iterator[Case]:
 
 def disk_keys() -> Iterator[Case]:
     disks = [each for count in range(3) for each in product([None, *HISTORIES], repeat=count)]
-    for served, members, is_refused in product(HISTORIES, disks, BOOLEANS):
+    for served, members, has_chunks, is_refused in product(HISTORIES, disks, BOOLEANS, BOOLEANS):
         lineages = tuple(None if each is None else LINEAGES[each] for each in members)
-        yield DiskKey(is_refused, lineages, LINEAGES[served]), is_refused and has_all(served, *members)
+        is_allowed = (is_refused or not has_chunks) and has_all(served, *members)
+        yield DiskKey(has_chunks, is_refused, lineages, LINEAGES[served]), is_allowed
+
+
+def each_fact(proof: Proof) -> Iterator[tuple[str, tuple[object, ...]]]:
+    """Yield the name of each field, with the values of all the others."""
+    names = [each.name for each in fields(type(proof))]
+    for name in names:
+        yield name, tuple(getattr(proof, other) for other in names if other != name)
 
 
 class RuleTests(SynchronousTestCase):
@@ -147,3 +159,27 @@ class RuleTests(SynchronousTestCase):
     def test_disk_keys(self) -> None:
         """S85: a disk's key goes only if the disk was refused as removed, and no member's folder on it has more."""
         self.search(disk_keys(), "KEY_")
+
+    def test_every_proof_can_refuse(self) -> None:
+        """S85: the cases above have each kind of proof, and for each of its facts two that differ only in that fact.
+        The gate permits one and refuses the other.  So a new proof or fact fails here until it has such cases.
+        """
+        sources = (ordered_pieces, local_erasures, leader_steps, member_folders, discarded_folders, disk_keys)
+        untested = {(kind, each.name) for kind in get_args(Proof) for each in fields(kind)}
+        seen: dict[object, tuple[Proof, bool]] = {}
+        for proof, is_allowed in chain.from_iterable(source() for source in sources):
+            for name, others in each_fact(proof):
+                if (type(proof), name) not in untested:
+                    continue
+                first, is_first_allowed = seen.setdefault((type(proof), name, others), (proof, is_allowed))
+                if is_first_allowed != is_allowed:
+                    permitted, refused = (proof, first) if is_allowed else (first, proof)
+                    gate.permit(permitted)
+                    self.assertRaises(Forbidden, gate.permit, refused)
+                    untested.remove((type(proof), name))
+        self.assertEqual(untested, set())
+
+    def test_every_proof_is_listed(self) -> None:
+        """A class in the module of proofs is one of them, or a part of one."""
+        classes = {each for each in vars(proofs).values() if getattr(each, "__module__", "") == proofs.__name__}
+        self.assertEqual(classes - {Cause, Order, Place, Copy}, set(get_args(Proof)))

@@ -43,9 +43,9 @@ class UnlinkTests(SynchronousTestCase):
         key.write_bytes(b"secret")
         paths = [str(self.root / "missing"), str(key)]
 
-        erase_disk_key(self.disk, paths, DiskKey(False, (), Lineage()))
+        erase_disk_key(self.disk, paths, DiskKey(True, False, (), Lineage()))
         self.assertEqual(key.read_bytes(), b"secret")
 
         with key.open("rb") as former:
-            erase_disk_key(self.disk, paths, DiskKey(True, (), Lineage()))
+            erase_disk_key(self.disk, paths, DiskKey(True, True, (), Lineage()))
             self.assertEqual((self.names(), former.read()), ([], bytes(6)))

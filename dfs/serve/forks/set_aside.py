@@ -22,7 +22,7 @@ from dfs.protocol.messages import Fork, LineageReport
 from dfs.protocol.messages.forks import has_own_changes
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import METADATA
+from dfs.runtime.local_cluster import METADATA, is_metadata_disk
 from dfs.runtime.timeout import deadline
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
@@ -146,9 +146,11 @@ def discard_proof(member: MemberLineage | None, served: LineageReport) -> Discar
     return DiscardedFolder(acknowledged, served.lineage, bool(served.open_forks), is_given_up)
 
 
-def key_proof(disk: Disk, served: LineageReport) -> DiskKey | None:
+def key_proof(disk: Disk, served: LineageReport, is_refused: bool) -> DiskKey | None:
     """Collect the facts from which dfs.erasing decides whether a removed disk's key may be erased.  None until all
     members' folders on it are set aside and read.
+
+    :param is_refused: the cluster has refused the disk's chunk server as removed.
     """
     seen = disk.contents
     if seen is None or not disk.is_present or disk.saved is None or disk.saved.member:
@@ -158,7 +160,8 @@ def key_proof(disk: Disk, served: LineageReport) -> DiskKey | None:
 
     names = [*seen.set_aside, METADATA] if seen.has_metadata else seen.set_aside
     members = tuple(_logged(disk.lineages.get(name)) for name in names)
-    return DiskKey(is_refused_as_removed=True, members=members, served=served.lineage)
+    has_chunk_server = seen.identity is not None or not is_metadata_disk(disk.saved.name)
+    return DiskKey(has_chunk_server, is_refused, members, served.lineage)
 
 
 def _names(disk: Disk) -> list[str]:

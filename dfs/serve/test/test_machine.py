@@ -429,8 +429,18 @@ class MachineTests(MachineCase):
         RealSystem().remember(machine.cluster, json.dumps([row]))
         self.assertEqual(self.start(self.a).last_served.position, served)
 
-    def retire(self, disk):
-        return self.machine.retire(disk, set_aside.key_proof(disk, SERVED))
+    def retire(self, disk, is_refused=True):
+        return self.machine.retire(disk, set_aside.key_proof(disk, SERVED, is_refused))
+
+    def test_not_refused(self):
+        """A data disk keeps its key until the cluster has refused it as removed, whoever wants to retire it."""
+        machine = self.start(self.a, self.b)
+        disk = machine.disks[0]
+        machine.drop_member(disk)
+        self.run_for(1)
+        self.assertIs(self.retire(disk, is_refused=False), Verdict.KEY_KEPT_NOT_REMOVED)
+        self.run_for(1)
+        self.assertTrue(Path(self.a, KEY_FILE).exists())
 
     def test_retired(self):
         """The disk's member may be all that is left of another branch.  It is kept without its ballast, and the disk
@@ -440,7 +450,7 @@ class MachineTests(MachineCase):
         Path(self.a, "metadata/tables").mkdir(parents=True)
         Path(self.a, "metadata/tables/STORE").touch()
         Path(self.a, "metadata/ballast").touch()
-        self.assertIsNone(set_aside.key_proof(disk, SERVED))
+        self.assertIsNone(set_aside.key_proof(disk, SERVED, True))
         machine.drop_member(disk)
         self.run_for(1)
         self.assertIs(self.retire(disk), Verdict.KEY_KEPT_UNREADABLE)

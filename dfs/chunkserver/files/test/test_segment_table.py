@@ -76,8 +76,16 @@ class RowTests(SynchronousTestCase):
             "00000002 0000000000003000 0000000000001000 00"
             "00000003 0000000000000000 0000000000000000 00"
         )
-        self.assertEqual(encode_segments(rows), golden)
+        self.assertEqual(encode_segments(rows, unchecked_upto=3), golden)
+        self.assertEqual(Batch(b"", golden, False).unchecked_upto(), 2)
         self.assertEqual(list(Batch(b"", golden, False).each_segment()), rows)
+
+    def test_checked(self) -> None:
+        """Flag 4 counts in the last row of a segment."""
+        unchecked = encode_segments([(1, usage(1, 1)), (2, usage(1, 1))], unchecked_upto=2)
+        checked = encode_segments([(2, usage(1, 1))], unchecked_upto=1)
+        self.assertEqual(checked, bytes.fromhex("00000002 0000000000003000 0000000000001000 06"))
+        self.assertEqual(Batch(b"", unchecked + checked, False).unchecked_upto(), 1)
 
     def test_earlier_release(self) -> None:
         """A segment of 0.5.0 is due for holes if it has removed records, whatever its flag says of a summary."""
