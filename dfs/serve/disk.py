@@ -65,6 +65,7 @@ class Disk:
     :ivar saved: what it is known to say. Servers run as this says.
     :ivar mended: the damaged files that were last written anew.
     :ivar failure: why the last attempt to lock or write it failed.
+    :ivar is_read_only: that attempt has found its file system mounted read-only.
     :ivar lineages: of its folders of metadata, by name; None where that is not known.  That of its member is as it was
         when the disk was found, or when :meth:`read_log` was last obeyed.
     :ivar lengths: the bytes of its folders that are set aside, by name.
@@ -88,6 +89,7 @@ class Disk:
         self.record: DiskRecord | None = None
         self.saved: DiskRecord | None = None
         self.failure = ""
+        self.is_read_only = False
         self.mended: tuple[str, ...] = ()
         self.lineages: dict[str, MemberLineage | None] = {}
         self.is_log_read = False
@@ -198,6 +200,7 @@ class Disk:
         """Stop using the disk, so that it can be unmounted."""
         self.record = self.saved = self.contents = None
         self.failure = ""
+        self.is_read_only = False
         self.lineages = {}
         self.is_log_read = False
         self._wants_log = False
@@ -329,9 +332,11 @@ class Disk:
         try:
             await self.executor.run(self._write, seen, record, secrets, self._key_proof)
         except DiskError as error:
+            self.is_read_only = error.errno == errno.EROFS
             if error.errno == errno.EAGAIN:
                 return LEFT_LOCKED if await self.executor.run(self._system.is_left_locked, seen.folder) else IN_USE
             return f"cannot be written: {error.reason}"
+        self.is_read_only = False
         return ""
 
     def _write(

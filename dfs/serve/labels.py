@@ -15,6 +15,7 @@ from dfs.protocol.messages.safety import (
     MAX_LABELS,
     MAX_SUPERSEDED,
     DiskLabel,
+    FailedStart,
     ReportDisks,
     SupersededFolder,
     UnusedFolder,
@@ -27,6 +28,7 @@ from dfs.serve.contents import FolderContents
 from dfs.serve.folder_trouble import ON_HOST, Cause, Trouble
 from dfs.serve.forks.set_aside import KeptFolder, Standing
 from dfs.serve.machine import Machine
+from dfs.serve.servers import GATEWAY, Servers
 from dfs.serve.volumes import goes_with_container
 
 KEPT = "holds old metadata that dfs has set aside. It may have changes that the cluster lacks"
@@ -111,6 +113,21 @@ def unsafe(machine: Machine) -> tuple[UnusedFolder, ...]:
         for seen in in_use[:MAX_LABELS]
         if seen.file_system.is_unsafe
     )
+
+
+def failed_starts(machine: Machine, servers: Servers) -> tuple[FailedStart, ...]:
+    """The servers that cannot start, with their reasons.  Those of a disk that is gone are left out."""
+    found = []
+    for disk, record in machine.in_use():
+        for name, role in (record.name, "chunk server"), (record.member, "metadata server"):
+            if disk.is_present and (reason := servers.failure(name)):
+                reason = "the disk is mounted read-only" if disk.is_read_only else reason
+                sentence = f"The {role} on {disk.path} cannot start: {reason}"
+                found.append(FailedStart(name, text(sentence, MAX_MESSAGE_TEXT), disk.is_read_only))
+    if reason := servers.failure(GATEWAY):
+        sentence = f"The gateway on {machine.name} cannot start: {reason}"
+        found.append(FailedStart(servers.gateway_name, text(sentence, MAX_MESSAGE_TEXT)))
+    return tuple(found[:MAX_LABELS])
 
 
 def _folder(path: str, message: str, is_set_aside: bool = False, is_exposed: bool = False) -> UnusedFolder:

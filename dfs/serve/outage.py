@@ -56,6 +56,7 @@ class Diagnosis:
             self._still_opening,
             self._tables_being_replaced,
             self._no_tables,
+            self._failed_start,
         )
         for cause in causes:
             if (found := cause()) is not None:
@@ -82,10 +83,11 @@ class Diagnosis:
 
     def _exits(self) -> list[str]:
         """Return a message for each member that has ended although its disk is present."""
+        servers = self._servers
         return [
-            f"the metadata server on {disk.path} has ended: {message}"
+            f"The metadata server on {disk.path} has ended: {message}"
             for disk, record in self._machine.in_use()
-            if disk.is_present and (message := self._servers.exit_message(record.member))
+            if disk.is_present and (message := servers.failure(record.member) or servers.exit_message(record.member))
         ]
 
     def _is_replaced(self, member: str) -> bool:
@@ -124,6 +126,12 @@ class Diagnosis:
     def _silent_disks(self) -> list[Disk]:
         """The disks of this machine whose member does not answer.  A former member does not count."""
         return [disk for disk, record in self._machine.in_use() if record.member in self._silent]
+
+    @property
+    def _failing_disks(self) -> list[Disk]:
+        """The disks that are present, and whose member cannot start."""
+        present = (disk for disk in self._silent_disks if disk.is_present)
+        return [disk for disk in present if disk.record and self._servers.failure(disk.record.member)]
 
     def _would_be_a_majority(self, disks: list[Disk]) -> bool:
         return bool(disks) and 2 * (len(self._answering) + len(disks)) > len(self._machine.config.members)
@@ -192,6 +200,7 @@ class Diagnosis:
             for disk in self._silent_disks
             if disk.is_present and disk.record and not self._servers.has_ended(disk.record.member)
         ]
+        opening = [disk for disk in opening if disk not in self._failing_disks]  # they are only being tried again
         if not self._is_starting or not self._would_be_a_majority(opening):
             return None
         return self._outage(Cause.OPENING, (disk.path for disk in opening))
@@ -204,6 +213,15 @@ class Diagnosis:
         if self._silent or status is None or status.applied or not status.term:
             return None
         return self._outage(Cause.DAMAGED_TABLES)
+
+    def _failed_start(self) -> ServeOutage | None:
+        if not (failing := self._failing_disks):
+            return None
+        cause = Cause.READ_ONLY_MOUNTS if all(disk.is_read_only for disk in failing) else Cause.FAILED_START
+        outage = self._outage(cause, (self._here(disk.path) for disk in failing))
+        members = {disk.record.member for disk in failing if disk.record}
+        away = (name for name in self._silent if name not in members and not self._is_replaced(name))
+        return evolve(outage, missing=labels.texts(map(self._place_of, away)))
 
 
 def _has_state(disk: Disk) -> bool:

@@ -334,16 +334,16 @@ def _is_starting(seen: Observation) -> bool:
             return True
 
     elsewhere = (node for node in nodes.values() if host_of(node.address) != seen.host)
-    return any(node.state is NodeState.ALIVE and not _has_reported(node) for node in elsewhere)
+    return any(node.state is NodeState.ALIVE and not has_reported(node) for node in elsewhere)
 
 
 def _is_serving(disk: LocalDisk, node: NodeInfo | None, host: str) -> bool:
     if node is None or node.state is NodeState.DEAD:
         return False
-    return _has_reported(node) and node.address == str(Address(host, disk.record.port))
+    return has_reported(node) and node.address == str(Address(host, disk.record.port))
 
 
-def _has_reported(node: NodeInfo) -> bool:
+def has_reported(node: NodeInfo) -> bool:
     """Whether a chunk server has sent a heartbeat to the present leader.  After a restart the leader calls every
     recorded disk alive, but knows its space only from its first heartbeat.
     """
@@ -357,7 +357,7 @@ def _may_rename(namesake: Namesake, seen: Observation) -> bool:
     node = seen.nodes.get(namesake.name)
     if node is None or node.state is NodeState.DEAD:
         return True
-    return node.state in (NodeState.ALIVE, *LEAVING) and _has_reported(node)  # so it is the other disk
+    return node.state in (NodeState.ALIVE, *LEAVING) and has_reported(node)  # so it is the other disk
 
 
 def _forget_disks(seen: Observation) -> Iterator[Action]:

@@ -18,6 +18,7 @@ from dfs.client.admin.status import ask
 from dfs.client.api import Client, connect
 from dfs.client.errors import DFSError, Unavailable
 from dfs.client.health import Health
+from dfs.protocol.levels import FAILED_START_LEVEL
 from dfs.protocol.messages import Backups, GetStatus, LineageReport, Members, NodeInfo, Status
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
@@ -43,6 +44,7 @@ from dfs.serve.plan import (
     Namesake,
     Observation,
     data_disk_views,
+    has_reported,
     host_of,
     make_plan,
     nodes_by_name,
@@ -53,6 +55,8 @@ from dfs.serve.stopwatches import Stopwatches
 REQUEST_TIMEOUT = 3.0
 LAST_REQUEST_TIMEOUT = 0.5  # while `dfs serve` stops
 CONFIRM_TIMEOUT = 0.5  # after which a round asks all members
+
+SILENT_STATES = (NodeState.SUSPECT, NodeState.DEAD)
 
 MAX_UNAPPLIED = 2000
 """Entries of its log that a learner may still have to apply when it is promoted."""
@@ -142,6 +146,7 @@ class Reconciler:
             if await self.branches.meet(client, nobody):
                 self._follow_members(nobody)
             raise
+        self._servers.note_serving((*status.answering, *status.gateways))
         if status.leader is None:
             await self._ask_hinted_members()
 
@@ -167,6 +172,8 @@ class Reconciler:
         set_aside.discard_removed_members(machine, served)
 
         seen = await self._observe(client, status)
+        heard = (node for node in seen.listed if node.state not in SILENT_STATES and has_reported(node))
+        self._servers.note_serving(node.name for node in heard)
         await self._report_disks(client, seen, served)
         plan = make_plan(seen)
         if plan.pair is not None:
@@ -291,6 +298,8 @@ class Reconciler:
         shortage = self._servers.shortage or self._index_memory.warning(self._machine.name, own)
         report = labels.report(self._machine, self._metadata.too_small, kept, shortage)
         report = evolve(report, superseded=labels.superseded(self._machine, kept), unsafe=labels.unsafe(self._machine))
+        if served.level >= FAILED_START_LEVEL:
+            report = evolve(report, failed=labels.failed_starts(self._machine, self._servers))
         await client.monitor.report_disks(evolve(report, stray=await self._split_brain.find(seen.nodes)))
 
     # ---- where the members are

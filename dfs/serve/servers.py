@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter, deque
-from collections.abc import Callable, Hashable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 
 from attrs import define, field, frozen
 
@@ -13,7 +13,7 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
 from dfs.runtime.local_cluster import CHUNKS, DISK_FILE, METADATA
-from dfs.runtime.supervisor import OTHERS_PUT_BACK, REMOVED, UNUSABLE_FOLDER, Ending, Supervisor
+from dfs.runtime.supervisor import OTHERS_PUT_BACK, REMOVED, STEADY_AFTER, UNUSABLE_FOLDER, Ending, Supervisor
 from dfs.serve import network
 from dfs.serve.disk import Disk
 from dfs.serve.launching import EXIT_TIMEOUT, FURTHER_GATEWAY, MIRROR, STOP_TIMEOUT, IKeyFile, ILauncher, Start
@@ -70,14 +70,24 @@ class Wanted:
 
 @define
 class Running:
-    """A server that `dfs serve` has started, in the form in which the supervisor watches and restarts it."""
+    """A server that `dfs serve` has started, in the form in which the supervisor watches and restarts it.
+
+    :ivar failed_run: the start before the latest one, unless the server has served since.
+    :ivar failures: how many starts before the latest one have ended since it last served.
+    :ivar doubted_until: the latest start has come further than the failed one if it still runs then.
+    """
 
     launcher: ILauncher
     wanted: Wanted
     restarts: Counter[str]
     has_leader: Callable[[], bool]
+    seconds: Callable[[], float]
     latest: Start | None = None
     kill_at: float | None = None
+    started_at: float = 0.0
+    failed_run: Start | None = None
+    failures: int = 0
+    doubted_until: float = 0.0
 
     @property
     def name(self) -> str:
@@ -101,7 +111,31 @@ class Running:
     def is_removed(self) -> bool:
         return self.latest is not None and any(text in self.latest.exit_message for text in REMOVED)
 
+    @property
+    def failure(self) -> str:
+        """Why the server cannot start, or "".  One end alone is no such failure, because the next start may succeed.
+        The reason holds during the next try too, so that status does not change with each.
+        """
+        if self.latest is None or self.failed_run is None or self.is_removed:
+            return ""
+        if self.latest.has_ended:
+            return self.latest.exit_message
+        is_doubted = self.failures > 1 and self.seconds() < self.doubted_until
+        return self.failed_run.exit_message if is_doubted else ""
+
+    def note_serving(self) -> None:
+        if not self.has_ended:  # otherwise the cluster has not noticed its end yet
+            self.failed_run = None
+            self.failures = 0
+
     def start(self) -> None:
+        now = self.seconds()
+        if self.latest is not None:
+            self.failed_run = self.latest
+            self.failures += 1
+            self.doubted_until = now + STEADY_AFTER + 2 * (now - self.started_at)
+        self.started_at = now
+
         wanted = self.wanted
         self.restarts[self.name] += self.latest is not None
         requires = os.path.join(wanted.disk.path, DISK_FILE) if wanted.disk else ""
@@ -210,6 +244,25 @@ class Servers:
         ending = self._running[name].ending() if name in self._running else None
         return ending.message if ending else ""
 
+    def failure(self, name: str) -> str:
+        """Why a server cannot start, in its own words, or "" unless it has ended repeatedly without serving."""
+        reason = self._running[name].failure if name in self._running else ""
+        return reason.removeprefix(f"{name} cannot start: ")
+
+    def note_serving(self, names: Iterable[str]) -> None:
+        """Note that the cluster hears these servers, which ends their :meth:`failure`.  A gateway is named by its
+        address.
+        """
+        for name in names:
+            if running := self._running.get(GATEWAY if name == self.gateway_name else name):
+                running.note_serving()
+
+    @property
+    def gateway_name(self) -> str:
+        """The name under which this machine's gateway reports to the cluster."""
+        addresses = self.gateway_addresses
+        return f"{self._machine.host}:{(addresses.https or addresses.http).port}"
+
     @property
     def ended(self) -> list[str]:
         """The servers that are wanted or being stopped, and do not run."""
@@ -244,7 +297,9 @@ class Servers:
                 running.stop(now)
 
         for name in [name for name in wanted if name not in self._running]:
-            self._running[name] = Running(self._launcher, wanted[name], self.restarts, lambda: self.has_leader)
+            self._running[name] = Running(
+                self._launcher, wanted[name], self.restarts, lambda: self.has_leader, self._reactor.seconds
+            )
             self._running[name].start()
         self._supervisor.keep(each for each in self._running.values() if each.kill_at is None)
 

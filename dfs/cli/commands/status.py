@@ -386,8 +386,12 @@ def cluster_flags(options: argparse.Namespace) -> list[str]:
 
 def _local_outage(login: logins.Login | None, addresses: list[str]) -> ServeOutage | None:
     """Read why the `dfs serve` on this machine serves nothing, if it has published a reason.  Blocks."""
+    from dfs.cli.serve.install import service_home  # here, because it imports the servers
+
     login = login or logins.saved_for(addresses)
-    return (outage_file.read(login.cluster) if login else None) or outage_file.read(outage_file.NO_CLUSTER)
+    clusters = [*([login.cluster] if login else []), outage_file.NO_CLUSTER]
+    homes = dict.fromkeys(("", service_home()))  # the service has a user of its own, whose files root can read
+    return next(filter(None, (outage_file.read(cluster, home) for cluster in clusters for home in homes)), None)
 
 
 async def _status(runtime: Runtime, addresses: list[str], options: argparse.Namespace, settings: Settings) -> int:

@@ -124,9 +124,7 @@ class Announcer:
         if message := self._servers.exit_message(GATEWAY):
             raise CommandFailed(f"the gateway cannot start: {message}")
         status = reconciler.status
-        gateway_addresses = self._servers.gateway_addresses
-        own = f"{self._machine.host}:{(gateway_addresses.https or gateway_addresses.http).port}"
-        return status is not None and own in status.gateways
+        return status is not None and self._servers.gateway_name in status.gateways
 
     async def save_login(self) -> None:
         """Save admin's login with the members' present addresses, and the disks' mount points, whenever they have

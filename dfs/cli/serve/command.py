@@ -19,7 +19,7 @@ from dfs.cli import minio_environment as minio
 from dfs.cli.command import Command, Parser
 from dfs.cli.connect import disk_keys, given_settings, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
-from dfs.cli.first_key import from_environment
+from dfs.cli.first_key import FirstKey, from_environment
 from dfs.cli.serve import install, invite, read_only
 from dfs.cli.serve.announcer import Announcer
 from dfs.cli.serve.host import Log
@@ -27,6 +27,7 @@ from dfs.cli.serve.key_file import InheritedFile, KeyFile
 from dfs.cli.serve.launcher import DEFAULT_PROCESSES, Launcher, LauncherGone, default_gateways
 from dfs.cli.serve.memory_limit import gateway_memory, index_memory
 from dfs.cli.sigterm import expect_sigterm
+from dfs.client import outage_file
 from dfs.codec.text import pasted, read_line
 from dfs.disk.real import RealDisk
 from dfs.disk.shared_memory import memory_file
@@ -55,7 +56,7 @@ from dfs.runtime.supervisor import stop_signals
 from dfs.serve import labels, network
 from dfs.serve.joining import join
 from dfs.serve.machine import MAX_NAME, Machine, ServeOptions
-from dfs.serve.outage_report import wait_for_disks
+from dfs.serve.outage_report import report_end, wait_for_disks
 from dfs.serve.peers import MIN_SECRET, Peers
 from dfs.serve.recovery import requests
 from dfs.serve.servers import GatewayAddresses, Servers
@@ -513,8 +514,27 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     for note in machine.encryption_notes():
         log(note)
     if is_there:
-        await machine.saved()
+        await machine.saved()  # the disks are locked now, so no other `dfs serve` has anything to say of them
+        await runtime.threads.run(outage_file.forget_end, bytes.fromhex(machine.cluster))
 
+    try:
+        return await _run(options, settings, runtime, machine, first, is_there, log)
+    except CommandFailed as failure:
+        if machine.key and not options.recover:
+            await report_end(machine, failure, runtime)
+        raise
+
+
+async def _run(
+    options: argparse.Namespace,
+    settings: Settings,
+    runtime: Runtime,
+    machine: Machine,
+    first: FirstKey,
+    is_there: bool,
+    log: Callable[[str], None],
+) -> int:
+    """Join or make the cluster unless the machine ``is_there``, and serve until a signal comes."""
     gateway_addresses = gateway_addresses_of(options, machine.interface, log)
     peers = Peers(machine, options.peer_secret, runtime, log) if options.peers else None
     if peers:

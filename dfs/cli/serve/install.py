@@ -15,6 +15,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import PurePath
 
 from attrs import evolve
@@ -214,6 +215,14 @@ def _former_command() -> list[str]:
         return shlex.split(found[1].replace("%%", "%").replace("$$", "$")) if found else []
     except ValueError:  # it was edited
         return []
+
+
+def service_home() -> str:
+    """The home folder of the user whom the installed service runs as, or "" if there is no service.  Blocks."""
+    with suppress(OSError, KeyError), open(UNIT_FILE, encoding="utf-8", errors="surrogateescape") as file:
+        if found := re.search(r"^User=(.+)", file.read(), re.MULTILINE):
+            return pwd.getpwnam(found[1]).pw_dir
+    return ""
 
 
 def _ports_of(command: Sequence[str]) -> set[int]:

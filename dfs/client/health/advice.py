@@ -78,7 +78,16 @@ ADD_DISK = {
 }
 CHECK_DISK = Advice("Check the disk and its cable (see `dmesg`), or replace the disk.")
 HANDS_OFF = "Never remove the files of dfs itself, such as the folders `chunks` and `metadata`."
+TRIES_AGAIN = "dfs tries again by itself, at least twice a minute."
+MOUNT_WRITABLE = Advice(
+    "Look at `dmesg`: Linux mounts a file system read-only when it finds errors in it.",
+    "If so, stop dfs, unmount the disk, repair it with `fsck`, mount it, and start dfs. "
+    "Otherwise mount it writable with `mount -o remount,rw`, and take `ro` out of /etc/fstab or the container's "
+    "volume. dfs then goes on by itself.",
+)
 CURES = {
+    ProblemKind.FAILED_START: Advice("Remove that cause.", TRIES_AGAIN),
+    ProblemKind.READ_ONLY_MOUNT: MOUNT_WRITABLE,
     ProblemKind.MIRROR: Advice("See the progress and the error of each mirror.", commands=(("dfs", "mirror", "list"),)),
     ProblemKind.EVENTS_LATE: Advice(
         "See why the receiver does not take the events.",
@@ -249,6 +258,15 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, why_unused: str = "")
         return _start_again([disk], COUNTS_AGAIN)
     reason = joined("Stop its chunk server, mount an empty disk in its place, and start the server again.", keep, cause)
     return Advice(f"Check or replace the disk of {disk.name}{disk.path and f', {disk.path}'}.", reason)
+
+
+def mend_start(kind: ProblemKind, reason: str) -> Advice:
+    """Advise what to do about servers that cannot start.  The first sentence is theirs, and most name the cure.
+
+    :param kind: FAILED_START or READ_ONLY_MOUNT.
+    """
+    cure = CURES[kind]
+    return Advice(joined(reason, cure.text), cure.reason)
 
 
 def _what_if_lost(disks: Sequence[Disk], layout: Layout) -> tuple[str, ...]:

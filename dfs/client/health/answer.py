@@ -175,7 +175,7 @@ class Health:
 
     :ivar problems: the worst first.  Healing that makes progress is no problem, nor is a short silence.
     :ivar advice: what else is worth doing.
-    :ivar is_serving: the leader answers, and a disk is left.
+    :ivar is_serving: the leader answers, and a disk is left whose server can start.
     :ivar is_complete: the leader has counted what is missing, no disk is silent, and ``can_read`` is known.
     :ivar can_read: every file can be read, also those in the trash, in versions and in snapshots.
     :ivar can_upload: a new file is taken.

@@ -24,12 +24,13 @@ def assess(facts: Facts) -> Health:
     is_readable = can_read(facts)
     survives = survival(facts)
     is_counted = facts.healing is not None and not facts.healing.counting and facts.layout.has_all_reports
+    has_disk = any(not disk.is_lost and disk.name not in facts.failed_starts for disk in facts.layout.disks)
     health = Health(
         verdict=Verdict(Tone.WELL, ""),
         problems=problems(facts, space, is_readable),
         layout=facts.layout,
         cluster_id=facts.cluster_id,
-        is_serving=facts.leader is not None and bool(facts.layout.drives),
+        is_serving=facts.leader is not None and has_disk,
         is_complete=is_counted and is_readable is not None and not facts.layout.in_state(NodeState.SUSPECT),
         can_read=is_readable,
         can_upload=can_upload(facts),

@@ -12,6 +12,8 @@ from dfs.client.results import MirrorStatus
 from dfs.protocol import messages as m
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 
+OF_A_START = (m.ProblemKind.READ_ONLY_MOUNT, m.ProblemKind.FAILED_START)
+
 
 @frozen
 class Facts:
@@ -58,6 +60,11 @@ class Facts:
         if self.unprotected is not None and self.bytes:
             return bool(self.unprotected.buckets)
         return all(each.copied_up_to_ms is None for each in self.mirrors)
+
+    @property
+    def failed_starts(self) -> set[str]:
+        """The names of the servers that `dfs serve` cannot start."""
+        return {alarm.subject for alarm in self.alarms if alarm.kind in OF_A_START}
 
     @property
     def census(self) -> m.Census | None:

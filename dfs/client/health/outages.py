@@ -12,7 +12,7 @@ import shlex
 from collections.abc import Callable, Iterable, Sequence
 
 from dfs.client.health import commands
-from dfs.client.health.advice import HANDS_OFF, bring_back, upgrade, wait
+from dfs.client.health.advice import HANDS_OFF, MOUNT_WRITABLE, bring_back, mend_start, upgrade, wait
 from dfs.client.health.answer import Advice, Problem, Tone
 from dfs.client.health.words import joined, listed, sentence_of, too_few_answer
 from dfs.protocol.messages import OutageCause as Cause
@@ -169,6 +169,35 @@ def _replacing_tables(outage: ServeOutage) -> Description:
     return "The metadata is damaged, and dfs is repairing it.", [wait("this repair loses no change")]
 
 
+def _after_failed_start(outage: ServeOutage) -> list[Advice]:
+    """The steps for the case that the members' disks cannot be mended."""
+    purpose = f"Only if {listed(outage.places)} cannot be mended"
+    reason = MAY_LOSE
+    away = []
+    if outage.missing:
+        purpose += f", and {listed(outage.missing)} cannot be brought back"
+        reason = joined(reason, "A machine that is missing must stay switched off during the recovery.")
+        away = [bring_back(outage.missing)]
+    return [*away, *_read_meanwhile(outage), commands.recover(outage.line, purpose, reason)]
+
+
+def _read_only_mounts(outage: ServeOutage) -> Description:
+    verb = "is" if len(outage.places) == 1 else "are"
+    summary = f"{listed(outage.places)} {verb} mounted read-only, so dfs cannot write its metadata."
+    return summary, [MOUNT_WRITABLE, *_after_failed_start(outage)]
+
+
+def _failed_start(outage: ServeOutage) -> Description:
+    summary = f"The metadata server{'s' * (len(outage.places) > 1)} on {listed(outage.places)} cannot start."
+    return summary, [mend_start(ProblemKind.FAILED_START, _notes(outage)), *_after_failed_start(outage)]
+
+
+def _serve_ended(outage: ServeOutage) -> Description:
+    summary = f"`dfs serve` on {outage.line.machine} has ended with an error."
+    text = joined(f"It said: {_notes(outage)}", "Remove that cause, and start `dfs serve` again.")
+    return summary, [Advice(text, "A service of `dfs serve --install` tries again by itself.")]
+
+
 def _no_disk(outage: ServeOutage) -> Description:
     summary = f"`dfs serve` on {outage.line.machine} is waiting for a disk of the cluster at {listed(outage.places)}."
     return summary, [Advice("Mount the disks.", joined(_notes(outage), "dfs then starts by itself."))]
@@ -197,6 +226,9 @@ DESCRIBERS: dict[str, Callable[[ServeOutage], Description]] = {
     Cause.FAILOVER: _failover,
     Cause.OPENING: _opening,
     Cause.REPLACING_TABLES: _replacing_tables,
+    Cause.READ_ONLY_MOUNTS: _read_only_mounts,
+    Cause.FAILED_START: _failed_start,
+    Cause.SERVE_ENDED: _serve_ended,
     Cause.NO_DISK: _no_disk,
     Cause.MISSING_MEMBERS: _missing_members,
     Cause.NO_ELECTION: _no_election,

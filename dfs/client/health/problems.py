@@ -13,9 +13,9 @@ from posixpath import dirname
 from attrs import evolve
 
 from dfs.client.health import advice
-from dfs.client.health.answer import Capacity, Problem, Tone
+from dfs.client.health.answer import Advice, Capacity, Problem, Tone
 from dfs.client.health.capacity import has_one_disk_left, has_too_few_disks, is_full
-from dfs.client.health.facts import Facts
+from dfs.client.health.facts import OF_A_START, Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
 from dfs.client.health.outages import NOT_SERVED, problem_of, root_cause
 from dfs.client.health.survival import awaited, lost_files
@@ -83,7 +83,7 @@ class _Finder:
             lacking = [evolve(each, effect=why, advice=(advice.NAME_MORE_DISKS,)) for each in self._unreadable()]
             return [Problem(Kind.READ_ONLY, "", Tone.DOUBT, state, effect, (advice.END_READ_ONLY,)), *lacking]
 
-        hardware = [*too_old, *self._machines_and_disks(), *self._members()]
+        hardware = [*too_old, *self._machines_and_disks(), *self._members(), *self._gateways()]
         space = [*self._too_few_disks(), *self._full()]
         is_explained = bool(space) or any(problem.disks for problem in hardware)
         found = [*self._unreadable(), *space, *hardware, *self._trash(), *self._stuck(is_explained)]
@@ -94,9 +94,17 @@ class _Finder:
         """Remove these alarms from the unexplained ones, and return their messages, or "" if there are none."""
         return joined(*(sentence_of(self._alarms.pop((kind, subject), "")) for kind in kinds))
 
+    def _take_failed_start(self, *servers: str) -> Advice | None:
+        """Remove the alarms that these servers cannot start.  Returns the advice with their reasons, if there are
+        any.
+        """
+        reasons = {kind: joined(*(self._take(name, kind) for name in servers)) for kind in OF_A_START}
+        kind = next((kind for kind, reason in reasons.items() if reason), None)
+        return None if kind is None else advice.mend_start(kind, joined(*reasons.values()))
+
     def _take_members(self, members: list[Member]) -> None:
         for member in members:
-            self._take(member.name, *OF_A_MEMBER)
+            self._take(member.name, *OF_A_MEMBER, *OF_A_START)
         self._silent = [member for member in self._silent if member not in members]
 
     def _is_too_old(self, server: Disk | Member) -> bool:
@@ -188,11 +196,14 @@ class _Finder:
             message = self._take(member.name, *OF_A_MEMBER)
             if not message and self._holds_other_state(member):  # `dfs serve` has stopped it, and replaces it
                 continue
-            message = message or sentence_of(self._why_silent(member))
             kind = Kind.DISK if member.disk else Kind.MEMBER
             subject = member.disk or member.name
-            summary = f"The metadata server {self._place(member)} does not answer."
-            todo = (advice.start_members([member], self._layout),)
+            if mend := self._take_failed_start(member.name):
+                summary = f"The metadata server {self._place(member)} cannot start."
+            else:
+                summary = f"The metadata server {self._place(member)} does not answer."
+                message = message or sentence_of(self._why_silent(member))
+            todo = (mend or advice.start_members([member], self._layout),)
             yield Problem(kind, subject, Tone.DOUBT, summary, message, todo, (member.disk,) if member.disk else ())
 
     def _holds_other_state(self, member: Member) -> bool:
@@ -210,6 +221,8 @@ class _Finder:
             is_more_than_a_disk = layout.starter is Starter.SERVE or len(disks) + len(members) > 1
             has_lasted = bool(members) or any(disk.is_lost for disk in disks)
             is_down = layout.is_down(host) and disks == all_disks and not any(map(self._is_too_old, members))
+            is_heard = any(disk.name in self._facts.failed_starts for disk in disks)  # by its `dfs serve`
+            is_down = is_down and not is_heard
             if len(layout.machines) > 1 and is_more_than_a_disk and has_lasted and is_down:
                 yield self._machine(host, disks, members)
             else:
@@ -235,6 +248,8 @@ class _Finder:
     def _disk(self, disk: Disk) -> Problem | None:
         layout = self._layout
         members = [member for member in self._layout.members if member.disk == disk.name]
+        if disk.name in self._facts.failed_starts and disk.condition is DiskState.SOUND:
+            return self._unserved(disk, members)
         is_dispensable = layout.starter is Starter.SERVE and disk.is_down and disk not in awaited(self._facts)
         name = layout.disk_name(disk)
         is_replaced = (disk.is_lost or is_dispensable) and layout.successor(disk) is not None
@@ -249,6 +264,7 @@ class _Finder:
             summary = f"{name} is in trouble."
             return Problem(Kind.DISK, disk.name, Tone.DOUBT, summary, trouble, (advice.CHECK_DISK,), (disk.name,))
 
+        refusal = self._take(disk.name, *OF_A_START)
         self._take_members(members)
         if is_replaced and layout.starter is not Starter.SERVE:
             return None  # the alarm about its folder tells of it
@@ -258,6 +274,7 @@ class _Finder:
         if disk.condition is not DiskState.SOUND:
             summary = f"{name} {'has failed' if disk.condition is DiskState.FAILED else 'takes no more writes'}."
         mend = advice.mend_disk(disk, layout, self._can_read is not True, why_unused)
+        mend = evolve(mend, reason=joined(mend.reason, refusal))
         todo = (mend, *advice.take_out(disk, layout), *advice.forget([disk], self._facts))
 
         if is_replaced:
@@ -268,6 +285,25 @@ class _Finder:
             summary = f"{name} was replaced{' by an empty disk' if self._can_read is False else filling}."
             todo = (advice.after_replacement(layout, self._can_read, obstacle),)
         return Problem(Kind.DISK, disk.name, Tone.MISSING, summary, self._loss, todo, (disk.name,))
+
+    def _unserved(self, disk: Disk, members: list[Member]) -> Problem:
+        """The problem of a disk that is mounted, and whose chunk server cannot start."""
+        failing = [member for member in members if member.name in self._facts.failed_starts]
+        mend = self._take_failed_start(disk.name, *(member.name for member in failing))
+        assert mend is not None
+        self._take_members(failing)
+        self._take(disk.name, Kind.DISK)
+        summary = f"The chunk server on {self._layout.disk_name(disk)} cannot start."
+        todo = (mend, *advice.forget([disk], self._facts))
+        return Problem(Kind.DISK, disk.name, Tone.MISSING, summary, self._loss, todo, (disk.name,))
+
+    def _gateways(self) -> Iterator[Problem]:
+        """The problems of gateways that cannot start.  They replace the alarm that the gateway is silent."""
+        for name in sorted(self._facts.failed_starts):
+            if host_of(name) and (mend := self._take_failed_start(name)):  # only a gateway is named by its address
+                self._take(name, Kind.GATEWAY)
+                summary = f"S3 and the console are not served at {name}."
+                yield Problem(Kind.GATEWAY, name, Tone.MISSING, summary, "", (mend,))
 
     # ---- the files
 

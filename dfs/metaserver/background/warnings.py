@@ -100,6 +100,11 @@ def _unsafe(leader: Leader) -> dict[str, str]:
     return {f"{report.host}:{each.path}": each.sentence for report in _reports(leader) for each in report.unsafe}
 
 
+def _failed_starts(leader: Leader, is_read_only: bool) -> dict[str, str]:
+    reported = (each for report in _reports(leader) for each in report.failed)
+    return {each.server: each.sentence for each in reported if each.is_read_only == is_read_only}
+
+
 FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.HEALING: _singles,
     ProblemKind.DRAIN: _drains,
@@ -109,6 +114,8 @@ FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.METADATA_SET_ASIDE: partial(_unused, is_set_aside=True),
     ProblemKind.EXPOSED_FOLDER: partial(_unused, is_exposed=True),
     ProblemKind.UNSAFE_FOLDER: _unsafe,
+    ProblemKind.FAILED_START: partial(_failed_starts, is_read_only=False),
+    ProblemKind.READ_ONLY_MOUNT: partial(_failed_starts, is_read_only=True),
     ProblemKind.MEMORY: _shortages,
     ProblemKind.SPLIT_BRAIN: _split_brains,
 }

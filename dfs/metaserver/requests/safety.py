@@ -50,7 +50,7 @@ class SafetyRequests:
         entries = (roster.entry(number) for number in roster.numbers())
         own = {entry.record.name for entry in entries if entry is not None and entry.record.machine == report.host}
         _, former = leader.machine_reports.get(report.host, (0.0, None))
-        if own:
+        if own or report.failed or (former and former.failed):  # a server that never started is not in the roster
             leader.machine_reports[report.host] = self._services.seconds(), report
         _give_up_missing(leader, report)
         known = await self._database.read_stale(queries.labels)
@@ -67,7 +67,7 @@ class SafetyRequests:
 
 def _troubles(report: m.ReportDisks) -> tuple[object, ...]:
     """The parts of a machine's report that raise alarms."""
-    return report.unused, report.unsafe, report.shortage, report.stray
+    return report.unused, report.unsafe, report.shortage, report.stray, report.failed
 
 
 def _give_up_missing(leader: Leader, report: m.ReportDisks) -> None:

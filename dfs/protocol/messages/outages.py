@@ -36,6 +36,9 @@ class OutageCause(enum.StrEnum):
     FAILOVER = "failover"  # none
     OPENING = "opening"  # the disks whose members are starting
     REPLACING_TABLES = "replacing-tables"  # none
+    READ_ONLY_MOUNTS = "read-only-mounts"  # the disks whose members cannot start for that reason
+    FAILED_START = "failed-start"  # the disks whose members cannot start
+    SERVE_ENDED = "serve-ended"  # none
     NO_DISK = "no-disk"  # the named folders
     MISSING_MEMBERS = "missing-members"  # none
     NO_ELECTION = "no-election"  # none

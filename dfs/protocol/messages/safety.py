@@ -7,7 +7,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U64, AtMost, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_6, LEVEL_7, SUPERSEDED_LEVEL, UNSAFE_LEVEL
+from dfs.protocol.levels import FAILED_START_LEVEL, LEVEL_6, LEVEL_7, SUPERSEDED_LEVEL, UNSAFE_LEVEL
 from dfs.protocol.limits import MessageText
 from dfs.protocol.messages.health import DiskInfo
 from dfs.protocol.redundancy import Scheme
@@ -57,6 +57,8 @@ class ProblemKind(enum.StrEnum):
     UNUSED_FOLDER = "unused-folder"  # HOST:PATH
     EXPOSED_FOLDER = "exposed-folder"  # HOST:PATH
     UNSAFE_FOLDER = "unsafe-folder"  # HOST:PATH
+    FAILED_START = "failed-start"  # the chunk server, the member or the gateway
+    READ_ONLY_MOUNT = "read-only-mount"  # the chunk server or the member
     MEMORY = "memory"  # the host
     HALF_MOVED = "half-moved"  # the top folder
     UNKNOWN_REPLICAS = "unknown-replicas"  # the chunk server
@@ -143,12 +145,26 @@ def nothing_mounted(path: str) -> str:
 
 
 @record
+class FailedStart:
+    """A server that `dfs serve` starts again and again.  ``sentence`` says which it is, and has the server's reason.
+
+    :ivar server: its name; that of a gateway is its address.
+    :ivar is_read_only: its disk is mounted read-only.
+    """
+
+    server: Annotated[str, Text(MAX_LABEL)]
+    sentence: MessageText
+    is_read_only: bool = False
+
+
+@record
 class ReportDisks:
     """`dfs serve` tells the leader of its machine's disks, every few seconds.  The labels are stored, so a disk keeps
     its label while it is missing.  That of an ``absent`` disk is taken only if the disk has none yet.
     ``shortage`` says that the kernel has lately killed a server there for lack of memory, or that the indexes are
     about to fill it.  ``stray`` is the host of a machine that seems dead, but serves a state of its own.
-    ``unsafe`` has the disks in use whose file system does not keep what was synced."""
+    ``unsafe`` has the disks in use whose file system does not keep what was synced.  ``failed`` has the servers that
+    cannot start."""
 
     host: Address
     present: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
@@ -158,6 +174,7 @@ class ReportDisks:
     stray: Annotated[Address, Since(LEVEL_7)] = ""
     superseded: SupersededFolders = ()
     unsafe: Annotated[tuple[UnusedFolder, ...], AtMost(MAX_LABELS), Since(UNSAFE_LEVEL)] = ()
+    failed: Annotated[tuple[FailedStart, ...], AtMost(MAX_LABELS), Since(FAILED_START_LEVEL)] = ()
 
 
 @record

@@ -101,6 +101,19 @@ class HangupTests(ServeCase):
         self.assertEqual(gateway.process.wait(TIMEOUT), 0)
 
 
+class EndTests(ServeCase):
+    def test_reason_outlives_it(self):
+        """`dfs status` says why the gateway kept `dfs serve` from starting, until a start succeeds."""
+        disks = self.disks("one")
+        self.assertEqual(self.serve(1, disks).stop(), 0)
+        failing = self.start(["--address", self.address(1), f"--cert={self.folder}/gone.pem", *disks])
+        self.assertEqual(failing.process.wait(TIMEOUT), 1)
+        self.assertRegex(self.dfs("status", "--json", code=5), "gateway cannot start: cannot read .*/gone.pem")
+
+        self.assertEqual(self.serve(1, disks).stop(), 0)
+        self.assertNotIn("gone.pem", self.dfs("status", "--json", code=5))
+
+
 class ClutterTests(ServeCase):
     def litter(self, disk):
         """Do to every folder what a NAS, a Mac and Windows do.  Returns the new paths."""

@@ -16,6 +16,7 @@ from dfs.cli.commands import status as command
 from dfs.cli.commands.status import show, stored
 from dfs.cli.connect import settings_of
 from dfs.cli.parse import parse
+from dfs.cli.serve import install
 from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import Look, ask, ask_all, look, merge, status
 from dfs.client.errors import Unavailable
@@ -220,6 +221,15 @@ class StatusTests(SynchronousTestCase):
         self.assertRegex(hint(), "^The disks hold an older state .* `dfs serve --recover /mnt/1`")
         file.publish(self.login.cluster, None)
         self.assertTrue(hint().startswith(START_SERVE))
+
+        # The installed service has a home folder of its own.
+        home = self.mktemp()
+        self.patch(os, "environ", {"XDG_CONFIG_HOME": f"{home}/.config"})
+        file.publish(self.login.cluster, ServeOutage("old-state", "a", ServeLine("nas", ("/mnt/1",))))
+        self.addCleanup(file.publish, self.login.cluster, None)
+        self.patch(os, "environ", {"XDG_CONFIG_HOME": self.mktemp()})
+        self.patch(install, "service_home", lambda: home)
+        self.assertRegex(hint(), "^The disks hold an older state")
 
     def test_failed_disk(self) -> None:
         """The table has each server's folder and marks a failed disk; the repair line does not say "nothing to do"."""

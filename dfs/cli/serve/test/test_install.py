@@ -25,6 +25,13 @@ class UnitTests(SynchronousTestCase):
         text = install.unit_text(parse(["serve", "--install", "/disk"]), {}, "dfs")
         self.assertRegex(text, r"(?m)^ExecReload=.*kill -HUP \$+MAINPID")
 
+    def test_home(self):
+        """It is that of the unit's user.  Without a unit there is none."""
+        self.patch(install, "UNIT_FILE", self.mktemp())
+        self.assertEqual(install.service_home(), "")
+        Path(install.UNIT_FILE).write_text(install.unit_text(parse(["serve", "--install", "/disk"]), {}, "root"))
+        self.assertEqual(install.service_home(), str(Path("~root").expanduser()))
+
     def test_domains(self):
         """The unit has all of them."""
         options = parse(["serve", "--install", "--domain=A.test,b.test", "--domain=c.test", "/disk"])

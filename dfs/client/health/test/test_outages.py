@@ -12,7 +12,7 @@ from dfs.protocol.messages import table
 from dfs.protocol.test.samples import samples
 
 LINE = m.ServeLine("nas", ("/mnt/1", "/mnt/my disk"), "/ssd", "/etc/dfs.key")
-WITHOUT_RECOVERY = TRANSIENT_CAUSES | {"full-disks", "too-old", "no-disk", "no-election"}
+WITHOUT_RECOVERY = TRANSIENT_CAUSES | {"full-disks", "too-old", "no-disk", "no-election", "serve-ended"}
 
 
 def outage(cause):

@@ -15,6 +15,7 @@ from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.tables import census, queries, schema
 from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import DiskLabel, NodeChange, ReportDisks, UnusedFolder
+from dfs.protocol.messages.safety import FailedStart
 from dfs.protocol.redundancy import Scheme
 from dfs.raft.survivor import EPOCH
 from dfs.runtime import rest
@@ -358,6 +359,16 @@ class LabelTests(SafetyCase):
             for given, expected in (report, [kind]), (sound, []):
                 self.do(self.fs.monitor.report_disks(given))
                 self.assertEqual([each.kind for each in self.health().problems], expected)
+
+    def test_failed_starts(self):
+        """They show and end at once, also for a new machine, whose servers the cluster has never seen."""
+        sound = ReportDisks("10.9.9.9", (), (), ())
+        self.cluster.leader().program._service.leader.periodic[PeriodicJob.WARNINGS].stop()
+        for kind, is_read_only in ("failed-start", False), ("read-only-mount", True):
+            failed = evolve(sound, failed=(FailedStart("new-1", "It cannot start", is_read_only),))
+            for given, expected in (failed, [(kind, "It cannot start.")]), (sound, []):
+                self.do(self.fs.monitor.report_disks(given))
+                self.assertEqual([(each.kind, each.summary) for each in self.health().problems], expected)
 
     def test_exposed_folder(self):
         """A folder that MinIO could erase is a problem of its own kind."""

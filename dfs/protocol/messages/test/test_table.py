@@ -21,6 +21,7 @@ from dfs.protocol.messages import CommitChunks, GetFile, GetStatus, Lease, Opera
 from dfs.protocol.messages import table as wire
 from dfs.protocol.messages.health import ReportHealth
 from dfs.protocol.messages.metrics import UploadLoad
+from dfs.protocol.messages.safety import FailedStart
 from dfs.protocol.messages.table import TABLE
 from dfs.protocol.test.samples import golden, samples
 from dfs.protocol.values import FileId, Generation, Purpose, Role
@@ -83,8 +84,14 @@ class GoldenTests(SynchronousTestCase):
     def test_unsafe_folders_of_level_8(self) -> None:
         """The disks on unsafe file systems follow the fields of level 7."""
         report = messages.ReportDisks("h", (), (), (), unsafe=(messages.UnusedFolder("/a", "b"),))
-        older = wire.encode(wire.for_level(report, 7))
-        self.assertEqual(wire.encode(report).removeprefix(older).hex(), "000000000000000100022f610001620000")
+        older, newer = (wire.encode(wire.for_level(report, level)) for level in (7, 8))
+        self.assertEqual(newer.removeprefix(older).hex(), "000000000000000100022f610001620000")
+
+    def test_failed_starts_of_level_9(self) -> None:
+        """The servers that cannot start follow the four lists and texts of levels 7 and 8, which are empty here."""
+        report = messages.ReportDisks("h", (), (), (), failed=(FailedStart("a", "b", True),))
+        older = wire.encode(wire.for_level(report, 8))
+        self.assertEqual(wire.encode(report).removeprefix(older).hex(), "0000" * 4 + "000100016100016201")
 
     def test_deliveries_of_level_8(self) -> None:
         """A stuck and a skipped event follow the fields of level 7, and older servers get neither."""

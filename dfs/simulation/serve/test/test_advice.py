@@ -34,13 +34,14 @@ from dfs.runtime.errors import CommandFailed
 from dfs.runtime.local_cluster import BESIDE_MINIO, METADATA
 from dfs.serve import index_memory
 from dfs.serve.backups import BackupSchedule
+from dfs.serve.launching import Start
 from dfs.serve.outage_report import STUCK_AFTER
 from dfs.serve.record import Recovery
 from dfs.serve.recovery import lost_tables
 from dfs.simulation.cluster.inspection import store_of
 from dfs.simulation.serve.drives import CAPACITY
 from dfs.simulation.serve.events import YEAR
-from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.launcher import DEAD_AFTER, SimulatedLauncher
 from dfs.simulation.serve.owner import SETTLED, record_of
 from dfs.simulation.serve.test.test_forks import ForkCase
 from dfs.simulation.serve.test.test_recovery import ONE, THREE, TWO
@@ -243,6 +244,89 @@ class OutageTests(AdviceCase):
         self.shown(Cause.TOO_OLD, "Upgrade dfs on nasb")
         patch.restore()
         old.start()
+        self.assert_ends()
+
+
+class FailedStartTests(AdviceCase):
+    def remount(self, machine, *paths, read_only):
+        for path in paths:
+            machine.drives[path].files.read_only = read_only
+
+    def refuse(self, plugin, reason):
+        """Let all servers of this kind end at their next starts.  Returns the patch."""
+        start = SimulatedLauncher.start
+
+        def refusing(launcher, name, kind, *more):
+            if kind != plugin:
+                return start(launcher, name, kind, *more)
+            return Start(0, name, name, has_ended=True, exit_message=reason)
+
+        return self.patch(SimulatedLauncher, "start", refusing)
+
+    def assert_steady(self, problem):
+        """Status goes on saying it, whenever it is asked between two tries."""
+        for _ in range(8):
+            self.wait(1.3)
+            health = self.do(self.owner.status(self.owner.machines[0]))
+            self.assertIn(problem.advice[0], [each.advice[0] for each in health.problems])
+        return health
+
+    @ends(Cause.READ_ONLY_MOUNTS)
+    def test_most_disks_read_only(self):
+        """After a boot with two of three disks read-only, nobody is told to wait."""
+        nas = self.machine(3)
+        nas.kill()
+        self.remount(nas, ONE, TWO, read_only=True)
+        nas.start()
+        problem = self.shown(Cause.READ_ONLY_MOUNTS, f"{ONE} on nasa and {TWO} on nasa are mounted read-only")
+        self.assertFalse(self.assert_steady(problem).is_serving)
+        self.remount(nas, ONE, TWO, read_only=False)
+        self.assert_ends()
+
+    @ends(Kind.DISK)
+    def test_one_disk_read_only(self):
+        """The cluster serves, and the disk is one problem that does not blame a cable."""
+        nas = self.machine(3)
+        nas.kill()
+        self.remount(nas, ONE, read_only=True)
+        nas.start()
+        problem = self.shown(Kind.DISK, f"metadata server on {ONE} cannot start: the disk is mounted read-only")
+        self.assertRegex(problem.message, "chunk server .* cannot start.*remount,rw")
+        self.assertNotIn("cable", problem.message)
+        self.remount(nas, ONE, read_only=False)
+        self.assert_ends()
+
+    @ends(Cause.FAILED_START)
+    def test_members(self):
+        """Their reason is the first step, although no server answers."""
+        nas = self.machine(3)
+        patch = self.refuse("dfs-meta", "a reason of the future")
+        nas.start()
+        problem = self.shown(Cause.FAILED_START)
+        self.assertIn("a reason of the future", problem.sentence)
+        self.assert_steady(problem)
+        patch.restore()
+        self.assert_ends()
+
+    @ends(Kind.DISK)
+    def test_chunk_servers(self):
+        """Each disk has the reason, and a cluster without any chunk server is not called ready."""
+        nas = self.machine(3)
+        patch = self.refuse("dfs-chunk", "a reason of the future")
+        nas.start()
+        problem = self.shown(Kind.DISK, "cannot start: a reason of the future")
+        self.assertFalse(self.assert_steady(problem).is_serving)
+        self.assertNotIn("cable", problem.message)
+        patch.restore()
+        self.assert_ends()
+
+    @ends(Kind.GATEWAY)
+    def test_gateway(self):
+        nas = self.machine(1)
+        patch = self.refuse("dfs-s3", "cannot read /etc/cert.pem")
+        nas.servers.restart_others()
+        self.shown(Kind.GATEWAY, "gateway on nasa cannot start: cannot read /etc/cert.pem")
+        patch.restore()
         self.assert_ends()
 
 
@@ -474,6 +558,9 @@ ELSEWHERE = {
     Cause.PARTED: f"{_SERVE}.test_forks.PutBackTests.test_newer_of_parted_members_recovers",
     Cause.DAMAGED_TABLES: f"{_SERVE}.test_lost_tables.LostTablesTests.test_log_is_outrun",
     Cause.OPENING: f"{_SERVE}.test_recovery.RecoveryTests.test_slow_start_advises_no_recovery",
+    Cause.SERVE_ENDED: "dfs.test.functional.test_daemon.EndTests.test_reason_outlives_it",
+    Kind.FAILED_START: "dfs.metaserver.requests.test.test_safety.LabelTests.test_failed_starts",
+    Kind.READ_ONLY_MOUNT: "dfs.metaserver.requests.test.test_safety.LabelTests.test_failed_starts",
     Kind.TOO_OLD: f"{_SERVE}.test_peers.PeerTests.test_too_old",
     Kind.SPLIT_BRAIN: f"{_SERVE}.test_forks.PutBackTests.test_machine_from_before_the_join",
     Kind.UNKNOWN_REPLICAS: f"{_SERVE}.test_returning_disks.ReturningDiskTests.test_unknown_replicas",
