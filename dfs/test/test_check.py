@@ -18,7 +18,7 @@ from twisted.python.reflect import namedAny
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.test.functional.served import is_running
-from dfs.test.marks import as_root
+from dfs.test.marks import as_root, slow
 from dfs.test.pieces import ROOT
 
 HEAD = """\
@@ -108,6 +108,7 @@ class RunnerTests(TreeCase):
     def notes(self) -> list[str]:
         return (self.tree / "notes").read_text().split()
 
+    @slow
     def test_unsteady(self) -> None:
         """A test on real processes that passes only when it runs again, alone, fails the run.  Both logs are kept."""
         self.module(FUNCTIONAL, a="print('try', count := note('a')); assert count > 1, 'too early'", b="note('b')")
@@ -120,6 +121,7 @@ class RunnerTests(TreeCase):
             self.assertIn(f"try {number}", (self.tree / logs / "output.txt").read_text())
         self.assertEqual(number, 2)
 
+    @slow
     def test_costs(self) -> None:
         """The CPU time of each group and of the dearest tests is printed, with that of a daemon which a test ran."""
         busy = "import time\nwhile time.process_time() < 1.1: pass"
@@ -130,6 +132,7 @@ class RunnerTests(TreeCase):
         out = self.ends(self.check("functional"), 0, "2 passed, 0 failed, 0 skipped")
         self.assertRegex(out, r"^functional \([1-9] s of CPU time.*\n +[1-9]\.\d s of CPU time .*test_dear\n\d+ s\n")
 
+    @slow
     def test_failed(self) -> None:
         """A test that fails again, or is skipped then, counts as one failure.  A unit test has no second run."""
         self.module(
@@ -139,6 +142,7 @@ class RunnerTests(TreeCase):
         self.ends(self.check("functional", "units"), 1, "1 passed, 3 failed, 0 skipped")
         self.assertEqual(sorted(self.notes()), ["a", "a", "b", "b", "unit"])
 
+    @slow
     def test_many_failures(self) -> None:
         """When five tests have failed twice, the others count as failed without a second run."""
         self.module(FUNCTIONAL, **{f"n{number}": "note('x'); assert False" for number in range(7)})
@@ -151,6 +155,7 @@ class RunnerTests(TreeCase):
         out = self.ends(self.check("functional"), 1, "0 passed, 1 failed, 1 skipped")
         self.assertIn("skipped dfs.test.functional.test_new.Tests.test_a: no root", out.splitlines())
 
+    @slow
     def test_found(self) -> None:
         """Inherited tests are found.  A module that cannot be imported or has no test fails, and so does a death."""
         self.module(FUNCTIONAL, "class More(Tests): pass", a="pass")
@@ -202,6 +207,7 @@ class RunnerTests(TreeCase):
         out = self.ends(self.check_after("check.SLOW_SECONDS = -1", "units"), 0, "1 passed, 0 failed, 0 skipped")
         self.assertRegex(out, "test_a took .* mark it")
 
+    @slow
     def test_printed_names(self) -> None:
         """A name of several words can be given to ONLY as it is printed, and chooses nothing else."""
         self.plant()
@@ -213,6 +219,7 @@ class RunnerTests(TreeCase):
             listed = self.check("--list", *words).stdout.splitlines()
             self.assertEqual([line.split(maxsplit=1)[1] for line in listed], names)
 
+    @slow
     def test_time_limits(self) -> None:
         """A functional test has 400 seconds, in its second run too, one of the laboratory 900, and the lint 300."""
         limit = "note(round(signal.getitimer(signal.ITIMER_REAL)[0] / 100))"
@@ -225,6 +232,7 @@ class RunnerTests(TreeCase):
         done = self.check_after("groups.execute = lambda words, log, timeout: int(timeout != 300)", "ruff")
         self.ends(done, 0, "2 passed, 0 failed, 0 skipped")
 
+    @slow
     def test_words(self) -> None:
         """Words choose tests by a part of their names, or one test of a module.  A word that finds none is refused."""
         self.module(FUNCTIONAL, apple="note('apple')", pear="note('pear')")
@@ -277,12 +285,14 @@ class RunnerTests(TreeCase):
         self.ends(done, 0, "1 passed, 0 failed, 0 skipped")
         self.assertFalse(is_running(int(self.notes()[0])))
 
+    @slow
     def test_long_disks(self) -> None:
         """The long run tries all combinations of full disks, counts them, and tells why some were skipped."""
         more = "Tests.__name__ = Tests.__qualname__ = 'AllCombinations'; AllCombinations = Tests"
         self.module("bench/lab/full_disks.py", more, a="pass", b="assert False", c="raise SkipTest('no root')")
         self.assertIn("1 skipped (no root)", self.ends(self.python("tools/long.py", "disks"), 1, "1 passed, 1 failed"))
 
+    @slow
     def test_proof_dies(self) -> None:
         """`make planted` fails if a job dies, though the other jobs have seen their bugs."""
         self.plant()
@@ -293,6 +303,7 @@ class RunnerTests(TreeCase):
         out = self.ends(self.check("planted"), 1, "1 passed, 1 failed, 0 skipped")
         self.assertIn("a job of planted", out)
 
+    @slow
     def test_planted(self) -> None:
         """A bug is seen if its test passes without it and fails with it, and skipped only if that skips anyway."""
         self.plant()
@@ -313,6 +324,7 @@ class CoverageTests(SynchronousTestCase):
         self.assertEqual(done.returncode, 0, done.stderr)
         return [line.split(maxsplit=1)[1] for line in done.stdout.splitlines()]
 
+    @slow
     def test_every_test_runs_once(self) -> None:
         """Each module of tests and each planted bug of this tree runs in `make test` or in `make test-rest`."""
         quick, rest = self.listed(), self.listed("--rest")
@@ -328,6 +340,7 @@ class CoverageTests(SynchronousTestCase):
         for story in ("test_readme", "test_short_story"):
             self.assertTrue(any(name.endswith(story) for name in quick), story)
 
+    @slow
     def test_planted_bugs_name_tests(self) -> None:
         """The test that a planted bug must turn red exists.  Else only the slow `make planted` notices a rename."""
         missing = []

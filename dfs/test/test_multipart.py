@@ -17,6 +17,7 @@ from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.cluster.inspection import store_of
 from dfs.simulation.scenarios.scenario import refused
 from dfs.simulation.world.host import World
+from dfs.test.marks import slow
 
 LARGE = random.Random(1).randbytes(200_000)
 
@@ -228,6 +229,7 @@ class MultipartTests(SynchronousTestCase):
         self.assertEqual(await file.read(70_000, 300_000), (LARGE * 2)[70_000:370_000])
         self.assertEqual([each.content.count for each in file._chunks._extents], [4, 2])
 
+    @slow
     @on_cluster
     async def test_recipes(self, fs):
         """A client stores all its recipes before it closes; a repair stores those of a client that died."""

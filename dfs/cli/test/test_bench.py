@@ -17,6 +17,7 @@ from dfs.disk.real import RealDisk
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.runs.run import prepare
 from dfs.simulation.world.host import World
+from dfs.test.marks import slow
 
 SMALL = Wanted(size=300_000, parallel=2, copies=3, files=20, seconds=60.0)
 PARTS = ["upload", "download", "small up", "small down", "create", "stat", "delete"]
@@ -51,6 +52,7 @@ class ClusterTests(SynchronousTestCase):
         self.assertEqual({run.figures[name].count for name in PARTS[2:]}, {SMALL.files})
         self.assertEqual(self.cluster.run(self.client.names()), [])
 
+    @slow
     def test_a_part_ends_after_its_time(self) -> None:
         """However slow the cluster is, a part ends: it counts what was done in its time."""
         run = self.begin(Wanted(size=1000, files=1_000_000, seconds=0.1))
@@ -59,6 +61,7 @@ class ClusterTests(SynchronousTestCase):
         self.assertGreater(run.figures["stat"].count, 16)
         self.assertEqual(self.cluster.run(self.client.names()), [])
 
+    @slow
     def test_only_what_was_done_counts(self) -> None:
         """Where time was over before all files were stored, only those that are there are read and deleted, and
         nothing else counts as an operation."""

@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli import entry
 from dfs.cli import main as command
+from dfs.test.marks import slow
 
 LIST = """
 import os, sys
@@ -56,6 +57,7 @@ class EntryTests(SynchronousTestCase):
         self.assertIn("dfs.client.api", modules, done.stderr)
         self.assertEqual(modules & HEAVY, set())
 
+    @slow
     def test_nobody_reads_the_error(self) -> None:
         """A command that fails ends with its exit code, also if stderr is a pipe that was closed."""
         reader, writer = os.pipe()

@@ -16,9 +16,11 @@ from dfs.protocol.security.logins import signing_key
 from dfs.runtime.concurrency import gather
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
+from dfs.test.marks import slow
 
 
 class PodTests(SynchronousTestCase):
+    @slow
     def test_at_the_same_time(self):
         """Machines that all add the key, and later all change its secret, succeed without a complaint.  Spaces
         around a secret are dropped, unless it is stored with them already."""

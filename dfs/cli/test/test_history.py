@@ -28,6 +28,7 @@ from dfs.runtime.settings import resolve
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.scenarios.full_disks import WATERMARKS
 from dfs.simulation.world.host import World
+from dfs.test.marks import slow
 
 FILES = {"p/a": b"a", "p/ab": b"ab", "p/sub/c": b"c", "q/d": b"d"}
 
@@ -321,6 +322,7 @@ class UndoTests(HistoryCase):
         self.assertEqual(self.document("undo p --to 5s --yes")[0]["restored"], 2)
         self.assertEqual((self.contents(), self.document("diff p --from 5s")), (FILES, []))
 
+    @slow
     def test_expired_file_lasts(self):
         """A file that a rule has deleted stays for the rule's whole age after an undo."""
         self.wait(30)
@@ -388,6 +390,7 @@ class UndoTests(HistoryCase):
 
 
 class KeepingTests(HistoryCase):
+    @slow
     def test_snapshot(self):
         """A snapshot can be read after the trash has ended, shows in du and status, and can be dropped."""
         self.dfs("snapshot create p good")
@@ -425,6 +428,7 @@ class KeepingTests(HistoryCase):
         self.dfs("cat p/a --at 2M", 2)
         self.assertIn("minutes or months", self.err)
 
+    @slow
     def test_versions_of_a_folder(self):
         """The versions in a folder can be listed, also when all its names are deleted."""
         self.dfs("versioning p --enable")

@@ -12,6 +12,7 @@ from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
 from dfs.cli.test.test_named_commands import product_texts, texts_in
 from dfs.manual import pages
+from dfs.test.marks import slow
 from dfs.test.pieces import ROOT
 
 NAMED = re.compile(r"dfs manual ([a-z][^`\\]*)")
@@ -88,6 +89,7 @@ class CommandTests(SynchronousTestCase):
 
 
 class MessageTests(SynchronousTestCase):
+    @slow
     def test_named_pages_exist(self):
         """Each `dfs manual PAGE SECTION` in a message names the page that has the section today."""
         named = {words for _, text in messages() for words in NAMED.findall(text)}

@@ -23,6 +23,7 @@ from dfs.gateway.notify.notifier import TEST
 from dfs.metaserver import tap as meta_tap
 from dfs.runtime import options
 from dfs.runtime.settings import Setting
+from dfs.test.marks import slow
 from dfs.test.pieces import ROOT
 
 VALUE = "VALUE"
@@ -231,12 +232,14 @@ def faults_of(text, path):
 
 
 class NamedCommandTests(SynchronousTestCase):
+    @slow
     def test_product(self):
         """No message or advice of the product names what does not exist, or a flag that its reader cannot use."""
         texts = product_texts()
         self.assertGreater(sum(len(COMMAND.findall(text)) for _, text in texts), 300)
         self.assertEqual([f"{path}: {fault}" for path, text in texts for fault in faults_of(text, path)], [])
 
+    @slow
     def test_faults_are_seen(self):
         """A wrong command, action, flag or variable is found in a message, an f-string and the words of advice."""
         for source, fault in (

@@ -21,6 +21,7 @@ from dfs.protocol.messages.space import SpaceUse
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.units import format_size
 from dfs.simulation.cluster.cluster import ClusterSettings
+from dfs.test.marks import slow
 
 
 class Admitted(Exception):
@@ -70,6 +71,7 @@ class SpaceTests(test_history.HistoryCase):
         self.dfs("rm p/a")
         self.follow(Remedy.DROP_HISTORY, 1001)
 
+    @slow
     def test_versions(self):
         """The newest version of each name stays, and a deleted name stays deleted."""
         self.dfs("versioning p --enable")
@@ -80,6 +82,7 @@ class SpaceTests(test_history.HistoryCase):
         self.follow(Remedy.DROP_VERSIONS, 69 * 9 + 3)
         self.assertEqual(self.contents(), {"p/a": b"000000069", "p/sub/c": b"c", "q/d": b"d"})
 
+    @slow
     def test_versions_before(self):
         """A version counts from the time when it was replaced."""
         self.dfs("versioning p --enable")
@@ -110,6 +113,7 @@ class SpaceTests(test_history.HistoryCase):
         after = self.contents()
         self.assertEqual((after["p/a"], after.keys()), (b"third", before.keys()))
 
+    @slow
     def test_trash_yields_to_any_scheme(self):
         """One roomy disk is enough for the default of one copy, but not for a folder with three."""
         for folder, copies in (("", "1"), ("q", "3")):

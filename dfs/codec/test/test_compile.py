@@ -13,6 +13,7 @@ from dfs.codec.compile import Codec, Malformed, UnknownVersion
 from dfs.codec.declare import declared
 from dfs.codec.fields import U8, U16, U32, U64, Absent, AtMost, Bit, Blob, Bytes16, Since, Text
 from dfs.codec.test.values import values
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 Number = NewType("Number", U64)
@@ -108,6 +109,7 @@ class CodecTests(SynchronousTestCase):
         self.assertEqual(Codec(Everything).encode(example()).hex(), expected)
         self.assertEqual(Codec(Everything).decode(bytes.fromhex(expected)), example())
 
+    @slow
     def test_equal_to_the_declaration(self) -> None:
         """Any value has the same bytes by construct, and comes back by both; so with fields that were added."""
         for cls in (Everything, NewFile, DatedFile, NewPage):

@@ -5,12 +5,14 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.watermarks import LOG_SEGMENT, MIB, Fullness, watermarks_of
+from dfs.test.marks import slow
 from dfs.test.properties import given
 
 TOTALS = st.integers(64 * MIB, 100 * 10**12)
 
 
 class WatermarksTests(SynchronousTestCase):
+    @slow
     @given(TOTALS, st.integers(0, 100 << 30))
     def test_order(self, total, tables):
         """On a disk of any size each mark comes before the next, and the member has room for its log."""

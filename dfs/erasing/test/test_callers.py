@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import dfs
 from dfs.metaserver.apply.table import COMMANDS
+from dfs.test.marks import slow
 
 ROOT = Path(dfs.__file__).parent
 SERVERS = ("chunkserver", "metaserver", "raft", "kv", "serve")
@@ -83,6 +84,7 @@ class CallerTests(SynchronousTestCase):
     def under(self, prefix: str) -> list[str]:
         return [name for name in self.sources if name.startswith(prefix)]
 
+    @slow
     def test_files(self) -> None:
         """S85: each call that deletes or cuts a file outside dfs.erasing has a stated reason."""
         found = Counter(name for name, nodes in self.sources.items() for node in nodes if is_deletion(node))

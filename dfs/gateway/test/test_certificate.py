@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.gateway.certificate import Certificate, Issuer, from_files, self_signed
 from dfs.protocol.security.authority import authorities
 from dfs.protocol.security.ring import ClusterKey, Ring
+from dfs.test.marks import slow
 
 DAY = 86400
 
@@ -87,6 +88,7 @@ class CertificateTests(SynchronousTestCase):
         self.now = right + DAY
         self.assertEqual(handshake(self.issued(), trusted), shown)
 
+    @slow
     def test_stored_one_is_unusable(self):
         """One that is damaged anywhere is replaced, and a folder that cannot be written stops nothing."""
         trusted = authorities(self.ring)

@@ -5,6 +5,7 @@ from attrs import evolve
 from dfs.gateway.s3.encryption import CACHE_SECONDS
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.errors import BadRequest
+from dfs.test.marks import slow
 
 SSE = {"ServerSideEncryption": "AES256"}
 DEFAULT = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}, "BucketKeyEnabled": False}]}
@@ -34,6 +35,7 @@ class EncryptionTests(GatewayCase):
         self.assertEqual(outcome(self.s3.get_bucket_encryption), "ServerSideEncryptionConfigurationNotFoundError")
         self.assertNotIn("ServerSideEncryption", self.s3.put_object(**BOX, Key="plain", Body=b"x"))
 
+    @slow
     def test_only_under_the_promise(self):
         """The header and the bucket's default are refused before the promise and after it, and obeyed under it."""
         self.assert_refused()

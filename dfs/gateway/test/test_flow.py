@@ -15,6 +15,7 @@ from dfs.gateway.memory import MAX_DOWNLOAD, MAX_SHARD, MemoryBudget, Share
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.values import file_digest
 from dfs.simulation.cluster.cluster import ClusterSettings
+from dfs.test.marks import slow
 
 MIB = 1 << 20
 CONTENT = Random(1).randbytes(MIB + 7) * 32
@@ -76,6 +77,7 @@ class CodedCase(GatewayCase):
 
 
 class FlowTests(CodedCase):
+    @slow
     def test_read_ahead(self):
         """While the client takes the first shard of a large chunk, the second is read, however busy the gateway is."""
         self.s3.put_object(**BOX, Key="large", Body=CONTENT[: 32 * MIB])

@@ -11,6 +11,7 @@ from dfs.gateway.test.fuzz_iam import EXPORT, KEY, archive_of
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied
 from dfs.protocol.messages import BUILT_IN, KeySettings, KeyTerms, NamedPolicy, Right
+from dfs.test.marks import slow
 
 ANN, SERVICE = ("ann", "ann-secret"), ("svc", "svc-secret")
 
@@ -98,6 +99,7 @@ class PolicyTests(IamCase):
         self.denied(fs.users.set_public("box/", Right.READ))
         self.denied(fs.users.list())
 
+    @slow
     def test_each_denial(self):
         """It refuses its own requests, and no others."""
         self.s3.create_bucket(Bucket="lock", ObjectLockEnabledForBucket=True)

@@ -22,6 +22,7 @@ from dfs.protocol.messages import BUILT_IN, Action, Facts, Layer, Public, User
 from dfs.protocol.rights.actions import NAMES
 from dfs.protocol.rights.evaluation import Principal, Rules
 from dfs.protocol.rights.statements import of_public
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 FROM_MC = bytes.fromhex(
@@ -78,6 +79,7 @@ def always_allows(statements, action, name):
 
 
 class IamParserTests(SynchronousTestCase):
+    @slow
     @settings(seeded, max_examples=250)
     @given(st.sampled_from([(check, seed) for check, seeds in fuzz_iam.TARGETS.values() for seed in seeds]), EDITS)
     def test_damaged(self, target, edits):
@@ -88,6 +90,7 @@ class IamParserTests(SynchronousTestCase):
             data = data[:at] + new + data[at + length :]
         check(data)
 
+    @slow
     @settings(seeded, max_examples=200)
     @given(STATEMENTS, STATEMENTS)
     def test_never_wider(self, first, second):

@@ -9,6 +9,7 @@ from dfs.gateway.http import Exchange
 from dfs.gateway.notify import notifier
 from dfs.gateway.notify.all_clears import AllClearFile
 from dfs.protocol.messages.metrics import IDLE_REPORT_INTERVAL, REPORT_INTERVAL
+from dfs.test.marks import slow
 
 HOOK = "http://hook.invalid/"  # never connected to
 
@@ -46,6 +47,7 @@ class IdleTests(ConsoleCase):
             self.assertEqual(reports_in(REPORT_INTERVAL), 1)
         self.cluster.run(reporter.stop())
 
+    @slow
     def test_polls_for_targets(self):
         """They slow down while there is no target, and the first target brings the usual interval back."""
         polls_in = self.watch("poll_notifications")

@@ -10,6 +10,7 @@ from dfs.gateway.test.simulated import BOX, GatewayCase
 from dfs.metaserver.tables import schema
 from dfs.runtime.ledger import Column
 from dfs.simulation.cluster.cluster import ClusterSettings
+from dfs.test.marks import slow
 from dfs.test.test_large_chunks import rows
 
 MIB = 1 << 20
@@ -40,6 +41,7 @@ class LargeChunkTests(GatewayCase):
         headers = {"Content-Length": str(length), "Expect": "100-continue"}
         return self.begin("PUT", f"/box/{key}", b"", headers | self.signed("PUT", f"/box/{key}"))
 
+    @slow
     def test_records(self):
         """32 MiB make 13 records at 4+2, so a GiB in one PUT makes fewer than 500."""
         self.s3.put_object(**BOX, Key="large", Body=(body := (LARGE * 4)[: 32 * MIB]))
@@ -47,6 +49,7 @@ class LargeChunkTests(GatewayCase):
         self.assertTrue(self.get("large") == body)
         self.assertEqual((self.pool.free, self.pool.downloading.total), (self.pool.size, 0))
 
+    @slow
     def test_part_and_unknown_length(self):
         """A part is one chunk, and so is a body whose length is not announced."""
         upload = self.s3.create_multipart_upload(**BOX, Key="parts")["UploadId"]
@@ -83,6 +86,7 @@ class LargeChunkTests(GatewayCase):
         self.assertEqual(self.chunk_size("paused"), 32 * MIB)
         self.assertTrue(self.get("paused") == LARGE)
 
+    @slow
     def test_chosen_size(self):
         """The owner's chunk size holds for short and long bodies."""
         services = self.gateway.services

@@ -8,6 +8,7 @@ from dfs.client.errors import BadRequest
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, Right, Rule
 from dfs.simulation.cluster.cluster import ClusterSettings
+from dfs.test.marks import slow
 
 HOUR = 3600
 DRAFT = {"Key": "kind", "Value": "draft"}
@@ -17,6 +18,7 @@ DRAFTS = ExpiryFilter.of([("kind", "draft")])
 class LifecycleTests(GatewayCase):
     settings = ClusterSettings(meta_nodes=1, upload_ttl=1000 * HOUR)
 
+    @slow
     def test_old_files_and_uploads_go(self):
         """Each goes after its own number of days; what is younger, elsewhere or under a disabled rule stays."""
         s3, left = self.s3, 51
@@ -66,6 +68,7 @@ class RuleTests(GatewayCase):
         ):  # fmt: skip
             self.assertEqual(self.put_rules(rule), "InvalidRequest", rule)
 
+    @slow
     def test_keeps_the_newest(self):
         """A number of versions needs no age.  The rule comes back as it was put, and goes on working."""
         self.s3.put_bucket_versioning(**BOX, VersioningConfiguration={"Status": "Enabled"})
@@ -126,6 +129,7 @@ class RuleTests(GatewayCase):
         s3.delete_object_tagging(**name)
         self.assertNotIn("Expiration", s3.head_object(**name))
 
+    @slow
     def test_tags_change(self):
         """A file or a version that loses its tag stays.  One that gets it when it is old already goes."""
         s3, advance = self.s3, self.cluster.world.clock.advance

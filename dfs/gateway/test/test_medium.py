@@ -9,6 +9,7 @@ from dfs.gateway.test.simulated import BOX, GatewayCase
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.runtime.concurrency import gather
 from dfs.simulation.cluster.cluster import ClusterSettings
+from dfs.test.marks import slow
 
 
 class MediumTests(GatewayCase):
@@ -40,6 +41,7 @@ class MediumTests(GatewayCase):
         self.assertEqual(self.round_trip(MAX_SMALL + 1), [True] * 3)
         self.assertEqual(self.round_trip(MAX_MEDIUM), [True] * 3)
 
+    @slow
     def test_long_chunks(self):
         """A body of 16 MiB gets chunks of 8 MiB, but not while half of the gateway's memory is planned for others."""
         content, pool = sample(1 << 20) * 16, self.gateway.services.http.memory.users
@@ -63,6 +65,7 @@ class MediumTests(GatewayCase):
         self.assertEqual(raft.applied_index - before, 2)
         self.assertTrue([self.get(str(number)) for number in range(8)] == contents)
 
+    @slow
     def test_a_server_is_gone(self):
         """A batch whose primary has just died is stored as a stream on the others, once."""
         self.round_trip(100_000)

@@ -9,6 +9,7 @@ from dfs.gateway.test.model import KEYS, PREFIXES, Sequence
 from dfs.gateway.test.simulated import GatewayCase
 from dfs.metaserver.background import expiry
 from dfs.simulation.cluster.cluster import ClusterSettings
+from dfs.test.marks import slow
 
 SEEDS = int(os.environ.get("DFS_S3_SEEDS", "5"))
 STEPS = 30
@@ -128,10 +129,12 @@ class ModelTests(GatewayCase):
                 self.setUp()  # boto3 signs with the real time, so the cluster's must not run far ahead
             self.assertEqual(make(seed).play(STEPS)[:1], [], f"seed {seed}")
 
+    @slow
     def test_s3(self):
         """Every answer about versions, markers and pages is the model's, whatever changes between two pages."""
         self.play(lambda seed: Sequence(self.s3, "seeded", seed))
 
+    @slow
     def test_lifecycle_rename_and_undo(self):
         """The same with rules of expiry, which read pages of two versions here, and with renames and undo."""
         for module in (lifecycle, client_lifecycle):

@@ -20,6 +20,7 @@ from dfs.gateway.s3.forms.policy import parse_form_policy
 from dfs.gateway.test import fuzz
 from dfs.protocol.messages import PublicPolicy, Right, Rule
 from dfs.protocol.messages.public import MAX_POLICY, merged
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 seeded = settings(max_examples=80, suppress_health_check=HealthCheck)
@@ -44,6 +45,7 @@ def rules_of(*statements):
 
 
 class ParserTests(SynchronousTestCase):
+    @slow
     @settings(seeded, max_examples=250)
     @given(st.sampled_from([(check, seed) for check, seeds in fuzz.TARGETS.values() for seed in seeds]), EDITS)
     def test_damaged(self, target, edits):

@@ -29,6 +29,7 @@ from dfs.protocol.connection.connection import Connection
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed, Unavailable
 from dfs.protocol.messages import table
 from dfs.protocol.values import Properties
+from dfs.test.marks import slow
 
 ANN, DENIED = ("ann", "ann-secret"), "AccessDenied"
 OFFICE = {"IpAddress": {"aws:SourceIp": "10.5.0.0/16"}}
@@ -444,6 +445,7 @@ class KeyTests(RightsCase):
         (key,) = json.loads(call("GET keys").content)["keys"]
         self.assertEqual(key["until"] - key["at"], 60_000)
 
+    @slow
     def test_full_disks(self):
         """While nothing else can change, a key ends on time, and can be disabled and revoked."""
         logins = [self.do(self.users.add(name, "box/:all", lifetime=40 if name == "a" else None)) for name in "abc"]

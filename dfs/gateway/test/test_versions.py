@@ -4,6 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.messages import Right, Rule
+from dfs.test.marks import slow
 
 KEY = {**BOX, "Key": "k"}
 ALL = Right.READ | Right.WRITE | Right.LIST | Right.DELETE
@@ -138,6 +139,7 @@ class VersionTests(VersionsCase):
         self.assertEqual((copy.status, self.ask("DELETE", "/box/k").status), (403, 204))
         self.assertEqual(self.get("k", VersionId=version), b"kept")
 
+    @slow
     def test_lifecycle(self):
         """Rules for older versions are kept as they were put, and erase all but the newest of them."""
         self.versioning("Enabled")

@@ -7,6 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway import wire
 from dfs.gateway.wire import HttpError, RequestParser, ResponseFramer
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 FIELDS = st.sampled_from(
@@ -55,6 +56,7 @@ def parsed(pieces):
 
 
 class RequestTests(SynchronousTestCase):
+    @slow
     @settings(max_examples=600)
     @given(requests())
     @example([b"GET / HTTP/1.1\r\nA: b\r\n\r\n"])

@@ -19,6 +19,7 @@ from dfs.kv.errors import StoreCorrupt, StoreError, StoreFailed
 from dfs.kv.interfaces import Batch, IKeyValueStore, scan_all
 from dfs.kv.test.batch_file_contract import flip
 from dfs.kv.test.contract import StoreContract, after, numbered
+from dfs.test.marks import slow
 
 SKIP = None if is_installed(BERKELEYDB) else "berkeleydb is not installed"
 SMALL_CACHE = 256 << 10
@@ -226,6 +227,7 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
         self.assertLess(after.length, before.length)
         self.assertGreaterEqual(after.allocated, before.allocated)
 
+    @slow
     def test_last_page_is_pinned(self) -> None:
         """Tables never become shorter, not in a recovery either, so no other program gets at their reserve."""
         draw, model, longest = random.Random(1), {}, 0

@@ -12,6 +12,7 @@ from dfs.kv.interfaces import Batch, scan_all
 from dfs.kv.test.contract import after, numbered
 from dfs.kv.test.opened import OpenedStore
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
+from dfs.test.marks import slow
 
 FOLDER = "/data/tables"
 SEEDS = 8  # what a cut keeps of the unsynced is drawn anew for each
@@ -60,6 +61,7 @@ class PowerCutTests(SynchronousTestCase):
         self.assertEqual(pairs, after(count), step)
         return False
 
+    @slow
     def test_cut_at_every_operation(self) -> None:
         """At whatever operation the power fails, twice in a row, a prefix with every synced batch is left."""
         for seed in range(SEEDS):
@@ -87,6 +89,7 @@ class PowerCutTests(SynchronousTestCase):
                 return
         self.fail("the history never ended")
 
+    @slow
     def test_cut_in_a_switch(self) -> None:
         """At whatever operation of a switch the power fails, the former store or the replacement is left, whole."""
         for seed in range(SEEDS):

@@ -21,6 +21,7 @@ from dfs.kv.errors import StoreCorrupt, StoreFailed
 from dfs.kv.interfaces import Batch, IKeyValueStore, scan_all
 from dfs.kv.sqlite_file import PAGE, TABLES
 from dfs.kv.test.contract import StoreContract
+from dfs.test.marks import slow
 
 KILLED_IN_A_COMMIT = """
 import os, sys
@@ -48,6 +49,7 @@ class SqliteStoreTests(StoreContract, SynchronousTestCase):
         block = decode_block(7, b"a", content)
         self.assertEqual((block.high, block.keys, block.values), (b"c", [b"a", b"bb"], [b"", b"xyz"]))
 
+    @slow
     def test_blocks_split_and_join(self) -> None:
         """Keys and values of all lengths come and go over many blocks, and the store holds what a dict holds."""
         self.patch(sqlite_store, "COMMIT_EVERY", 200 << 10)

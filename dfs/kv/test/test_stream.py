@@ -11,6 +11,7 @@ from dfs.kv.errors import BadStream
 from dfs.kv.interfaces import MAX_KEY, MAX_VALUE, Batch
 from dfs.kv.memory import MemoryStore
 from dfs.kv.stream import BLOCK_BYTES, MAX_HEADER, SnapshotLoader, SnapshotWriter
+from dfs.test.marks import slow
 
 GOLDEN = bytes.fromhex("0164667353000000032780595068647201000000154adaf856000000010000000261313100000001000000016232")
 """Version 1: header ``hdr``, pairs a=11 and b=2; the end block follows."""
@@ -68,6 +69,7 @@ class StreamTests(SynchronousTestCase):
         self.assertEqual(stream[: len(GOLDEN)].hex(), GOLDEN.hex())
         self.assertEqual(len(stream), len(GOLDEN) + 9 + 40)
 
+    @slow
     def test_round_trip(self) -> None:
         """Any store comes out again from pieces of any size, with the owner's header (S32)."""
         stores = [{}, {b"a": b""}, {b"%04d" % i: b"v" * i for i in range(400)}]
@@ -78,6 +80,7 @@ class StreamTests(SynchronousTestCase):
             for size in (1 if len(stream) < 500 else 13, 4096, 1 << 30):
                 self.assertEqual(self.load(stream, size), (b"header" * 9, store.scan(b"")))
 
+    @slow
     def test_shortest_pairs(self) -> None:
         """A block full of the shortest pairs stays within the bound of a payload."""
         store = filled({bytes((a, b, c)): b"" for a in range(2) for b in range(256) for c in range(256)})

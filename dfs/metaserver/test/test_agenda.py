@@ -13,6 +13,7 @@ from dfs.metaserver.tables import schema, touched
 from dfs.metaserver.test.test_walks import WalkCase
 from dfs.protocol import messages as m
 from dfs.protocol.messages.folders import Schedule
+from dfs.test.marks import slow
 
 FOLDERS = 12
 OF_FOLDERS = (schema.FOLDERS, schema.EXPIRY, schema.REMOVALS, schema.IN_WINDOW, schema.OPEN_MULTIPARTS)
@@ -36,6 +37,7 @@ class AgendaTests(WalkCase):
             self.run_for(10.0)
         return self.read(OF_FOLDERS)
 
+    @slow
     def test_idle_folders_are_not_read(self):
         """Folders with a window, a feed and a rule of expiry add no read to the rounds."""
         self.set_history("busy/", window_ms=10**9)
@@ -71,6 +73,7 @@ class AgendaTests(WalkCase):
         do(m.SetEventRules, "f-3/", ())
         self.assertEqual(backlog(), ())
 
+    @slow
     def test_idle_leader_follows_a_command(self):
         """Its jobs have slowed down, and the first command brings back their usual intervals."""
         self.run_for(3 * pace.IDLE_AFTER)
@@ -105,11 +108,13 @@ class AgendaTests(WalkCase):
         self.patch(touched, "MAX_TOUCHED", 0)
         self.until(self.schedule_snapshots(), 30.0)
 
+    @slow
     def test_beyond_the_horizon(self):
         """Nor when more have a due time than are kept."""
         self.patch(agenda, "MAX_FOLDERS", 2)
         self.until(self.schedule_snapshots(), 30.0)
 
+    @slow
     def test_file_that_enters_the_window(self):
         """A folder in which nothing was due gets a due time when a file of it is replaced."""
         self.set_history("a/", window_ms=12_000)

@@ -24,6 +24,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.values import NodeNumber
+from dfs.test.marks import slow
 
 Replica = tuple[int, int, int]  # file id, index, number
 
@@ -92,6 +93,7 @@ class CompareTests(SynchronousTestCase):
         self.compare(FIRST_PLACE, told, timeout=30.0)
         return self.term.services.seconds() - began
 
+    @slow
     def test_clients_come_first(self) -> None:
         """The leader rests after each large range, but only while it has other work, and not beyond the node's wait."""
         assert self.term is not None
@@ -105,6 +107,7 @@ class CompareTests(SynchronousTestCase):
         self.assertLess(self.seconds_for(20, LARGE_RANGE), 4 * RANGE_PAUSE)
         reading.stop()
 
+    @slow
     def test_slow_tables(self) -> None:
         """Resting never makes a comparison miss the node's wait, which would begin its inventory again."""
         assert self.term is not None

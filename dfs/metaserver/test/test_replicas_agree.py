@@ -21,6 +21,7 @@ from dfs.protocol.messages.chunks import AddReplicas, CommitChunks
 from dfs.protocol.messages.files import AbortUpload, DeleteFile
 from dfs.protocol.values import FileId, Generation, NodeNumber
 from dfs.raft.interfaces import Command
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 _FIRST = 1 << 48
@@ -138,6 +139,7 @@ def check_counts(test: SynchronousTestCase, bench: Bench) -> None:
 class AgreementTests(SynchronousTestCase):
     """Same entries, same state."""
 
+    @slow
     def test_batches_leave_no_trace(self) -> None:
         """However the same entries are cut into batches: same answers, same tables, same hash (R34, S38)."""
 
@@ -154,6 +156,7 @@ class AgreementTests(SynchronousTestCase):
 
         holds()
 
+    @slow
     def test_histories_reach_every_rule(self) -> None:
         """The random histories above do get to committed files, garbage and its collection."""
         seen = set()
@@ -163,6 +166,7 @@ class AgreementTests(SynchronousTestCase):
             check_counts(self, bench)
         self.assertEqual(seen, {b"", *(bytes([code]) for code in (*range(10), 20))})
 
+    @slow
     def test_hash_seeds(self) -> None:
         """Under different hash seeds of Python the same history ends in the same state hash (R34)."""
         program = (

@@ -19,6 +19,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.levels import LEVEL
 from dfs.runtime import rest
 from dfs.runtime.rest import MAX_CREDIT, Rest
+from dfs.test.marks import slow
 
 DAY = 86_400.0
 
@@ -44,6 +45,7 @@ class LeaderTests(WalkCase):
         self.patch(sweeps, "ROUTINE_MS", 1000)
         super().setUp()
 
+    @slow
     def test_sweep_and_walk(self):
         """Their routine runs are due every second here, but wait while they owe a rest."""
         read_page, begun = walk._read_page, []

@@ -11,6 +11,7 @@ from dfs.metaserver.tables.records import UploadRecord
 from dfs.metaserver.test.bench import CHUNK, Bench
 from dfs.protocol.messages.chunks import CommitChunks
 from dfs.protocol.messages.files import DeleteFile
+from dfs.test.marks import slow
 
 LARGE = 262_144  # chunks of a file of 1 TiB
 
@@ -79,6 +80,7 @@ class ScaleTests(SynchronousTestCase):
         self.assertLessEqual((gets, scans, changed), (12, 0, 9))
         self.assertLess(length, 1_000)
 
+    @slow
     def test_real_file_of_many_chunks(self) -> None:
         """A commit costs the same over 4,096 chunks that are really there; CommitFile looks at the last one."""
         self.bench.upgrade()  # until a level is pinned, each one is looked up
@@ -114,6 +116,7 @@ class ScaleTests(SynchronousTestCase):
         self.assertEqual(costs[0], costs[1])
         self.assertEqual(costs[0][1], 0)
 
+    @slow
     def test_list_page(self) -> None:
         """A page costs one scan and one get a file, wherever it lies."""
         for number in range(3000):

@@ -25,6 +25,7 @@ from dfs.protocol.errors import ClusterFull, DeadlinePassed, DFSError, Unavailab
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.raft.errors import StorageCorrupt, StorageFailed, WrongCluster
 from dfs.raft.storage.storage import LogStorage
+from dfs.test.marks import slow
 
 
 class LifeTests(SynchronousTestCase):
@@ -302,6 +303,7 @@ class LifeTests(SynchronousTestCase):
         self.assertTrue(cluster.leader(others=(victim,)))
         self.flushLoggedErrors()
 
+    @slow
     def test_little_room_for_new_files(self) -> None:
         """R32: where the disks of a majority fill up new files are refused, and each says so in an alarm; one disk
         alone stops nobody.  Files are deleted meanwhile, and with room there are new ones."""
@@ -366,6 +368,7 @@ class LifeTests(SynchronousTestCase):
         cluster.world.run_until(lambda: cluster.status(leader).applied == cluster.status(other).applied)
         self.assertEqual(leader.fatal, [])
 
+    @slow
     def test_no_log_can_be_written(self) -> None:
         """R32: a file system that copies on write may refuse the log's writes, although it shows free space.  The
         leader stays, serves reads, and says why it refuses changes."""

@@ -24,6 +24,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables.queries import ChunkCopies
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol.values import NodeState
+from dfs.test.marks import slow
 
 MANY = 60  # chunks: several times as many as are held in memory
 
@@ -60,6 +61,7 @@ class DrainTests(StallCase):
         for number in (3, 4, 5):
             self.planner.node(view(number, state, free=0))
 
+    @slow
     def test_single_copies_behind_drains(self) -> None:
         """S13, S14, S18: single copies that had no place are healed soon after a node joins, while drains that wait for
         the same room are walked over again and again."""

@@ -25,6 +25,7 @@ from dfs.protocol.messages import KeyInfo, KeyTerms, User, UserTerms
 from dfs.protocol.messages.permits import Condition, NamedPolicy, Statement
 from dfs.protocol.test.samples import sample
 from dfs.raft.interfaces import Command
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 GOLDEN = Path(__file__).parent / "golden" / "stored.hex"
@@ -156,6 +157,7 @@ class StoredBytesTests(SynchronousTestCase):
         machine.apply([Command(index, 1, bytes.fromhex(line)) for index, line in enumerate(lines, 1)])
         self.assertEqual(machine.state_hash().hex(), "38c618365310cd38e0481445ebdd640b4fb1c87bb83e3f2943f2ef057f0ae90c")
 
+    @slow
     def test_equal_to_the_declaration(self) -> None:
         """Any value has the same bytes by construct, and comes back by both."""
         for _, codec in codecs():
@@ -172,6 +174,7 @@ class StoredBytesTests(SynchronousTestCase):
 
         check()
 
+    @slow
     def test_damage(self) -> None:
         """What is cut is Malformed, also to construct, and so are more bytes; another version byte is a newer one."""
         for _, codec in codecs():

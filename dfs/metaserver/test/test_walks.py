@@ -22,6 +22,7 @@ from dfs.protocol.messages.folders import NO_AGE_MS, Versioning
 from dfs.protocol.messages.history import SetVersioning
 from dfs.protocol.redundancy import Policy, Scheme
 from dfs.protocol.values import ANYTHING, CHUNK_SIZE, file_digest
+from dfs.test.marks import slow
 
 MANY = 60
 OF_FILES = (schema.FILES, schema.NAMES, schema.CHUNKS, schema.VERSIONS)
@@ -167,6 +168,7 @@ class ConversionTests(WalkCase):
 
 
 class SweepTests(WalkCase):
+    @slow
     def test_surplus_outlives_its_leader(self):
         """A surplus replica that the leader has not removed yet is found by the next, without a sweep of all chunks."""
         files = [self.cluster.store(f"file {number}") for number in range(3)]
@@ -178,6 +180,7 @@ class SweepTests(WalkCase):
         self.assertEqual(schema.OVER_REPLICATED.scan(self.tables, 1), [])
         self.assertNotIn(scans.SWEEP, self.leader.repair_planner.sweeps.after)
 
+    @slow
     def test_sweep_keeps_its_place(self):
         """The sweep for a node in a new rack is finished by the next leader, which does not read its beginning."""
         files = [self.cluster.store(f"file {number}").file_id for number in range(12)]
@@ -194,6 +197,7 @@ class SweepTests(WalkCase):
         for file_id in files:
             self.assertIn(self.cluster.chunks[0].node, queries.chunk(self.tables, file_id, 0).nodes)
 
+    @slow
     def test_sweep_waits_for_heartbeats(self):
         """While the room on a node is not known, no page is read: no chunk would seem to have a better place there."""
         files = [self.cluster.store(f"file {number}").file_id for number in range(12)]
@@ -217,6 +221,7 @@ class ExpiryTests(WalkCase):
         self.do(m.SetExpiry, "big/", m.Expiry((m.ExpiryRule(prefix, after_ms, **more),)), None)
         self.until(lambda: expiry.folder_due_ms(self.tables, "big/") > 0)
 
+    @slow
     def test_only_due_names_are_read(self):
         """Files from before the rule and later ones expire in time, over an election, and no other name is read."""
         self.fill_many()
@@ -232,6 +237,7 @@ class ExpiryTests(WalkCase):
         self.assertLess(self.read(), MANY // 2)
         self.assertEqual(len(schema.DUE_NAMES.scan(self.tables, 1000)), MANY)
 
+    @slow
     def test_newest_versions(self):
         """A rule that keeps the newest versions reads only the names that have changed, however many versions these
         have."""
@@ -251,6 +257,7 @@ class ExpiryTests(WalkCase):
         self.assertEqual(len(schema.VERSIONS.scan(self.tables, 1000)), MANY + 3)
         self.assertLess(self.read(), MANY)
 
+    @slow
     def test_idle(self):
         """With policies and rules, but nothing due, these jobs read no table and propose nothing."""
         self.set_policy("", "3")

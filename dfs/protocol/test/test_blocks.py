@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.blocks import block_is_sound, cut_blocks
 from dfs.protocol.values import BLOCK, PIECE
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 SIZES = [1, PIECE - 1, PIECE, PIECE + 1, BLOCK - 1, BLOCK, BLOCK + 1, 3 * BLOCK + 5]
@@ -33,6 +34,7 @@ class BlockTests(SynchronousTestCase):
             self.assertTrue(all(block_is_sound(block) for block in blocks))
             self.assertTrue(all(block.length <= BLOCK for block in blocks))
 
+    @slow
     @settings(max_examples=60)
     @given(st.sampled_from([s for s in SIZES if s <= BLOCK]), st.lists(st.integers(0, BLOCK), max_size=6), st.data())
     def test_any_cut_any_flip(self, size: int, cuts: list[int], data: st.DataObject) -> None:

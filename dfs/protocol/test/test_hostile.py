@@ -26,6 +26,7 @@ from dfs.protocol.messages import GetRing, Lease
 from dfs.protocol.messages.failures import decode_error
 from dfs.protocol.test.nodes import ASK, Testbed, blocks, identity, put_request
 from dfs.protocol.values import BLOCK, Purpose, Role
+from dfs.test.marks import slow
 
 
 class Stranger(Protocol):
@@ -126,6 +127,7 @@ class BeforeHelloTests(HostileCase):
         self.assertTrue(stranger.closed)
         self.assert_others_are_served()
 
+    @slow
     def test_half_open_by_the_thousand(self) -> None:
         """Thousands that connect and say nothing hold few resources, for a short time, and shut nobody out for long."""
         self.bed.factory._max_connections = 500

@@ -22,6 +22,7 @@ from dfs.protocol.lineage import (
 from dfs.protocol.messages import Fork
 from dfs.protocol.messages.forks import MAX_FORKS, with_evidence
 from dfs.raft.storage.mirrored_record import MAX_PAYLOAD
+from dfs.test.marks import slow
 
 FOUNDED = Lineage((Run(0), Run(1, 5, 4)), 5, 4)
 
@@ -51,6 +52,7 @@ def states(random):
 
 
 class OrderTests(SynchronousTestCase):
+    @slow
     def test_model(self):
         """A state contains another exactly if it has all its changes, and a position says as much as its state."""
         seen = set()

@@ -39,6 +39,7 @@ from dfs.raft.messages import (
     VoteRequest,
 )
 from dfs.raft.test import layout
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 u64 = st.integers(0, 2**64 - 1)
@@ -197,6 +198,7 @@ class MessageCodecTests(SynchronousTestCase):
 class EntryCodecTests(SynchronousTestCase):
     """encode_entry and decode_entry."""
 
+    @slow
     @settings(max_examples=200)
     @given(entries, short)
     def test_equals_the_declared_layout(self, entry: Entry, before: bytes) -> None:

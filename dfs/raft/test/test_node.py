@@ -16,6 +16,7 @@ from dfs.raft.interfaces import IStateMachine
 from dfs.raft.run_loop import HANG_TIMEOUT, RunLoop
 from dfs.raft.storage.queue import MAX_WAITING_READYS
 from dfs.raft.test.shells import Cluster, ListMachine, Member, Store, node_of, outcome
+from dfs.test.marks import slow
 
 
 def running_of(member: Member) -> RunLoop:
@@ -378,6 +379,7 @@ class DiskTests(SynchronousTestCase):
         disk.capacity = capacity
         self.assertIn(b"two", cluster.settle(timeout=60.0))
 
+    @slow
     def test_majority_is_full(self) -> None:
         """R32: no other leader could be elected, so this one stays and serves reads until there is room."""
         for count, full in (1, 1), (3, 2), (3, 3):

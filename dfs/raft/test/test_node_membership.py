@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.raft.errors import NameUsedBefore, NotCaughtUp, OutcomeUnknown, StorageCorrupt, UnknownMember, WouldLoseQuorum
 from dfs.raft.membership import AddLearner, Change, Configuration, Promote, Remove
 from dfs.raft.test.shells import Cluster, Store, node_of, outcome
+from dfs.test.marks import slow
 
 SMALL: dict[str, Any] = {"trailing_entries": 3, "sync_interval": 0.1, "piece_length": 64, "segment_length": 1 << 11}
 
@@ -212,6 +213,7 @@ class SnapshotTests(Growing):
         cluster.propose(b"after")
         self.assertEqual(len(cluster.settle()), 51)
 
+    @slow
     def test_power_cuts_at_each_operation_of_a_newcomer(self) -> None:
         """R37 R38 S28: a newcomer whose power is cut at any operation of its disk, the switch to its snapshot among
         them, starts again, knows who belongs, and catches up."""
@@ -235,6 +237,7 @@ class SnapshotTests(Growing):
             cluster.world.run(0.2)
             self.assertEqual(node_of(newcomer).configuration().voters, ("a", "b", "c"), f"at {at}")
 
+    @slow
     def test_a_switch_without_its_log(self) -> None:
         """R38 R39: power goes between the switch of the tables to a snapshot and the log's new beginning: the next
         start still knows who belonged as of the snapshot."""

@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.raft.membership import AddLearner, Change, Configuration, Promote, Remove
 from dfs.raft.node import RaftNode
 from dfs.raft.test.shells import Cluster, Member, node_of, outcome
+from dfs.test.marks import slow
 
 SEEDS = 6
 END_TIMEOUT = 10.0
@@ -166,6 +167,7 @@ class RandomTests(SynchronousTestCase):
         self.assertGreater(acknowledged, 20 * SEEDS)
         self.assertGreater(refused, SEEDS)
 
+    @slow
     def test_members_come_and_go(self) -> None:
         """R51 to R58, R47, S27, S32: with members let in, promoted and removed, leadership handed over, crashes, cuts
         and snapshots every few entries, nothing acknowledged is lost or doubled, each read reflects what was

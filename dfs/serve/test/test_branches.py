@@ -10,6 +10,7 @@ from dfs.metaserver.lineage_file import MemberLineage
 from dfs.protocol.messages import Fork
 from dfs.serve.branches import Branch, Choice, best_branch, choose, may_return, newly_followed
 from dfs.serve.test.histories import COMMON, FURTHER_LEFT, LEFT, RIGHT, STATES
+from dfs.test.marks import slow
 
 THREE, OTHER_THREE, ONE = ("a", "b", "c"), ("a", "b", "d"), ("a",)
 LED, ELECTING, MINORITY = (True, False), (False, True), (False, False)
@@ -69,6 +70,7 @@ def after(found, story):
 
 
 class SearchTests(SynchronousTestCase):
+    @slow
     def test_no_change_is_left_behind(self):
         """A machine leaves what it has served only for a branch that contains it, or that its own members elected."""
         for ours, theirs, choice in pairs():
@@ -118,6 +120,7 @@ class SearchTests(SynchronousTestCase):
                 left = evolve(ours.branch, has_leader=False)
                 self.assertIs(best_branch(lost, [left], left.epoch), lost, (ours, theirs))
 
+    @slow
     def test_no_way_back_after_a_choice(self):
         """Nor if the owner has chosen, and its disks show a majority for members that have never elected a leader."""
         for ours, state, epoch, condition in product(cases(), STATES, (0, 1, 2), (ELECTING, MINORITY)):
@@ -157,6 +160,7 @@ class SearchTests(SynchronousTestCase):
         for first, seconds in enumerate(follows):
             self.assertFalse(any(first in follows[third] for second in seconds for third in follows[second]))
 
+    @slow
     def test_no_circle_of_choices(self):
         """Nor do they after any few recoveries and choices of the owner, each of which is a change."""
         steps = [("recover", at, at) for at in range(2)] + [("keep", *pair) for pair in permutations(range(3), 2)]
@@ -177,6 +181,7 @@ class SearchTests(SynchronousTestCase):
             if one.epoch != other.epoch:
                 self.assertIs(best_branch(one, [other], last_served), best_branch(other, [one], last_served))
 
+    @slow
     def test_start_comes_to_rest(self):
         """Whichever three branches lie on the disks, and whichever of them the machine has last served."""
         for three in product(product(STATES, (ELECTING, MINORITY)), repeat=3):

@@ -8,6 +8,7 @@ from dfs.disk.watermarks import Fullness
 from dfs.runtime.local_cluster import disk_of
 from dfs.serve.member_addresses import host_of_member
 from dfs.serve.members import MACHINE_TIMEOUT, Add, DiskView, MemberView, Promote, Remove, Wait, next_step
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 DEAD_AFTER = 30.0
@@ -155,6 +156,7 @@ class PlanTests(SynchronousTestCase):
         self.assertIsNone(next_step(disks(a=1) | {"a-2": overfull}, views("a-1"), DEAD_AFTER))
         self.assertIsNone(next_step(disks(a=3), [*views("a-1"), MemberView("meta-9")], DEAD_AFTER))
 
+    @slow
     @settings(max_examples=150)
     @given(st.lists(st.integers(1, 3), min_size=1, max_size=4), st.data())
     def test_any_cluster(self, counts, data):

@@ -14,6 +14,7 @@ from dfs.protocol.messages import Action
 from dfs.protocol.rights.actions import HISTORY, NAMES, matching
 from dfs.test.denials.requests import SAME_EFFECT, VIEWS, of_s3
 from dfs.test.denials.scene import FrontEnds, Scene
+from dfs.test.marks import slow
 
 ACTIONS = {name: f"s3:{name}" for name in NAMES.values()} | {"GetHistory": HISTORY}
 ALWAYS = {"StringLike": {"aws:username": "*"}}
@@ -82,6 +83,7 @@ class DenialTests(RightsCase):
                 if self.is_refused(request, self.free, scene):
                     yield f"this is refused without a Deny too: {title_of(request)}"
 
+    @slow
     def test_each_action(self):
         """Each request is refused and changes nothing, though it works for a user without the Deny."""
         self.assertEqual([fault for name in ACTIONS for fault in self.faults(name)], [])

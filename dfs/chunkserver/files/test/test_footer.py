@@ -11,6 +11,7 @@ from dfs.chunkserver.files import footer as footers
 from dfs.chunkserver.files.footer import BadFooter, Footer
 from dfs.protocol.digests import FAST_TAG
 from dfs.protocol.values import PIECE, Description, FileId, Generation, Label
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 SAMPLE = Footer(bytes(range(16)), FileId(7), 3, Generation(11), PIECE + 1, 42, b"h" * 32, (0x01020304, 0xFFFEFDFC))
@@ -140,6 +141,7 @@ class FooterTests(SynchronousTestCase):
             self.refused(whole[:offset] + content + whole[offset + len(content) :])
         self.refused(b"\x02" + footers.encode(SAMPLE)[1:-4])
 
+    @slow
     @settings(max_examples=50)
     @given(footers_of_any_kind)
     def test_fast_path_is_the_declaration(self, footer: Footer) -> None:

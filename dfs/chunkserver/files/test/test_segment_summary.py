@@ -24,6 +24,7 @@ from dfs.disk.errors import DiskFull
 from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import FileId, Generation
 from dfs.simulation.world.disk import SimulatedDisk
+from dfs.test.marks import slow
 
 SEGMENT = SegmentHead(3, bytes(16), b"12345678")
 HELD = HeldReplica(FileId(5), 2, Generation(9), 1000, bytes(range(32)), 77)
@@ -126,6 +127,7 @@ class SummaryTests(PackedCase):
         self.restart()
         self.assertEqual(self.held(), [1, 2])
 
+    @slow
     def test_every_step_of_a_delete(self) -> None:
         """A power cut at any operation of a removal from a segment with a summary leaves the replica whole or absent,
         absent if it was answered, at this start and the next (S09, S15)."""

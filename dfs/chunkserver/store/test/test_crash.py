@@ -39,6 +39,7 @@ from dfs.protocol.messages import QuarantineVerdict, SetAside
 from dfs.protocol.values import PIECE, ChunkRef, FileId, Generation
 from dfs.runtime.interfaces import ISerialExecutor, IThreads
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
+from dfs.test.marks import slow
 
 ROOT = "/srv/data"
 CONTENT = content_of(2 * PIECE + 100)
@@ -193,6 +194,7 @@ class CrashTests(SynchronousTestCase):
         else:
             self.fail("the trim never ended")
 
+    @slow
     def test_every_step_of_an_admission(self) -> None:
         """A power cut at any operation of the way back out of the quarantine leaves the replica whole in its place, if
         that was answered, or in the quarantine; nothing is lost at any step (S17)."""

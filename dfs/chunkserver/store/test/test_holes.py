@@ -22,6 +22,7 @@ from dfs.disk.errors import DiskFull
 from dfs.disk.watermarks import Watermarks
 from dfs.protocol.errors import ReplicaNotFound
 from dfs.simulation.world.disk import SimulatedDisk
+from dfs.test.marks import slow
 
 LENGTH = 80_000
 RECORD = 20 * PAGE
@@ -84,6 +85,7 @@ class HoleTests(HolesCase):
         self.assertEqual((self.full - self.taken(), self.intact(), self.report.damaged), (3 * HOLE, [3], 0))
         self.assertEqual((self.upkeep().moved, self.store.packed.usage[1].gone), (0, 3 * PAGE))
 
+    @slow
     def test_power_cuts(self) -> None:
         """S09 S15: a power cut at any step of a removal leaves the replica whole or absent, and its neighbours whole.
         The space comes back all the same."""

@@ -12,6 +12,7 @@ from dfs.chunkserver.store import index as index_module
 from dfs.chunkserver.store.index import ListedReplica, ReplicaIndex
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import ChunkRef, FileId, Generation
+from dfs.test.marks import slow
 
 
 def held(file_id: int, index: int, generation: int, number: int = 1) -> ListedReplica:
@@ -63,6 +64,7 @@ class ReplicaIndexTests(SynchronousTestCase):
         found = [(one.index, one.generation) for one in index.generations(FileId(5), 2)]
         self.assertEqual(found, [(2, 4), (2, 9)])
 
+    @slow
     def test_memory(self) -> None:
         """A mixture of packed copies and shards, as one of twelve disks gets it, costs at most 25 bytes a replica."""
         chance, index, count = random.Random(1), ReplicaIndex(), 5000
@@ -78,6 +80,7 @@ class ReplicaIndexTests(SynchronousTestCase):
         del index
         self.assertLess((spent - tracemalloc.get_traced_memory()[0]) / count, 25)
 
+    @slow
     def test_any_values(self) -> None:
         """Fields of any size come back as they went in, through splits and merges; a snapshot stays as it was."""
         self.patch(index_module, "BLOCK_RECORDS", 16)

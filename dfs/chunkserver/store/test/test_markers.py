@@ -20,6 +20,7 @@ from dfs.disk.errors import DiskError, DiskFull
 from dfs.disk.probe import SOUND
 from dfs.protocol.errors import Busy, DiskFailed
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
+from dfs.test.marks import slow
 
 FILE = SMALL + 1  # the length of a replica that is not packed
 LENGTHS = (FILE, 1000, 5000)  # the last leaves a hole
@@ -173,6 +174,7 @@ class MarkerTests(PackedCase):
         self.assertTrue(self.holds(12, FILE))
         self.flushLoggedErrors()
 
+    @slow
     def test_power_cuts(self) -> None:
         """Puts, removals, compactions and saves run side by side until the power is cut or the process killed.  The
         start believes the index, keeps what was acknowledged, and lists what one without an index would list."""

@@ -23,6 +23,7 @@ from dfs.disk.errors import DiskError
 from dfs.disk.preallocation import FILLER
 from dfs.protocol.errors import DiskFailed, ReplicaCorrupt
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk, SimulatedFile
+from dfs.test.marks import slow
 
 MAX_OPERATIONS = 60
 """More operations than any of the steps here has."""
@@ -80,6 +81,7 @@ class PowerCutTests(PackedCase):
                 return
         self.fail("the step never ended")
 
+    @slow
     def test_put(self) -> None:
         """A power cut at any operation of a put leaves the replica whole or absent, and whole if it was answered, also
         where it begins a segment; its neighbour stays whole (S05, S09)."""
@@ -99,6 +101,7 @@ class PowerCutTests(PackedCase):
             self.each_cut(put_one, check, fresh)
         self.assertLessEqual({(False, False), (True, True), (True, False)}, outcomes)
 
+    @slow
     def test_group(self) -> None:
         """The same of a group of several: each is whole or absent, all are whole if that was answered (S05, S09)."""
         seen = set()
@@ -144,6 +147,7 @@ class PowerCutTests(PackedCase):
         self.each_cut(delete_nine, check)
         self.assertLessEqual({(True, False), (False, True)}, outcomes)
 
+    @slow
     def test_trim(self) -> None:
         """A power cut at any operation of a trim leaves the replica in its place or in the quarantine, whole, and in
         the quarantine only if it was answered (S16, S17)."""
@@ -161,6 +165,7 @@ class PowerCutTests(PackedCase):
 
         self.each_cut(trim, check)
 
+    @slow
     def test_admission(self) -> None:
         """A power cut at any operation of the way back out of the quarantine loses nothing (S17)."""
 
@@ -213,6 +218,7 @@ class KillThenCutTests(PackedCase):
         self.assertTrue(threads.dead)
         self.restart()
 
+    @slow
     def test_put_again(self) -> None:
         """A put killed before its sync, or its folder's, and answered when it is sent again, survives a power cut
         (S05)."""
@@ -302,6 +308,7 @@ class ScanTests(SynchronousTestCase):
         self.assertEqual([head.group // PAGE for head in found.replicas], [1, 2, 2, 4, 4])
         self.assertTrue(found.whole)
 
+    @slow
     def test_flipped_bits(self) -> None:
         """A bit that flipped costs the replica that it belongs to at most, wherever it is; what is bad before the
         newest group is told as damage (S11)."""
@@ -315,6 +322,7 @@ class ScanTests(SynchronousTestCase):
                 self.assertEqual(found.torn if page >= 4 * PAGE else found.damaged, [page], at)
             self.file.pwrite([self.content[at : at + 1]], at)
 
+    @slow
     def test_cut_anywhere(self) -> None:
         """A segment that was cut at any byte has every replica before the cut (S09, S10)."""
         for length in range(len(self.content) - 1, -1, -7):

@@ -22,6 +22,7 @@ from dfs.protocol.errors import DiskFailed, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import DamageKind
 from dfs.runtime.interfaces import IThreads
 from dfs.simulation.world.disk import SimulatedDisk
+from dfs.test.marks import slow
 
 
 class CompactingCase(PackedCase):
@@ -322,6 +323,7 @@ class PowerCutTests(CompactingCase):
         self.store = self.start()
         return threads.dead
 
+    @slow
     def test_every_step(self) -> None:
         """A power cut at any operation of a compaction loses no replica and brings none back, and none comes back after
         it was removed then (S09, S15, S17)."""

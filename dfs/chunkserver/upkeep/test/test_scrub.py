@@ -24,6 +24,7 @@ from dfs.disk.errors import DiskError
 from dfs.protocol.messages import DamageKind
 from dfs.protocol.values import PIECE, ChunkRef, FileId, Generation
 from dfs.simulation.world.disk import SimulatedDisk
+from dfs.test.marks import slow
 from dfs.test.properties import given
 
 PERIOD = 1000.0
@@ -47,6 +48,7 @@ class PaceTests(SynchronousTestCase):
 
 
 class CursorTests(SynchronousTestCase):
+    @slow
     @given(U64, U64, st.binary(min_size=12, max_size=12), st.integers(0, 2**50), U64, st.integers(0, 64 * 8 - 1))
     def test_slot(self, number: int, top: int, after: bytes, elapsed_ms: int, done: int, bit: int) -> None:
         """A pass comes back from its slot as it was; a slot with any flipped bit is no slot."""

@@ -13,6 +13,7 @@ from dfs.cli.commands.sim import asked_for
 from dfs.cli.errors import UsageError
 from dfs.cli.parse import parse
 from dfs.simulation.runs.run import Run
+from dfs.test.marks import slow
 from dfs.test.pieces import ROOT
 
 RUN_TIMEOUT = 60.0
@@ -74,10 +75,12 @@ class InterruptTests(SynchronousTestCase):
         self.assertIn(b"interrupted", told)
         self.assertNotIn(b"Traceback", told)
 
+    @slow
     def test_one_process(self) -> None:
         """An interrupt in the middle of a run ends it at once, with a word and exit code 130."""
         self.check(1)
 
+    @slow
     def test_workers(self) -> None:
         """With workers too, and none is left."""
         self.check(2)

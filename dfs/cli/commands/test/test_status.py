@@ -32,6 +32,7 @@ from dfs.runtime.local_cluster import DISK_FILE
 from dfs.runtime.names import Names
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.world.host import World
+from dfs.test.marks import slow
 
 BLANK = {"leader": None, "said_to_lead": None, "term": 1, "debt": {}, "meta": [], "gateways": []}
 
@@ -132,6 +133,7 @@ class StatusTests(SynchronousTestCase):
     def shown(self, seen: Look) -> str:
         return show(self.health(seen), seen.document(), is_verbose=True)
 
+    @slow
     def test_versions(self) -> None:
         """Versions are shown only while they differ, also under a leader that is too old to tell any."""
         self.world.run(1.0)  # a chunk server tells its version only after it has registered

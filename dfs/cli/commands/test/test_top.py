@@ -16,6 +16,7 @@ from dfs.protocol.counters import Durations, RequestCounters
 from dfs.protocol.messages import ReportGateway, table
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.world.host import World
+from dfs.test.marks import slow
 
 SIZE = 300_000
 
@@ -58,6 +59,7 @@ def total(name, **labels):
 
 
 class PrometheusTests(SynchronousTestCase):
+    @slow
     def test_counts(self):
         """One file up and down and one failed request are counted exactly."""
         self.assertEqual(total("dfs_chunk_bytes_total", way="received"), 3 * SIZE)

@@ -5,9 +5,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.files.redundancy import _progress, _wait
 from dfs.simulation.scenarios.coding import SIX, chunks
 from dfs.simulation.scenarios.scenario import Scenario, run_scenario
+from dfs.test.marks import slow
 
 
 class WaitTests(SynchronousTestCase):
+    @slow
     def test_another_number_of_copies(self):
         """It returns when the copies are made or removed, and gives up with the reason when they have no place."""
         seen = []

@@ -22,6 +22,7 @@ from dfs.protocol.values import NodeState
 from dfs.serve import network
 from dfs.simulation.serve.owner import Owner
 from dfs.simulation.world.host import World
+from dfs.test.marks import slow
 
 
 def answering(answer):
@@ -120,6 +121,7 @@ class RemovalTests(SynchronousTestCase):
         """It ends the command."""
         self.failureResultOf(self.retire(Forbidden, 15.0), Forbidden)
 
+    @slow
     def test_two_disks(self):
         """The removal of one sends the other back to draining, just after the leader has found that one drained."""
         world, propose, forgotten = World(1), Database.propose, Deferred()

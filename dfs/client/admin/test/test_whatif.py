@@ -13,6 +13,7 @@ from dfs.client.admin.survey import Part
 from dfs.client.admin.whatif import AllLosses, Losses, WhatIf
 from dfs.protocol.messages import BACKUP_NAME, FileInfo, SurveyedChunk, SurveyedNode
 from dfs.protocol.values import FileId, Generation, NodeState
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 NODES = 5
@@ -112,6 +113,7 @@ class WhatIfTests(SynchronousTestCase):
 class SurveyTests(SynchronousTestCase):
     """Every single node and every pair in one pass."""
 
+    @slow
     def test_as_one_by_one(self) -> None:
         """The pass over all losses gives what asking for each node and each pair gives."""
 

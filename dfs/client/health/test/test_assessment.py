@@ -13,6 +13,7 @@ from dfs.client.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, 
 from dfs.protocol.messages import Alarm, Backups, Coding, LostFiles, ProblemKind, SpaceSample
 from dfs.protocol.messages.space import FilledDisk, Remedy, SpaceUse, TrashCause, TrashCut, TrashState
 from dfs.protocol.redundancy import PACKING_EFFICIENCY, Scheme
+from dfs.test.marks import slow
 
 NO_LEADER = {"leader": None, "healing": None, "safety": None}
 
@@ -552,6 +553,7 @@ class AdviceTests(SynchronousTestCase):
         ):
             self.assertEqual(commands(given), expected)
 
+    @slow
     def test_speaks_of_serve(self):
         """Under `dfs serve` no sentence names another way to start servers, or `rebuild` in place of `--recover`."""
         troubles = [{}, {"silent": [0]}, {"silent": [0, 1], **NO_LEADER}, {"chunks": 2, "aside": 2, "single": 1}]

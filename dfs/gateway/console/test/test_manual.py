@@ -12,6 +12,7 @@ from dfs.gateway.console import manual
 from dfs.gateway.console.routes import HEADERS, MANUAL
 from dfs.gateway.test.simulated import GatewayCase
 from dfs.manual import pages
+from dfs.test.marks import slow
 from dfs.test.pieces import ROOT
 
 STATIC = ROOT / "dfs" / "gateway" / "console" / "static"
@@ -35,6 +36,7 @@ class Parsed(HTMLParser):
 
 
 class RenderTests(SynchronousTestCase):
+    @slow
     def test_every_link_leads_somewhere(self):
         """Below a proxy's path, each link of each page and of Help opens a file and a heading that are served.  No page
         has what the console's policy would block.
@@ -64,6 +66,7 @@ class RenderTests(SynchronousTestCase):
         self.assertIn('<p>&lt;b&gt;x&lt;/b&gt; code <a href="https://x.example/a">web</a></p>', document)
         self.assertIn('<td class="number">1</td>', document)
 
+    @slow
     def test_renderer_is_not_imported(self):
         """A gateway does not import the Markdown library at its start."""
         script = "import sys, dfs.gateway.console.routes; sys.exit('markdown_it' in sys.modules)"

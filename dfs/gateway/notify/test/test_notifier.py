@@ -12,6 +12,7 @@ from dfs.metaserver.tables.records import NotifyRecord
 from dfs.protocol.messages import Delivery, NotifyTarget, PollNotifications
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
+from dfs.test.marks import slow
 
 HOOK, PING = "http://hook.invalid/", "http://ping.invalid/"  # never connected to
 LONG = 70.0
@@ -63,6 +64,7 @@ class NotifierCase(SynchronousTestCase):
 
 
 class SenderTests(NotifierCase):
+    @slow
     def test_new_leaders(self):
         """A dead disk is told once and gets one all-clear, however often the leader changes meanwhile."""
         self.crash("chunk-1")
@@ -73,6 +75,7 @@ class SenderTests(NotifierCase):
         self.cluster.start()
         self.assertEqual(self.reported(), [("a", "ended", "disk")])
 
+    @slow
     def test_repair_with_a_restart(self):
         """The all-clear comes although the machine was switched off for the repair, and it comes once."""
         self.crash("b", "c", "chunk-1")
@@ -84,6 +87,7 @@ class SenderTests(NotifierCase):
             self.boot("a")
             self.assertEqual(self.reported(), [("a", event, "disk") for event in expected])
 
+    @slow
     def test_repair_without_the_sender(self):
         """The gateway that takes over sends the all-clear, also under a new leader.  The former sender does not."""
         self.crash("chunk-1")
@@ -97,6 +101,7 @@ class SenderTests(NotifierCase):
         self.crash("b")
         self.assertEqual((self.reported(), self.sender()), ([], "a"))
 
+    @slow
     def test_repair_with_all_switched_off(self):
         """Whichever gateway starts first sends the all-clear."""
         self.crash("chunk-1")
@@ -106,6 +111,7 @@ class SenderTests(NotifierCase):
         self.boot("c")
         self.assertEqual(self.reported(), [("c", "ended", "disk")])
 
+    @slow
     def test_takeover_during_a_problem(self):
         """The new sender tells the problem again, and gives no all-clear before its end."""
         self.crash("chunk-1")
@@ -115,6 +121,7 @@ class SenderTests(NotifierCase):
         self.cluster.start()
         self.assertEqual(self.reported(), [("b", "ended", "disk")])
 
+    @slow
     def test_filling_disks(self):
         """The owner hears of filling disks while uploads still work, again when they stop, and gets one all-clear."""
         disks, client = [node.host.disk for node in self.cluster.chunks.values()], self.cluster.clients[0]
@@ -129,6 +136,7 @@ class SenderTests(NotifierCase):
         self.assertEqual(fill(1.0), [("a", "began", "full")])
         self.assertEqual(fill(0.5), [("a", "ended", "full")])
 
+    @slow
     def test_outage_takes_the_sender(self):
         """One of the gateways that are left tells of the outage and of its end."""
         self.crash("a", "meta-1", "meta-2")
@@ -138,11 +146,13 @@ class SenderTests(NotifierCase):
         self.boot("a")
         self.assertEqual(self.reported(), [(gateway, *UP)])
 
+    @slow
     def test_outage_spares_the_sender(self):
         """The others stay silent."""
         self.crash("meta-1", "meta-2")
         self.assertEqual(self.reported(), [("a", *DOWN)])
 
+    @slow
     def test_restart_in_an_outage(self):
         """After a power cut one member and one gateway come back.  The member knows the targets."""
         self.crash(*self.world.hosts)
@@ -150,11 +160,13 @@ class SenderTests(NotifierCase):
         self.boot("c")
         self.assertEqual(self.reported(), [("c", *DOWN)])
 
+    @slow
     def test_no_member_is_left(self):
         """Nobody can choose a sender, so each gateway tells what it sees."""
         self.crash("a", *self.meta)
         self.assertEqual(sorted(self.reported()), [("b", *DOWN), ("c", *DOWN)])
 
+    @slow
     def test_login_of_a_gateway(self):
         """A gateway needs no admin's login for notices and all-clears.  If its login is revoked, that is no outage."""
         users = self.cluster.clients[0].files.users
@@ -166,6 +178,7 @@ class SenderTests(NotifierCase):
         self.cluster.run(users.remove("gate"))
         self.assertEqual(self.reported(), [("a", "began", "gateway")])
 
+    @slow
     def test_gateway_that_was_cut_off(self):
         """It takes back what it said, and leaves the rest to the sender."""
         self.crash("chunk-1")
@@ -177,6 +190,7 @@ class SenderTests(NotifierCase):
 
 
 class HeartbeatTests(NotifierCase):
+    @slow
     def test_only_while_all_is_well(self):
         """One gateway calls once a minute.  It stops during a problem, and goes on afterwards."""
         self.cluster.run(self.notify.add(PING, heartbeat=True))
@@ -190,6 +204,7 @@ class HeartbeatTests(NotifierCase):
         self.world.run(30.0)
         self.assertEqual(len(self.beats), 4)
 
+    @slow
     def test_older_gateway(self):
         """A gateway that would post problems to a heartbeat is not told of it, and yields to a newer one."""
         self.cluster.run(self.notify.add(PING, heartbeat=True))
@@ -205,6 +220,7 @@ class HeartbeatTests(NotifierCase):
         self.world.run(5.0)
         self.assertEqual((self.sender(), len(self.beats)), ("b", 1))
 
+    @slow
     def test_no_command(self):
         """A command cannot be a heartbeat."""
         self.assertRaises(BadRequest, self.cluster.run, self.notify.add("true", command=True, heartbeat=True))

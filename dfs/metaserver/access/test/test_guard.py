@@ -21,6 +21,7 @@ from dfs.protocol.test.samples import samples
 from dfs.protocol.values import Provenance, Purpose, Role
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.world.host import World
+from dfs.test.marks import slow
 
 LARGE = bytes(range(256)) * 600
 CLIENT_REQUESTS = [
@@ -138,6 +139,7 @@ class GuardTests(SynchronousTestCase):
             found.add(type(request))
         return found
 
+    @slow
     def test_nothing_by_default(self):
         """Of all requests a guest may ask only who it is, and a user without rules only how the cluster stands."""
         self.assertEqual(self.allowed(None), {m.GetAccess, m.Echo})

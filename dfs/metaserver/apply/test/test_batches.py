@@ -44,6 +44,7 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.messages.files import DeleteFile
 from dfs.protocol.values import ANYTHING, NOTHING, FileId, Generation, NodeNumber, file_digest
+from dfs.test.marks import slow
 
 FINISHED = FinishOutcome.FINISHED
 
@@ -304,6 +305,7 @@ class History:
 class OrdinaryTests(SynchronousTestCase):
     """Histories lived twice: with the short circuit and without."""
 
+    @slow
     def test_equal(self) -> None:
         """Whatever happened before, the short circuit answers and records the same as the general rules, and tells the
         store nothing false (R34, S38)."""

@@ -12,6 +12,7 @@ from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Preconditi
 from dfs.protocol.messages import DeleteFile, Source
 from dfs.protocol.messages.table import MAX_MESSAGE, encode
 from dfs.protocol.values import ANYTHING, APPEND, NO_DIGEST, NOTHING, extended_digest
+from dfs.test.marks import slow
 
 UNIT = CHUNK // 4
 
@@ -136,6 +137,7 @@ class ExtentsTests(SynchronousTestCase):
         self.assertLess(len(encode(page)), MAX_MESSAGE)
         self.assertEqual(page.extents[0].start, 0)
 
+    @slow
     def test_any_order(self):
         """Whatever is stored, copied, cut, appended, replaced and deleted, with and without waiting: each file shows
         its own bytes, and in the end nothing is left."""

@@ -14,6 +14,7 @@ from dfs.protocol.errors import BadRequest, PreconditionFailed
 from dfs.protocol.messages import ChosenPart, DeleteFile, LocatePart, PartRange, Source
 from dfs.protocol.messages.multipart import MAX_PARTS
 from dfs.protocol.values import NOTHING, PartKey
+from dfs.test.marks import slow
 
 COPIES = int(os.environ.get("DFS_TEST_COPIES", "300"))
 
@@ -36,6 +37,7 @@ class LargeTests(SynchronousTestCase):
         fields = sha(len(parts)), len(parts), not first, first, tuple(parts[first : first + 256]), NOTHING, None, 0
         return self.bench.do(commands.CompleteMultipart(self.bench.operation(), "a", self.upload, *fields))
 
+    @slow
     def test_bounded(self):
         """A file of 10,000 parts is completed, copied and ended in bounded entries; its bytes go with the last copy."""
         bench, store = self.bench, self.bench.machine.store

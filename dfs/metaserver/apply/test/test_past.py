@@ -20,6 +20,7 @@ from dfs.protocol.messages import HistorySettings, Locking, Retention, Versionin
 from dfs.protocol.values import ANYTHING, APPEND, FileSpec, Lock, LockMode, Properties, When
 from dfs.simulation.checks.history import history_problem
 from dfs.simulation.checks.sharing import sharing_problem
+from dfs.test.marks import slow
 
 WALL = 1_700_000_000_000
 GOVERNANCE, COMPLIANCE = LockMode.GOVERNANCE, LockMode.COMPLIANCE
@@ -184,10 +185,12 @@ class ModelTests(PastCase):
                 self.change(random)
             due = self.check_due_time(due)
 
+    @slow
     def test_without_versions(self):
         """After any changes, each exact moment and each snapshot reads as the present did; dropped, nothing is left."""
         self.play(1, ())
 
+    @slow
     def test_with_versions(self):
         """The same while versioning is enabled and suspended by turns."""
         self.play(2, (Versioning.ENABLED, Versioning.ENABLED, Versioning.SUSPENDED))
@@ -596,6 +599,7 @@ class LockTests(PastCase):
         self.do(m.RestoreFile, history.version_file(history.getter(self.tables), "a/1", self.version)[0], "b/2")
         self.assertRaises(errors.Locked, self.erase)
 
+    @slow
     def test_every_command(self):
         """No command ends a version in compliance mode, with the trash purged early and the clock ten years ahead."""
         self.do(m.SetLocking, "a/", Locking())

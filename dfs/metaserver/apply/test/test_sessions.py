@@ -18,6 +18,7 @@ from dfs.protocol.limits import FUTURE_MS
 from dfs.protocol.messages import Operation
 from dfs.protocol.messages.files import DeleteFile
 from dfs.raft.interfaces import Command
+from dfs.test.marks import slow
 
 
 def create(operation: Operation, name: str = "a", nodes: tuple[int, ...] = (1, 2, 3)) -> commands.CreateUpload:
@@ -112,6 +113,7 @@ class SessionTests(SynchronousTestCase):
         self.bench.do(create(Operation(sessions[2], 2, 2), "kept too"))
         self.assertEqual(len(list(scan_all(self.bench.machine.store, b"T"))), 3)
 
+    @slow
     def test_silent_sessions_are_forgotten(self) -> None:
         """A session that was silent for a day is dropped, two for each new one: the limit is not the rule (S37)."""
         bench = self.bench = Bench()

@@ -16,6 +16,7 @@ from dfs.protocol import errors
 from dfs.protocol import messages as m
 from dfs.protocol.redundancy import Policy, Scheme
 from dfs.simulation.checks.walks import walks_problem
+from dfs.test.marks import slow
 
 RULES = (
     m.ExpiryRule("a/", 9000),
@@ -66,6 +67,7 @@ class RandomTests(WalksCase):
     NAMES, change = test_past.ModelTests.NAMES, test_past.ModelTests.change
     has_feed = True
 
+    @slow
     def test_nothing_is_missed(self):
         """Whatever happens to files, versions, policies and rules, what differs is marked and what expires is due."""
         self.patch(due, "NAMES_PER_ENTRY", 2)

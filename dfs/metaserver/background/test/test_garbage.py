@@ -12,6 +12,7 @@ from dfs.metaserver.background import garbage
 from dfs.metaserver.test.cluster import Cluster
 from dfs.protocol import messages as m
 from dfs.protocol.errors import Busy
+from dfs.test.marks import slow
 
 
 class CollectingTests(SynchronousTestCase):
@@ -52,6 +53,7 @@ class CollectingTests(SynchronousTestCase):
         self.failureResultOf(Deferred.fromCoroutine(garbage.round(term)), Busy)
         self.assertEqual(told, [(1, False), (2, False), (3, False)])
 
+    @slow
     def test_a_copy_that_ends_after_its_file(self) -> None:
         """A copy that ends after its file was deleted is noted, so that its target is ordered to delete as well."""
         file = self.cluster.store("a")

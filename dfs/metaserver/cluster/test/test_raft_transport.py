@@ -25,6 +25,7 @@ from dfs.raft.messages import (
     VoteReply,
     VoteRequest,
 )
+from dfs.test.marks import slow
 
 
 @frozen(eq=False)
@@ -93,6 +94,7 @@ class TransportTests(SynchronousTestCase):
             transport.message_received(peer(name=f"guest-{number}"), b"")
         self.assertLessEqual(len(transport._guests), MAX_GUESTS)
 
+    @slow
     def test_a_follower_far_behind_gets_a_snapshot(self) -> None:
         """S32: a member that was away while the log was compacted catches up by a snapshot over its own link."""
         cluster = Cluster(

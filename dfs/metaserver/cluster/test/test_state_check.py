@@ -19,6 +19,7 @@ from dfs.metaserver.tables.records import NodeRecord
 from dfs.metaserver.test.bench import Bench
 from dfs.metaserver.test.cluster import Cluster, Meta
 from dfs.raft.interfaces import Command
+from dfs.test.marks import slow
 
 
 class CheckpointTests(SynchronousTestCase):
@@ -86,6 +87,7 @@ class AlarmTests(SynchronousTestCase):
         batch.put(schema.NODES.key(1), schema.NODES.codec.encode(record))
         machine.store.apply(batch)
 
+    @slow
     def test_a_corrupt_member_is_named(self) -> None:
         """S38: the tables of one member are changed behind its back: as soon as an entry touches what was changed, the
         leader says at which entry they differ and who stands alone, in `dfs status` and as a critical line of the

@@ -25,6 +25,7 @@ from dfs.metaserver.test.cluster import Chunk, Cluster
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, Disconnected, FileNotFound
 from dfs.protocol.values import NodeState
+from dfs.test.marks import slow
 
 MIB = 1 << 20
 SHORT = Debt(chunks=10, bytes=40 * MIB, single=1, lost=0, unplaceable=0, scanning=False)
@@ -154,6 +155,7 @@ class ClusterTests(SynchronousTestCase):
         page = cluster.done(m.ListEvents(0, 1000), m.EventPage)
         return [(event.kind, event.count, event.detail) for event in page.events]
 
+    @slow
     def test_set_aside_is_told_once(self) -> None:
         """S13: what has no place is in the log of events with its reason, once, however often it is tried again."""
         cluster = self.cluster(3)
@@ -189,6 +191,7 @@ class ClusterTests(SynchronousTestCase):
         error = self.assertRaises(FileNotFound, cluster.done, change, m.NodeAnswer)
         self.assertEqual((error.exit_code, error.message), (3, "there is no chunk server 'nobody'"))
 
+    @slow
     def test_an_empty_folder(self) -> None:
         """S19: a chunk server that comes back with an empty folder is taken in, and an alarm says that the disk of its
         former one may not be mounted, until that is back or removed."""
@@ -244,6 +247,7 @@ class ClusterTests(SynchronousTestCase):
         self.assertEqual(change("chunk-1", m.NodeChange.DRAIN), new.node)
         self.assertEqual(change(f"chunk-1/{former.node}", m.NodeChange.REMOVE), former.node)
 
+    @slow
     def test_a_pair_is_named(self) -> None:
         """S22: nodes that do not reach one another are named in an alarm while both reach us."""
         cluster = self.cluster(4)
@@ -256,6 +260,7 @@ class ClusterTests(SynchronousTestCase):
         alarms = cluster.status(cluster.leader()).alarms
         self.assertTrue(any("cannot reach" in alarm for alarm in alarms), alarms)
 
+    @slow
     def test_a_mended_pair_is_not_named(self) -> None:
         """S22: the alarm stays while probes fail, and ends soon after the link is back, although nothing is copied."""
         cluster = self.cluster(4)

@@ -17,6 +17,7 @@ from dfs.metaserver.placement.policy import NodeView, takes
 from dfs.metaserver.tables.queries import Key
 from dfs.protocol.messages import Healing
 from dfs.protocol.values import NodeState
+from dfs.test.marks import slow
 
 STUCK = 300
 
@@ -89,6 +90,7 @@ class StandStillTests(AsideCase):
         self.assertEqual(self.planner.debt().unplaceable, STUCK)
         self.assertFalse(self.planner.is_short())
 
+    @slow
     def test_rounds_end_and_pause(self) -> None:
         """S12, S13: what has no place is looked at again in rounds that come to their ends, and each is followed by a
         pause in proportion to how long it took."""
@@ -104,6 +106,7 @@ class StandStillTests(AsideCase):
 
 
 class ReturnTests(AsideCase):
+    @slow
     def test_room_brings_back(self) -> None:
         """S14: once a node has room all are healed that had no place, without a nudge."""
         self.put(0, STUCK, 1, 9, 10)
@@ -194,6 +197,7 @@ class AnyTests(AsideCase):
                 could.append(key)
         return could, lost
 
+    @slow
     def test_all_that_can_be_healed(self) -> None:
         """S12, S13, S14: whatever happened, some minutes later each chunk has its copies that can have them, and those
         without any are counted as lost, each once."""

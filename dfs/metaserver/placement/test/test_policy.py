@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.placement.policy import NodePool, NodeView, has_free_space
 from dfs.protocol.values import MAX_CHUNK_SIZE, NodeState
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 GIB = 1 << 30
@@ -50,6 +51,7 @@ clusters = st.lists(views, unique_by=lambda view: view.number)
 class PlacementTests(SynchronousTestCase):
     """One choice."""
 
+    @slow
     def test_rules(self) -> None:
         """Never two on one node, never an excluded, full, dead or retired one; as many as there is room for; a rack
         twice only when every placeable one is used (S20)."""

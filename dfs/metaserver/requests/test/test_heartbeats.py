@@ -17,6 +17,7 @@ from dfs.protocol.errors import ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.limits import MAX_COMMITS
 from dfs.protocol.messages import AddReplicas
 from dfs.protocol.values import FileId, Generation, NodeNumber, NodeState
+from dfs.test.marks import slow
 
 
 class HealthTests(SynchronousTestCase):
@@ -34,6 +35,7 @@ class HealthTests(SynchronousTestCase):
     def state(self, cluster: Cluster, name: str) -> NodeState:
         return next(server.state for server in cluster.status().chunk_servers if server.name == name)
 
+    @slow
     def test_all_chunk_servers_stop_and_come_back(self) -> None:
         """S01: every chunk server is silent for long and comes back: no replica was evicted, nothing is deleted."""
         cluster = self.cluster(4)
@@ -81,6 +83,7 @@ class HealthTests(SynchronousTestCase):
         cluster.world.run(2.0)
         self.assertEqual(cluster.replicas(file)[silent.name], "ALIVE")
 
+    @slow
     def test_a_short_absence_moves_nothing(self) -> None:
         """S04: a node that is away for less than the grace time causes no copy."""
         cluster = self.cluster(4)
@@ -110,6 +113,7 @@ class HealthTests(SynchronousTestCase):
         self.assertTrue(all(job.grant is not None and job.sha256 == SHA256 for job in copies))
         self.assertEqual(cluster.status().debt_chunks, 0)
 
+    @slow
     def test_copies_of_a_beat_share_an_entry(self) -> None:
         """What one beat tells of several copies is recorded by one entry of the log."""
         cluster = self.cluster(4)
@@ -167,6 +171,7 @@ class HealthTests(SynchronousTestCase):
         cluster.world.run(8.0)
         self.assertEqual(len(cluster.replicas(file)), 3)
 
+    @slow
     def test_repair_survives_the_leader(self) -> None:
         """S12: the leader dies with copies ordered; the next one finds what is short by itself."""
         cluster = self.cluster(4)
@@ -235,6 +240,7 @@ class HealthTests(SynchronousTestCase):
         assert machine is not None
         self.assertEqual(machine.head.garbage, 0)
 
+    @slow
     def test_garbage_is_collected_as_fast_as_it_comes(self) -> None:
         """Results make room for the next orders at once: dozens of small files are gone in seconds (S15, S21)."""
         cluster = self.cluster(3)
@@ -276,6 +282,7 @@ class HealthTests(SynchronousTestCase):
         self.assertRegex(" ".join(cluster.status().alarms), "belongs to no known file; it is kept$")
         self.assertEqual(self.jobs(cluster, m.JobKind.DELETE), [])
 
+    @slow
     def test_later_position_stops_deletion(self) -> None:
         """S16: where a node has seen changes that the metadata lacks, an alarm tells it, and nothing is deleted
         anywhere until the owner has chosen."""

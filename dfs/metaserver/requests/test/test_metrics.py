@@ -3,6 +3,7 @@
 from dfs.metaserver.requests.test import test_safety
 from dfs.protocol.counters import RequestCounters
 from dfs.protocol.messages import GetMetrics, MetaMetrics, NodeChange, ReportGateway
+from dfs.test.marks import slow
 
 
 class GatewayTests(test_safety.SafetyCase):
@@ -28,6 +29,7 @@ class GatewayTests(test_safety.SafetyCase):
         self.assertApproximates(uptimes[1], 1500, 200)
         self.assertEqual(uptimes[2:], [5000, 5000])
 
+    @slow
     def test_leaves_with_its_machine(self):
         """A silent gateway is forgotten with the last chunk server of its machine.  One that has no such neighbour, or
         that has gone on without it, is still missed."""

@@ -13,6 +13,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.values import NodeState
 from dfs.runtime.supervisor import REMOVED
+from dfs.test.marks import slow
 
 
 class RegistrationTests(SynchronousTestCase):
@@ -210,6 +211,7 @@ class ForgottenFolderTests(SynchronousTestCase):
         self.cluster.world.run(5.0)
         self.assertEqual(len(chunk.taken), 1)
 
+    @slow
     def test_name_is_only_borrowed(self) -> None:
         """A forgotten folder takes its name from a silent successor, which gets it back afterwards."""
         old = self.started()

@@ -21,6 +21,7 @@ from dfs.raft.survivor import EPOCH
 from dfs.runtime import rest
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
+from dfs.test.marks import slow
 
 
 class SafetyCase(SynchronousTestCase):
@@ -64,6 +65,7 @@ class CensusTests(SafetyCase):
         """A writer of single copies needs one disk."""
         self.assertEqual([self.health(replication=each).room.quorum for each in (None, 1, 5)], [2, 1, 3])
 
+    @slow
     def test_snapshot(self):
         """A file that only a snapshot holds counts until that ends."""
         self.store("box/single", replication=1)
@@ -76,6 +78,7 @@ class CensusTests(SafetyCase):
         self.wait(60)
         self.assertEqual(self.counted(), [])
 
+    @slow
     def test_silent_disk(self):
         """Shards count where they lie, and none on a disk that does not answer."""
         self.do(self.fs.folders.set_redundancy("", Scheme(2, 2)))
@@ -100,6 +103,7 @@ class CensusTests(SafetyCase):
 
         self.patch(database, "read_stale", slowly)
 
+    @slow
     def test_recount_is_waited_for(self):
         """A count of several steps is in the first answer after each change."""
         self.slow_pages(0.05)
@@ -110,6 +114,7 @@ class CensusTests(SafetyCase):
             self.do(self.fs.upload(b"x", f"box/single-{singles}", replication=1))
             self.assertEqual(self.counted()[0], ("1", 1, 0, singles, singles))
 
+    @slow
     def test_long_count_is_waited_for_once(self):
         """The client gets its answer in time, and the next one does not wait for the same count."""
         self.slow_pages(0.4)
@@ -120,6 +125,7 @@ class CensusTests(SafetyCase):
             self.assertIsNone(self.counted())
             self.assertLess(self.world.clock.now - began, most)
 
+    @slow
     def test_counts_rest(self):
         """However often clients ask while files change, counting takes a small share of the time."""
         self.slow_pages(0.1)
@@ -132,6 +138,7 @@ class CensusTests(SafetyCase):
             fresh += not self.health().counted_ago
         self.assertIn(fresh, range(5, 15))
 
+    @slow
     def test_long_count_outlives_its_leader(self):
         """The next leader goes on with a long count, and the one after it has its result without counting."""
         pages, count_page = [], census.count_page
@@ -168,6 +175,7 @@ class CensusTests(SafetyCase):
         reading.clock = services.runtime.reactor
         return pages, reading
 
+    @slow
     def test_clients_come_first(self):
         """A count for which nobody waits slows down while the tables are busy, but not for a few requests."""
         pages, reading = self.large_count()
@@ -180,6 +188,7 @@ class CensusTests(SafetyCase):
             reading.stop()
             self.assertIn(len(pages), expected)
 
+    @slow
     def test_recount_beside_clients(self):
         """While there is a result to give, busy tables spend about a twentieth of their time on the next one.  These
         rests do not put off the count after that."""
@@ -202,6 +211,7 @@ class CensusTests(SafetyCase):
         self.wait(30)
         self.assertEqual(self.counted(counts=False)[0][3], 122)
 
+    @slow
     def test_pause_earns_no_rest(self):
         """A count that waited long for a request to the next leader rests only for the work that it has done."""
         for name, value in (("PAGES", 1), ("RECOUNT_TIMEOUT", 0.0), ("KEEP_EVERY", 0.5)):
@@ -222,6 +232,7 @@ class CensusTests(SafetyCase):
         self.wait(5)
         self.assertEqual(self.counted(), [("1", 1, 0, 1, 1000), ("3", 3, 2, 8, 8000)])
 
+    @slow
     def test_large_cluster(self):
         """It is counted in steps, and anew only for a client that asks for that.  Until then the count has an age."""
         self.patch(census, "PAGE_ROWS", 3)
@@ -256,6 +267,7 @@ class LossTests(SafetyCase):
             node.host.crash()
         self.wait(90)
 
+    @slow
     def test_lost_files(self):
         """Files that cannot be read are counted once each, and present ones apart from deleted ones."""
         self.patch(census, "PAGE_ROWS", 2)
@@ -269,6 +281,7 @@ class LossTests(SafetyCase):
         self.assertIs(health.can_read, False)
         self.assertIn("No present file is affected.", health.verdict.detail)
 
+    @slow
     def test_lost_bytes_of_a_copy(self):
         """A loss is not called one of deleted files while a present copy shares their bytes."""
         self.lose("box/a")
@@ -288,6 +301,7 @@ class LabelTests(SafetyCase):
     def path(self):
         return self.health().layout.disks[0].path
 
+    @slow
     def test_label_outlasts_disk_and_leader(self):
         """A disk is known by its label after it and the leader have died, until it is removed."""
         self.report((DiskLabel("chunk-1", "/mnt/a", "sda", "WD40", "X7"),))
@@ -301,6 +315,7 @@ class LabelTests(SafetyCase):
         database = self.cluster.leader().program._service.services.database
         self.assertEqual(self.do(database.read_stale(schema.LABELS.page, 10)), [])
 
+    @slow
     def test_whose_label_counts(self):
         """That of the machine where the disk runs; what is remembered of an absent disk only fills a gap."""
         label = DiskLabel("chunk-1", "/mnt/a")
@@ -383,6 +398,7 @@ class LabelTests(SafetyCase):
         self.failureResultOf(Deferred.fromCoroutine(former.run(PeriodicJob.WARNINGS)), Unavailable)
         self.assertEqual(former.services.alarms.present(()), ())
 
+    @slow
     def test_unused_folder(self):
         """It is a problem for as long as its machine reports it."""
         host = self.report(unused=(UnusedFolder("/mnt/b", "/mnt/b cannot be written"),))

@@ -22,6 +22,7 @@ from dfs.protocol.interfaces import IService
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.security.labels import label_evidence
 from dfs.protocol.values import CHUNK_SIZE, FileId, Generation, Label
+from dfs.test.marks import slow
 
 
 class ServiceTests(SynchronousTestCase):
@@ -136,6 +137,7 @@ class ServiceTests(SynchronousTestCase):
         self.assertEqual(cluster.done(create, m.UploadGranted).file_id, first.file_id)
         self.assertEqual(cluster.status().files, 0)
 
+    @slow
     def test_a_lost_answer_in_a_change_of_leaders(self) -> None:
         """S24, S26: the operation takes effect, its answer is lost with the leader; sent again to the next one it has
         taken effect once."""

@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.kv.interfaces import Batch
 from dfs.kv.memory import MemoryStore
 from dfs.metaserver.tables.overlay import GROUP_PREFIX_LENGTH, Overlay
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 _PREFIXES = (b"T", b"C" + b"f" * (GROUP_PREFIX_LENGTH - 1))
@@ -16,6 +17,7 @@ _steps = some.lists(some.tuples(some.sampled_from(["put", "delete", "mark", "und
 
 
 class OverlayTests(SynchronousTestCase):
+    @slow
     @settings(max_examples=200)
     @given(some.frozensets(_keys), _steps)
     def test_first(self, stored: frozenset[bytes], steps: list[tuple[str, bytes]]) -> None:

@@ -16,6 +16,7 @@ from dfs.protocol.messages.chunks import AddReplicas, CommitChunks
 from dfs.protocol.messages.files import AbortUpload, DeleteFile
 from dfs.protocol.messages.table import encode
 from dfs.protocol.values import HISTORY_SHIFT, FileId, Generation, NodeNumber, NodeState, chunk_id
+from dfs.test.marks import slow
 
 
 class QueryTests(SynchronousTestCase):
@@ -35,6 +36,7 @@ class QueryTests(SynchronousTestCase):
             if not token:
                 return pages
 
+    @slow
     def test_list_in_pages(self) -> None:
         """Thousands of files list in pages in byte order, each name once, with one scan a page (S37)."""
         names = [f"d/{number:05}" for number in range(2500)]

@@ -13,6 +13,7 @@ from dfs.metaserver.tables.records import ReplicaRecord
 from dfs.metaserver.tables.replica_sums import ReplicaSums
 from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.messages import RangeDigest
+from dfs.test.marks import slow
 
 NODE, BLOCK, IDS = 2, 8, 400
 
@@ -48,6 +49,7 @@ class SumsTests(SynchronousTestCase):
         reported = self.reported(after, middle), self.reported(middle, upto)
         return self.sums.are_recorded(self.store, NODE, schema.place(after, 0), reported)
 
+    @slow
     def test_any_changes(self):
         """After adds, removes and new numbers, any long range agrees, unless the node has one replica otherwise."""
         random = Random(1)

@@ -16,11 +16,13 @@ from dfs.metaserver.test.models.chunk_life import (
     explore,
 )
 from dfs.metaserver.test.models.exploring import Explored
+from dfs.test.marks import slow
 
 
 class ModelTests(SynchronousTestCase):
     """Each test takes one rule away and wants to see the hole."""
 
+    @slow
     def test_all_rules_keep_the_promise(self) -> None:
         """With every rule in force no reachable state of any scope breaks the promise (S05, S06, S36)."""
         explored = [explore(scope) for scope in SCOPES]

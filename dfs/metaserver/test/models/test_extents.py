@@ -4,11 +4,13 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.test.models.extents import APPENDING, COMPOSING, RETRYING, SCOPES, Rules, explore
+from dfs.test.marks import slow
 
 
 class ExtentsModelTests(SynchronousTestCase):
     """Each test but the first takes one rule away and wants to see the hole."""
 
+    @slow
     def test_all_rules_keep_the_promise(self):
         """With every rule in force no order of uploads, copies, appends, deletes and restores loses bytes that a file
         shows, or keeps bytes that nobody can reach."""

@@ -18,11 +18,13 @@ from dfs.metaserver.test.models.moves import (
     World,
     explore,
 )
+from dfs.test.marks import slow
 
 
 class MovingModelTests(SynchronousTestCase):
     """Each test takes one rule away and wants to see the hole."""
 
+    @slow
     def test_all_rules_keep_the_promise(self) -> None:
         """With every rule in force no interleaving of two movers, with a crash after any step, takes a good replica
         that is needed, or leaves one on the record that is not there (S16, S17, S18)."""

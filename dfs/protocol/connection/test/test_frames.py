@@ -23,6 +23,7 @@ from dfs.protocol.errors import BadRequest, DFSError, VersionMismatch
 from dfs.protocol.interfaces import Block
 from dfs.protocol.limits import MAX_BLOCK_BODY, MAX_BODY
 from dfs.protocol.values import BLOCK, PIECE
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 
@@ -67,6 +68,7 @@ FRAMES = [
 
 
 class DecoderTests(SynchronousTestCase):
+    @slow
     def test_any_cut(self) -> None:
         """Frames come out the same however the bytes were cut on their way."""
         stream = b"".join(FRAMES)

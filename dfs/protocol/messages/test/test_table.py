@@ -25,6 +25,7 @@ from dfs.protocol.messages.safety import FailedStart
 from dfs.protocol.messages.table import TABLE
 from dfs.protocol.test.samples import golden, samples
 from dfs.protocol.values import FileId, Generation, Purpose, Role
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 FEW = settings(max_examples=25)
@@ -126,6 +127,7 @@ class GoldenTests(SynchronousTestCase):
         ):
             self.assertEqual(wire.encode(message).removeprefix(wire.encode(wire.for_level(message, 7))).hex(), added)
 
+    @slow
     def test_cut_anywhere(self) -> None:
         """A message cut at any byte, or with one byte more, is refused by codec and declaration (S43)."""
         for (code, _), data in golden().items():
@@ -135,6 +137,7 @@ class GoldenTests(SynchronousTestCase):
             for length in {0, len(data) // 3, len(data) - 1} - {len(data), -1}:
                 self.assertIsNone(interpreted(code, data[:length]))
 
+    @slow
     def test_any_bit_flipped(self) -> None:
         """With any bit flipped a message is refused or is another message, and encodes to just those bytes (S43)."""
         for (code, _), data in golden().items():
@@ -177,6 +180,7 @@ class TableTests(SynchronousTestCase):
             self.assertTrue(entry.answers)
             self.assertLessEqual(set(entry.answers), set(wire.ANSWERS.values()))
 
+    @slow
     def test_answers_for_released_peers(self) -> None:
         """An answer loses the fields of level 5 for a peer of a released version, and nothing else."""
         for cls in wire.ANSWERS.values():
@@ -256,6 +260,7 @@ class LimitTests(SynchronousTestCase):
 class EqualityTests(SynchronousTestCase):
     """The compiled codec is equal to construct's interpretation of the same declaration."""
 
+    @slow
     def test_values(self) -> None:
         """Any value of any message has the same bytes by both, and comes back by both."""
         for code, entry in TABLE.items():
@@ -272,6 +277,7 @@ class EqualityTests(SynchronousTestCase):
 
         check()
 
+    @slow
     def test_noise(self) -> None:
         """Any bytes are taken for the same value, or refused, by both."""
 

@@ -14,6 +14,7 @@ from dfs.protocol.patterns import Pattern, escaped
 from dfs.protocol.rights.conditions import ADDRESS, DELIMITER, PREFIX, SECURE, TAG, TIME, Test, values_of
 from dfs.protocol.rights.evaluation import Principal, Rules
 from dfs.protocol.rights.statements import as_permits, check_limits
+from dfs.test.marks import slow
 from dfs.test.properties import given, settings
 
 seeded = settings(max_examples=300)
@@ -95,6 +96,7 @@ class PatternTests(SynchronousTestCase):
 
 
 class JudgeTests(SynchronousTestCase):
+    @slow
     @seeded
     @given(LAYERS, ADDRESSES)
     def test_objects(self, layers, address):
@@ -108,6 +110,7 @@ class JudgeTests(SynchronousTestCase):
                 self.assertLessEqual(known.allows(action, Throughout(prefix)), expected)
                 self.assertLessEqual(expected, known.allows(action, Below(prefix)))
 
+    @slow
     @seeded
     @given(LAYERS, ADDRESSES)
     def test_listings(self, layers, address):
@@ -126,6 +129,7 @@ class JudgeTests(SynchronousTestCase):
             for name in (each for each in NAMES if each.startswith(prefix) and visible.has(each)):
                 self.assertTrue(any(is_allowed(name[:length]) for length in range(len(name) + 1)), name)
 
+    @slow
     @seeded
     @given(STATEMENTS, ADDRESSES)
     def test_permits(self, statements, address):

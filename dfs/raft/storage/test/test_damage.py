@@ -9,6 +9,7 @@ from dfs.raft.errors import StorageCorrupt, StorageFailed
 from dfs.raft.storage.storage import Write
 from dfs.raft.storage.test.memory_disk import MemoryDisk
 from dfs.raft.storage.test.test_storage import FOLDER, entry, open_on, state_of
+from dfs.test.marks import slow
 
 
 class DamageTests(SynchronousTestCase):
@@ -23,6 +24,7 @@ class DamageTests(SynchronousTestCase):
         storage.close()
         return disk
 
+    @slow
     def test_flipped_bits(self) -> None:
         """S30 R29 R30: a bit flipped anywhere in the log leaves every entry, drops the last batch, or is refused."""
         whole = state_of(open_on(self.small()))
@@ -43,6 +45,7 @@ class DamageTests(SynchronousTestCase):
         self.assertGreater(refused, 4 * 48)
         self.assertGreater(dropped, 48)
 
+    @slow
     def test_cut_anywhere(self) -> None:
         """S30: the segment cut at any byte is refused below the committed entries and never invents anything."""
         whole = state_of(open_on(self.small()))[2]

@@ -10,6 +10,7 @@ from dfs.client.errors import BadRequest
 from dfs.client.sync.importing import settings
 from dfs.client.sync.importing.listing import BadAnswer, SourceVersion, TagsAndLock, parse_page, parse_xml
 from dfs.protocol.values import Lock, LockMode
+from dfs.test.marks import slow
 
 PAGE = b"""<?xml version="1.0" encoding="UTF-8"?>
 <ListVersionsResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><IsTruncated>true</IsTruncated>
@@ -71,6 +72,7 @@ class ListingTests(SynchronousTestCase):
         for encoding in "utf-8", "utf-16", "utf-16-le":
             self.assertRaises(BadAnswer, parse_xml, '<!DOCTYPE a [<!ENTITY b "c">]><a>&b;</a>'.encode(encoding))
 
+    @slow
     def test_damaged(self):
         """A damaged answer is read or refused with a sentence."""
         draw, taken = Random(1), 0

@@ -12,6 +12,7 @@ from dfs.protocol import lineage
 from dfs.protocol.lineage import Lineage, Run
 from dfs.protocol.messages import Fork, ProblemKind
 from dfs.simulation.cluster.cluster import SimulatedCluster
+from dfs.test.marks import slow
 
 
 class TwoClustersCase(MirrorCase):
@@ -88,6 +89,7 @@ class AgeTests(TwoClustersCase):
 
 
 class PutBackTests(TwoClustersCase):
+    @slow
     def test_source(self):
         """Also when it has more changes and higher stamps by now.  A repair is refused too (S88)."""
         self.put_back(self.lose_a_round())
@@ -96,6 +98,7 @@ class PutBackTests(TwoClustersCase):
         self.assertRaises(CommandFailed, self.mirror, f"{CHECK} --repair")
         self.assert_waits()
 
+    @slow
     def test_unfinished_round(self):
         """The position is saved before the round writes (S88)."""
         self.round()
@@ -105,6 +108,7 @@ class PutBackTests(TwoClustersCase):
         self.put_back(image)
         self.assert_waits()
 
+    @slow
     def test_to_before_it_was_added(self):
         """Adding it again is no confirmation (S88)."""
         self.do(self.fs.mirrors.remove("m"))
@@ -115,6 +119,7 @@ class PutBackTests(TwoClustersCase):
         self.do(self.fs.mirrors.add("m", "a", user="reader"))
         self.assert_waits()
 
+    @slow
     def test_state_without_a_position(self):
         """Its stamp tells (S88)."""
         image = self.lose_a_round()

@@ -32,6 +32,7 @@ from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.values import MAX_OWN, LockMode, Properties
 from dfs.runtime.concurrency import gather
 from dfs.simulation.cluster.cluster import SimulatedCluster
+from dfs.test.marks import slow
 
 RUN = "run all dfs:backup --from source --interval 1"
 DENIAL = {"Effect": "Deny", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::a/old"}
@@ -104,6 +105,7 @@ class WholeCase(MirrorCase):
 
 
 class BucketTests(WholeCase):
+    @slow
     def test_present_and_future(self):
         """Each bucket comes back, whatever its name, and so do the files outside buckets."""
         self.round()
@@ -123,6 +125,7 @@ class BucketTests(WholeCase):
         self.assertTrue(self.do(self.new.folders.exists("empty")))
         self.assertEqual(self.status().state, "current")
 
+    @slow
     def test_deleted_and_renamed(self):
         """Their copies stay until that is confirmed.  Then the cluster keeps nothing of them."""
         self.put("x", folder="b/")
@@ -290,6 +293,7 @@ class SourceTests(WholeCase):
         self.restore()
         self.assertFalse(self.works(self.reader))
 
+    @slow
     def test_put_back(self):
         """The mirror waits, and the target keeps the newer bucket and users.  After a confirmation it goes on."""
         self.round()
@@ -370,6 +374,7 @@ class RestoreTests(WholeCase):
         self.assertEqual((self.works(self.app), self.works(self.reader)), (False, True))
         self.assertIn("the keys of app", self.said())
 
+    @slow
     def test_settings_and_locks(self):
         """Each row of the table comes back, and each file has its own lock, also one that was set later."""
         self.do(self.fs.notify.add("http://hook.invalid/", name="app", token="secret-token"))
@@ -415,6 +420,7 @@ class RestoreTests(WholeCase):
         self.restore()
         self.assertTrue(self.works(self.reader))
 
+    @slow
     def test_killed_at_each_change(self):
         """No key works before all that limits it is back, and the same command finishes the work."""
         self.make_users()
@@ -606,6 +612,7 @@ class ScaleTests(WholeCase):
         self.patch(Context, "ask", counted)
         return sent
 
+    @slow
     def test_thousand_buckets(self):
         """A round without changes asks two questions, and the status reads one page.  The rounds of the buckets
         are only recorded at the source: to run them would take a minute."""
