@@ -38,7 +38,7 @@ from dfs.client.context.shared_memory import SharedMemory
 from dfs.client.download.chunk_map import ChunkMap, is_composed, retry_if_replaced
 from dfs.client.download.download import DOWNLOAD_PARALLEL, FileDownload, download_to_stream
 from dfs.client.errors import BadRequest
-from dfs.client.folders import Folder, Folders, has_contents, is_marker, matching, one_level
+from dfs.client.folders import Folder, Folders, matching, one_level
 from dfs.client.history import History, view_of
 from dfs.client.multipart import Multipart, condition
 from dfs.client.names import check_name, check_parallel
@@ -329,21 +329,17 @@ class BaseClient:
             lambda operation: DeleteFile(operation, name, number, if_version), FileInfo, repeatable=False
         )
 
-    async def rename(self, name: str, target: str, *, replace: bool = False, marker_only: bool = False) -> FileInfo:
-        """Rename a file in one step.  At no time does it have both names, or neither.
+    async def rename(self, name: str, target: str, *, replace: bool = False) -> FileInfo:
+        """Rename a file in one step.  At no time does it have both names, or neither.  A name that ends in ``/`` is
+        the marker of a folder, as in S3.  ``fs.folders.rename`` moves the files in it.
 
         :param replace: a file that has that name already is deleted with the same step.  So a name can get new
             content at once: upload it under another name, then rename it.
-        :param marker_only: rename the marker of a folder although its files stay.  ``fs.folders.rename`` moves those.
-        :raises FileNotFound: there is no file ``name``, or it is a folder with files in it.
+        :raises FileNotFound: there is no file ``name``.
         :raises FileExists: ``target`` is there, and not to be replaced.
         """
         check_name(name)
         check_name(target)
-        if name.endswith("/") and not marker_only and await has_contents(self.list, name):
-            if is_marker(await self.stat(name)):
-                raise FileNotFound(f"{name!r} is a folder", "fs.folders.rename moves it with its files")
-
         info = await self._context.mutate(
             lambda operation: RenameFile(operation, name, target, replace), FileInfo, repeatable=False
         )
@@ -588,7 +584,7 @@ class BaseClient:
     @property
     def trees(self) -> Trees:
         """The calls that upload, download, delete or rename many files at once."""
-        return Trees(self._requests, self.list, self.delete, partial(self.rename, marker_only=True), self.copy)
+        return Trees(self._requests, self.list, self.delete, self.rename, self.copy)
 
     # ---- looking after it ------------------------------------------------------------------
 

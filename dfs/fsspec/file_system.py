@@ -503,7 +503,7 @@ class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[m
                 self.makedirs(target, exist_ok=True)
                 return
             with suppress(FileNotFound):  # a folder with files in it needs no marker
-                self._client.rename(under(source), under(target), replace=True, marker_only=True)
+                self._client.rename(under(source), under(target), replace=True)
 
     def mv(self, path1: str, path2: str, recursive: bool = False, maxdepth: int | None = None, **kwargs: Any) -> None:
         """Rename files: each in one step, but those of a folder one after the other.

@@ -54,14 +54,14 @@ with blocking.connect() as client:
     for move in (
         lambda: fs.mv("photos", "pictures"),
         lambda: fs.mv(["photos"], ["pictures"], recursive=True),
-        lambda: client.rename("photos/", "pictures/"),
     ):
         try:
             sys.exit(f"a move of a folder left its files behind: {move()}")
-        except (IsADirectoryError, FileNotFoundError) as error:
+        except IsADirectoryError as error:
             assert "is a folder" in str(error) and not fs.exists("pictures"), error
     fs.mv("photos", "pictures", recursive=True)
-    client.trees.rename("pictures", "images", lambda ended: None)
+    for info in list(client.list("pictures/")):  # to the Python API, a marker is a file
+        client.rename(info.name, info.name.replace("pictures", "images"))
     assert [info.name for info in client.list("images/")] == ["images/", "images/a"]
     assert not fs.exists("photos") and not fs.exists("pictures")
 
