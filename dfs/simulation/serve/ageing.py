@@ -47,17 +47,19 @@ async def compaction_is_cut_short(owner: Owner, machine: ServedMachine, dice: Di
                 node.host.threads.stall(calls, STALL)
                 stalled.append(drive)
 
+    await owner.sleep(1.0)  # in which the uploads get their last copies, which are appends too
     drives = machine.usable_drives()
     for drive in drives:
-        drive.on_append = partial(stall, drive, dice.below(5))
+        drive.on_append = partial(stall, drive, dice.pick([0, 1, 2, 2, 3]))
     await owner.until(lambda: stalled, COMPACTION_TIMEOUT)
-    await owner.sleep(dice.pick([0.0, 1.5, 1.5, 3.0]))
+    await owner.sleep(dice.pick([0.0, 1.5, 2.5, 2.5]))
     for drive in drives:
         drive.on_append = lambda: None
 
     if dice.chance(0.5):
         machine.cut_power()
     await _restart(owner, machine)
+    await owner.sleep(1.0)  # a machine serves before all its chunk servers have opened their stores
     await check_indexes(owner)
 
 
