@@ -24,7 +24,7 @@ async def check_indexes(owner: Owner) -> None:
 
 def _listed_but_gone(owner: Owner) -> set[tuple[str, Piece]]:
     needed = {file.file_id for file in owner.ledger.files.values() if not file.may_be_deleted}
-    missing = set()
+    missing: set[tuple[str, Piece]] = set()
     for machine in owner.machines:
         drives = {drive.files: drive for drive in machine.sound_drives()}
         for node in machine.launcher.nodes():

@@ -48,7 +48,7 @@ REAL = Thresholds()
 
 def draw_thresholds(seed: int, offers: Needs) -> Thresholds:
     """Draw among the groups whose needs a run meets.  Each group has its own dice, so a new one changes no other."""
-    values = {}
+    values: dict[str, float] = {}
     for group in GROUPS:
         dice = Dice(seeded(seed, f"thresholds: {group.name}"))
         if group.needs in offers and dice.chance(group.chance):
