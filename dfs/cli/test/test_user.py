@@ -5,6 +5,7 @@ from pathlib import Path
 
 from dfs.cli.test import test_history
 from dfs.gateway.test.attempts import policy, statement
+from dfs.protocol.messages import GatewayRefusal
 
 
 class PolicyTests(test_history.HistoryCase):
@@ -57,6 +58,12 @@ class PolicyTests(test_history.HistoryCase):
         for name in "p/a", "s3://p/a", "arn:aws:s3:::p/a":
             self.assertIn("allowed: a rule of bob", self.dfs(f"user why bob GetObject {name}"))
         self.dfs("user why '' GetObject p/a", 2)
+
+    def test_audit_marks_an_unnamed_proxy(self):
+        """Its address may be a proxy's, or that of a client who has sent a proxy's header."""
+        refusal = GatewayRefusal("", "gone", "", "GetObject", "p/a", "InvalidAccessKeyId", "", 1, "10.5.0.1")
+        self.cluster.run(self.fs.users.report_refusals([refusal], 0))
+        self.assertIn("gone  10.5.0.1 (unnamed proxy)  GetObject", self.dfs("audit --refused"))
 
     def test_audit(self):
         """A line says which user, group, policy or bucket was changed."""

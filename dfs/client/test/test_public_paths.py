@@ -53,6 +53,7 @@ PLUMBING = {
     "mirrors.restore_account": "(user, terms, key)",
     "mirrors.restore_provider": "(saved)",
     "mirrors.sealed_users": "(name, known)",
+    "monitor.gateway_level": "()",
     "monitor.lineage": "()",
     "monitor.look": "()",
     "monitor.look_at": "(address)",

@@ -4,15 +4,15 @@ from socket import SO_RCVBUF, SO_SNDBUF, SOL_SOCKET, create_server
 from socket import socket as real_socket
 from types import SimpleNamespace
 
-from twisted.internet import reactor
 from twisted.internet.defer import Deferred
-from twisted.internet.task import Clock, deferLater
+from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransportWithDisconnection
-from twisted.trial.unittest import SynchronousTestCase, TestCase
+from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway import http
 from dfs.gateway.http import HIGH_WATER, IDLE_TIMEOUT, HttpServer, Response
 from dfs.protocol.errors import Unavailable
+from dfs.runtime.reactors import Loop, SharedReactor
 
 GET = b"GET / HTTP/1.1\r\nHost: h\r\n\r\n"
 PUT = b"PUT / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n"
@@ -195,18 +195,21 @@ class HttpTests(SynchronousTestCase):
             self.assertRegex(self.connect(data).value(), rb"(?s)^HTTP/1.1 400 .*Connection: close")
 
 
-class KernelTests(TestCase):
+class KernelTests(SynchronousTestCase):
     """On a real socket."""
 
-    async def test_answer_outlives_its_connection(self):
+    def test_answer_outlives_its_connection(self):
         """A client that reads only after the gateway has closed the connection gets the whole answer."""
         content = bytes(60_000)
-        sent = Deferred()
+        sent = []
+        loop = Loop()
+        reactor = SharedReactor(loop)
+        self.addCleanup(loop.remove, reactor)
 
         async def respond(request):
             return Response(body=content)
 
-        server = HttpServer(SimpleNamespace(reactor=reactor, wall_time=float, descriptors=4), respond, sent.callback)
+        server = HttpServer(SimpleNamespace(reactor=reactor, wall_time=float, descriptors=4), respond, sent.append)
         client = real_socket()
         self.addCleanup(client.close)
         client.settimeout(60)
@@ -218,11 +221,11 @@ class KernelTests(TestCase):
         accepted.setblocking(False)
         server.adopt(accepted, None)
         client.sendall(GET)
-        await sent
-        await deferLater(reactor, 0)
+        while not sent:
+            loop.run_once()
 
         [connection] = server.connections
         connection.close()
-        await deferLater(reactor, 0)
+        loop.run_once()  # in which the transport ends
         received = b"".join(iter(lambda: client.recv(1 << 16), b""))
         self.assertEqual(len(received.partition(b"\r\n\r\n")[2]), len(content))
