@@ -322,6 +322,7 @@ class FailedStartTests(AdviceCase):
 
     @ends(Kind.GATEWAY)
     def test_gateway(self):
+        """Its reason is shown, while the rest of the cluster serves."""
         nas = self.machine(1)
         patch = self.refuse("dfs-s3", "cannot read /etc/cert.pem")
         nas.servers.restart_others()
