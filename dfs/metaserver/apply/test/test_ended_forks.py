@@ -111,5 +111,6 @@ class EndedForkTests(PastCase):
         self.assertEqual((self.spared(), self.bench.machine.lineage_record.spared_until), ([], 0))
 
     def test_golden_bytes(self):
+        """The new field follows the bytes of earlier releases (S39)."""
         golden = "010000000000000000" + "0000000000000005"
         self.assertEqual(schema.LINEAGE.codec.encode(LineageRecord(spared_until=5)).hex(), golden)
