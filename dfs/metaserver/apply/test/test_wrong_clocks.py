@@ -15,6 +15,7 @@ from dfs.metaserver.tables.records import FORMER_MAX_CLOCKS, FileRecord, History
 from dfs.protocol import errors
 from dfs.protocol import messages as m
 from dfs.protocol.messages import Locking, Retention, Versioning
+from dfs.test.marks import slow
 
 HOUR, YEAR = 3_600_000, 365 * DAY
 
@@ -124,6 +125,7 @@ class MomentTests(ClockCase):
         self.wait(1)
         self.assertEqual(self.second(end + 1500), second)
 
+    @slow
     def test_off_every_night(self):
         """A moment keeps its meaning through more starts than 0.6.0 had rows for."""
         self.bench.upgrade()

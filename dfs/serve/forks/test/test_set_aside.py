@@ -6,6 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.erasing.gate import try_permit
 from dfs.metaserver.lineage_file import NOTHING, MemberLineage
+from dfs.protocol import lineage
 from dfs.protocol.messages import Fork, LineageReport
 from dfs.raft.membership import Configuration
 from dfs.raft.survivor import LogEnd
@@ -59,3 +60,17 @@ class StandingTests(SynchronousTestCase):
         forked = leader(LEFT, Fork(RIGHT.lineage, ""))
         cases = (NOTHING, leader(LEFT)), (NOTHING, forked), (None, leader(LEFT))
         self.assertEqual([try_permit(folder_proof(*case)) is not None for case in cases], [True, False, False])
+
+    def test_too_old(self):
+        """Without a proof only the owner can erase it.  It stays the other branch of a fork that was found in time."""
+        self.patch(lineage, "MAX_RUNS", 2)
+        aged = RIGHT.run(6).change("later").run(7).run(8).lineage.tail(2)
+        served = LineageReport("a", 1, aged, 0)
+        removed = MemberLineage(LEFT.lineage, LEFT.lineage, is_removed=True)
+        self.assertIs(standing_of(removed, served), Standing.SUPERSEDED)
+        self.assertIsNone(try_permit(folder_proof(removed, served)))
+        self.assertIsNotNone(try_permit(discard_proof(removed, served)))
+
+        forked = LineageReport("a", 1, aged, 0, (Fork(LEFT.lineage, "a:/1/metadata", has_member=True),))
+        standings = [standing_of(state.member(), forked) for state in (LEFT, COMMON)]
+        self.assertEqual(standings, [Standing.FORKED, Standing.SUPERSEDED])

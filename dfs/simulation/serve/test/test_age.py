@@ -3,6 +3,7 @@
 from dfs.protocol import lineage
 from dfs.serve.contents import SET_ASIDE
 from dfs.simulation.serve.mix import SHORT_LIFETIMES
+from dfs.simulation.serve.owner import record_of
 from dfs.simulation.serve.test.test_data_disks import DataDiskCase
 from dfs.simulation.serve.test.test_recovery import THREE
 
@@ -67,3 +68,29 @@ class OldStateTests(AgeCase):
         self.owner.bring_back(self.owner.shelf[0])
         self.wait()
         self.assertEqual((self.problems(), self.owner.ledger.holdings([old]).replicas), ([], set()))
+
+    def test_machine_that_was_off(self):
+        """It follows the others.  Its member is set aside, because nothing proves that Raft may overwrite it."""
+        first, second, away = self.machine(2), self.machine(1), self.machine(1)
+        self.wait()
+        away.cut_power()
+        for _ in range(RUNS + 1):
+            second.cut_power()
+            self.boot(first, *first.drives)
+            self.boot(second, *second.drives)
+            self.store()
+        self.boot(away, *away.drives)
+        self.wait()
+        self.assertEqual((self.problems(), self.kept(away), len(self.superseded(away))), ([], [], 1))
+
+    def test_recovery_beside_an_old_folder(self):
+        """The folder is neither the base of the recovery, nor a branch that it gives up."""
+        nas, (away, *_), _ = self.five_disks()
+        nas.pull(away)
+        self.wait()
+        self.grow_old(nas, *nas.drives)
+        names = self.names()
+        lost = [path for path, drive in nas.drives.items() if record_of(drive).member and path != away][:2]
+        self.boot(nas, *(path for path in nas.drives if path not in lost))
+        self.recover(nas)
+        self.assertEqual((self.names(), self.forks(), self.kept(nas)), (names, [], []))

@@ -72,6 +72,7 @@ class AgeTests(TwoClustersCase):
         for _ in range(3):
             self.put_back(self.cluster.take_image())
 
+    @slow
     def test_target_in_a_drawer(self):
         """The mirror goes on."""
         self.round()
@@ -80,6 +81,7 @@ class AgeTests(TwoClustersCase):
         self.round()
         self.assertEqual(self.copy(), b"newer")
 
+    @slow
     def test_source_was_put_back(self):
         """The stamps still tell (S88)."""
         self.put_back(self.lose_a_round())
