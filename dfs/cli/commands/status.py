@@ -27,6 +27,7 @@ from dfs.disk.probe import DiskState
 from dfs.protocol.messages import ALL_BUCKETS, RepairObstacle, ServeOutage
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import REPLICATION
+from dfs.runtime.service_unit import service_home
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_duration, format_size
 
@@ -386,8 +387,6 @@ def cluster_flags(options: argparse.Namespace) -> list[str]:
 
 def _local_outage(login: logins.Login | None, addresses: list[str]) -> ServeOutage | None:
     """Read why the `dfs serve` on this machine serves nothing, if it has published a reason.  Blocks."""
-    from dfs.cli.serve.install import service_home  # here, because it imports the servers
-
     login = login or logins.saved_for(addresses)
     clusters = [*([login.cluster] if login else []), outage_file.NO_CLUSTER]
     homes = dict.fromkeys(("", service_home()))  # the service has a user of its own, whose files root can read

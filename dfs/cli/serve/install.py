@@ -15,7 +15,6 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
 from pathlib import PurePath
 
 from attrs import evolve
@@ -30,14 +29,13 @@ from dfs.runtime.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE, is_metadata_disk
 from dfs.runtime.options import DISK_KEY_FILE
+from dfs.runtime.service_unit import SERVICE, UNIT_FILE
 from dfs.serve import network
 from dfs.serve.disk import Disk
 from dfs.serve.joining import join
 from dfs.serve.machine import Machine
 from dfs.serve.record import KEY_FILES, RECORD_FILES
 
-SERVICE = "dfs.service"
-UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
 START_TIMEOUT = 120.0
 POLL_INTERVAL = 0.25
 MAX_UNIT_NAME = 255
@@ -215,14 +213,6 @@ def _former_command() -> list[str]:
         return shlex.split(found[1].replace("%%", "%").replace("$$", "$")) if found else []
     except ValueError:  # it was edited
         return []
-
-
-def service_home() -> str:
-    """The home folder of the user whom the installed service runs as, or "" if there is no service.  Blocks."""
-    with suppress(OSError, KeyError), open(UNIT_FILE, encoding="utf-8", errors="surrogateescape") as file:
-        if found := re.search(r"^User=(.+)", file.read(), re.MULTILINE):
-            return pwd.getpwnam(found[1]).pw_dir
-    return ""
 
 
 def _ports_of(command: Sequence[str]) -> set[int]:

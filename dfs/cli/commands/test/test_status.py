@@ -16,7 +16,6 @@ from dfs.cli.commands import status as command
 from dfs.cli.commands.status import show, stored
 from dfs.cli.connect import settings_of
 from dfs.cli.parse import parse
-from dfs.cli.serve import install
 from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import Look, ask, ask_all, look, merge, status
 from dfs.client.errors import Unavailable
@@ -230,7 +229,7 @@ class StatusTests(SynchronousTestCase):
         file.publish(self.login.cluster, ServeOutage("old-state", "a", ServeLine("nas", ("/mnt/1",))))
         self.addCleanup(file.publish, self.login.cluster, None)
         self.patch(os, "environ", {"XDG_CONFIG_HOME": self.mktemp()})
-        self.patch(install, "service_home", lambda: home)
+        self.patch(command, "service_home", lambda: home)
         self.assertRegex(hint(), "^The disks hold an older state")
 
     def test_failed_disk(self) -> None:

@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
 from dfs.cli.serve import install
+from dfs.runtime import service_unit
 
 
 class UnitTests(SynchronousTestCase):
@@ -27,10 +28,10 @@ class UnitTests(SynchronousTestCase):
 
     def test_home(self):
         """It is that of the unit's user.  Without a unit there is none."""
-        self.patch(install, "UNIT_FILE", self.mktemp())
-        self.assertEqual(install.service_home(), "")
-        Path(install.UNIT_FILE).write_text(install.unit_text(parse(["serve", "--install", "/disk"]), {}, "root"))
-        self.assertEqual(install.service_home(), str(Path("~root").expanduser()))
+        self.patch(service_unit, "UNIT_FILE", self.mktemp())
+        self.assertEqual(service_unit.service_home(), "")
+        Path(service_unit.UNIT_FILE).write_text(install.unit_text(parse(["serve", "--install", "/disk"]), {}, "root"))
+        self.assertEqual(service_unit.service_home(), str(Path("~root").expanduser()))
 
     def test_domains(self):
         """The unit has all of them."""
