@@ -79,6 +79,7 @@ def environment(cwd: Path) -> dict[str, str]:
     environ.pop("PYTHONDONTWRITEBYTECODE", None)  # every process would compile every module
     environ.pop("DFS_LOGIN", None)  # no test finds, or adds to, the logins of whoever runs it
     environ["XDG_CONFIG_HOME"] = str(cwd / ".build" / "config")
+    environ["XDG_STATE_HOME"] = str(cwd / ".build" / "state")
     return environ
 
 
