@@ -34,6 +34,8 @@ DEAREST = 10
 
 SLOW_SECONDS = 1.0
 """A unit test that takes more CPU time is named, so that somebody marks it."""
+STYLE = "dfs.test.test_style."
+"""These tests read all the source, and stay in `make test` like the linters."""
 
 
 def failures(outcomes: Iterable[Outcome]) -> list[Outcome]:
@@ -152,7 +154,7 @@ def count(finished: Sequence[Done], proofs: Sequence[str]) -> list[Outcome]:
         report("FAILED", [line for line in failures(lines["planted"]) if line not in reported])
     lines = {name: check_skips(found) for name, found in lines.items()}
     for line in lines.get("units", []):
-        if line.cpu > SLOW_SECONDS:
+        if line.cpu > SLOW_SECONDS and not line.test.startswith(STYLE):
             print(f"{line.test} took {line.cpu:.1f} s of CPU time; mark it with dfs.test.marks.slow")
     for name, jobs in groups.items():
         cpu = sum(done.cpu for done in jobs)

@@ -178,6 +178,7 @@ class RunnerTests(TreeCase):
         self.assertIn("test_coroutine is a coroutine", out)
         self.assertEqual(self.notes(), ["awaited"])
 
+    @slow
     def test_marks(self) -> None:
         """A marked unit test runs in the group `slow`, and any other in `units`.  A mark holds in its module only."""
         self.write("dfs/test/marks.py", (ROOT / "dfs/test/marks.py").read_text())

@@ -104,6 +104,7 @@ class MessageTests(SynchronousTestCase):
         for words in RELEASED:
             self.assertTrue(printed(*words.split()), words)
 
+    @slow
     def test_no_path_of_the_checkout(self):
         """No message names a file in doc/, which somebody who has only the wheel cannot find."""
         sources = (path for path in (ROOT / "dfs").rglob("*.py") if "test" not in path.relative_to(ROOT).parts)

@@ -96,6 +96,7 @@ class CallerTests(SynchronousTestCase):
         users = {name for name in self.under("chunkserver/") if "REMOVED" in map(name_of, self.sources[name])}
         self.assertEqual(users - readers, {"chunkserver/store/packed.py"})
 
+    @slow
     def test_holes(self) -> None:
         """S85: in the whole product only the gate's module punches a hole.  An encrypted file passes the call on."""
         paths = [path.relative_to(ROOT) for path in ROOT.rglob("*.py") if ".punch_hole" in path.read_text("utf-8")]

@@ -55,6 +55,7 @@ class ParserTests(SynchronousTestCase):
             data = data[: at % len(data)] + new + data[at % len(data) + length :]
         check(data)
 
+    @slow
     @seeded
     @given(
         st.dictionaries(WORDS, TEXTS, max_size=4),

@@ -77,6 +77,7 @@ class SearchTests(SynchronousTestCase):
             if choice.follows and not has_our_members(ours.branch, theirs.branch):
                 self.assertLessEqual(ours.changes, theirs.changes, (ours, theirs, choice))
 
+    @slow
     def test_no_memory_is_needed_against_a_leader(self):
         """A reinstalled machine does not follow a leader that lacks what its disks hold either."""
         for ours, theirs, choice in pairs():

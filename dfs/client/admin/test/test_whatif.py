@@ -92,6 +92,7 @@ class WhatIfTests(SynchronousTestCase):
             found = losses(layout, frozenset((1,)), drains=True, places=places)
             self.assertEqual((found.chunks_short, found.chunks_without_place), (1, count))
 
+    @slow
     def test_any_layout(self) -> None:
         """Whatever lies where: counts are those of a walk over every chunk."""
 

@@ -76,7 +76,7 @@ class DocumentTests(SynchronousTestCase):
             first_words = [cell.split()[0].strip(".,") for cell in fates]
             self.assertEqual(first_words, [words[row.rename], words[row.mirror], words[row.imports]], row.title)
             self.assertIs(row.undo, row.rename, row.title)
-            self.assertEqual(faults_of(set_by), [], row.title)
+            self.assertEqual(faults_of(set_by, "doc/internals/copying.md"), [], row.title)
 
     def test_formats(self):
         """formats.md names each field that a feature level has added to the settings of a folder."""
