@@ -11,6 +11,8 @@ exclude          the patterns of --exclude
 route            the base of all routes, which copy and delete in one direction; the rate limit
 disk             the routes to and from a folder of this machine
 s3               the routes to and from a bucket
+sender           sends a file to a bucket, whole or in parts
+download         reads an object, and verifies it
 cluster          the route to another cluster, which a mirror takes
 bucket           the calls to an S3 service, and their errors
 bucket_settings  the table of a bucket's settings, and of what carries each to another bucket

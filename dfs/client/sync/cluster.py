@@ -103,7 +103,7 @@ class ToCluster(FlatRoute):
         ahead = 1 if length > LARGE_CHUNK_SIZE else max(2, READ_AHEAD_BYTES // length)  # the upload holds one more
         while True:
             for offset in islice(offsets, ahead - len(reads)):
-                reads.append(Deferred.fromCoroutine(self._read(file, offset, length)))
+                reads.append(Deferred.fromCoroutine(self.read(file, offset, length)))
             if not reads:
                 return
             piece = await reads.popleft()

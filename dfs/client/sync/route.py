@@ -134,7 +134,7 @@ class FlatRoute(Route):
         """The number of files of up to MAX_SMALL_FILE bytes that are copied at once."""
         return self.options.at_once
 
-    async def _read(self, file: RemoteFile, offset: int, length: int) -> bytes:
+    async def read(self, file: RemoteFile, offset: int, length: int) -> bytes:
         """Read a range of a stored file, within the rate limit."""
         if self.limit is None:
             return await file.read_range(offset, length)

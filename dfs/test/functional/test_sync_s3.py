@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 from random import Random
 
-from dfs.client.sync import bucket, s3
+from dfs.client.sync import bucket, sender
 from dfs.client.sync.test.proxy import Proxy
 from dfs.gateway.test.clients import boto_client
 from dfs.test.functional.served import ServeCase
@@ -105,7 +105,7 @@ class BucketTests(ServeCase):
         self.dfs("sync", "home", "dfs:home")
         self.dfs("set", "home/small", "Odd Key=Grüße", "note= two  spaces", "plain=yes")
         self.s3.create_bucket(Bucket="far")
-        self.patch(s3, "PART_SIZE", 5 * MIB)  # commands are forks of this process
+        self.patch(sender, "PART_SIZE", 5 * MIB)  # commands are forks of this process
         self.proxy.faults = {("PUT", "partNumber=2"): ["flip", "flip"], ("PUT", "/small"): ["busy"]}
         self.assertEqual(self.sync("dfs:home", "s3://far/p", code=1)[0], (3, 0, 0))
         self.assertEqual(self.s3.list_multipart_uploads(Bucket="far").get("Uploads", []), [])

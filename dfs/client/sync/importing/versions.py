@@ -29,7 +29,8 @@ from dfs.client.remote_file import RemoteFile
 from dfs.client.results import Mismatch
 from dfs.client.s3_metadata import properties_of, tags_of, with_tags
 from dfs.client.sync import objects
-from dfs.client.sync.bucket import Download, Replaced
+from dfs.client.sync.bucket import Replaced
+from dfs.client.sync.download import Download
 from dfs.client.sync.importing.free_space import Reclaimable, cost_of
 from dfs.client.sync.importing.listing import SourceVersion, TagsAndLock
 from dfs.client.sync.importing.options import FORCE_HINT, ImportObserver

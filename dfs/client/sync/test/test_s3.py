@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.errors import DFSError
-from dfs.client.sync import objects, s3
+from dfs.client.sync import objects, sender
 from dfs.client.sync.bucket import Refused
 from dfs.client.sync.compare import Entry, FlatComparison
 from dfs.client.sync.exclude import Excludes
@@ -55,9 +55,17 @@ class PureTests(SynchronousTestCase):
 
     def test_part_sizes(self):
         """Parts stay within the limits of S3: at most 10,000, of 5 MiB to 5 GiB."""
-        for size in (s3.PART_SIZE + 1, s3.PART_SIZE * 10_000, s3.PART_SIZE * 10_000 + 1, 5 << 40, (5 << 30) * 10_000):
-            self.assertTrue(5 * MIB <= s3.part_size(size) <= 5 << 30 and s3.part_size(size) * 10_000 >= size, size)
-        self.assertRaises(Refused, s3.part_size, (5 << 30) * 10_000 + 1)
+        for size in (
+            sender.PART_SIZE + 1,
+            sender.PART_SIZE * 10_000,
+            sender.PART_SIZE * 10_000 + 1,
+            5 << 40,
+            (5 << 30) * 10_000,
+        ):
+            self.assertTrue(
+                5 * MIB <= sender.part_size(size) <= 5 << 30 and sender.part_size(size) * 10_000 >= size, size
+            )
+        self.assertRaises(Refused, sender.part_size, (5 << 30) * 10_000 + 1)
 
     def test_properties_come_back(self):
         """Properties survive the headers, also those that a header cannot hold, and the receipt notices any change."""

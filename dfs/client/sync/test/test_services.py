@@ -16,7 +16,7 @@ from twisted.internet.defer import execute
 
 from dfs.client.errors import DFSError
 from dfs.client.s3_metadata import S3, properties_of
-from dfs.client.sync import bucket, objects, s3, sides
+from dfs.client.sync import bucket, objects, sender, sides
 from dfs.client.sync.mirror.state import STATE
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
 from dfs.client.sync.observer import SyncObserver
@@ -88,7 +88,7 @@ class ServiceCase(MirrorCase):
         inline = SimpleNamespace(run=execute, stop=lambda: None)
         self.patch(sides, "PoolThreads", lambda reactor, size: inline)
         self.patch(bucket, "Session", self.session)
-        self.patch(s3, "PART_SIZE", PART)
+        self.patch(sender, "PART_SIZE", PART)
 
     def session(self, profile):
         session = Session(profile=profile)
