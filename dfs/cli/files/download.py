@@ -180,7 +180,7 @@ async def download_many(
         if not tally.counts and not await is_folder(client, name):
             raise nothing_below(name)
         return tally.finish(f"{printable(under(name))} to {printable(out)}")
-    for folder, found in await groups(client, options, move.sources, tally):
+    for folder, found in await groups(client, options, move.sources, tally, move.target):
         await or_how_to_go_on(fetch(folder, out or ".", files=found))
     return tally.finish(f"{printable(names.title(move.sources))} to {printable(out or 'this folder')}")
 

@@ -132,10 +132,12 @@ def nothing_below(name: str) -> FileNotFound:
 
 
 async def files(
-    client: Client, options: argparse.Namespace, names: Iterable[str], tally: Tally
+    client: Client, options: argparse.Namespace, names: Iterable[str], tally: Tally, target: str | None = None
 ) -> AsyncIterator[FileInfo]:
     """Yield each stored file that these names and patterns mean, and report those that match nothing to ``tally``.
     Folders count only with --recursive.
+
+    :param target: where the files go.  The hint for a folder names it.
     """
     recursive = getattr(options, "recursive", False)
     for name in names:
@@ -158,18 +160,18 @@ async def files(
                 none = False
                 yield info
         elif options.command != "stat" and await names_marker(client, name):
-            tally.failed(name, not_a_file(options, name))
+            tally.failed(name, not_a_file(options, name, target))
             continue
         try:
             if none or not name.endswith("/"):
                 yield await client.stat(name)
         except FileNotFound as error:
             if none:
-                tally.failed(name, await missing(client, options, name, error))
+                tally.failed(name, await missing(client, options, name, error, target))
 
 
 async def groups(
-    client: Client, options: argparse.Namespace, names: list[str], tally: Tally
+    client: Client, options: argparse.Namespace, names: list[str], tally: Tally, target: str | None
 ) -> list[tuple[str, AsyncIterator[FileInfo]]]:
     """Group consecutive names that lie in the same folder.  Returns each such folder with an iterator of its files.
 
@@ -189,7 +191,7 @@ async def groups(
 
     placed = [(await _folder_of(client, options, name), name) for name in names]
     grouped = [
-        (folder, files(client, options, [name for _, name in group], tally))
+        (folder, files(client, options, [name for _, name in group], tally, target))
         for folder, group in groupby(placed, itemgetter(0))
     ]
     return grouped if len(grouped) == 1 else [(folder, once(folder, found)) for folder, found in grouped]

@@ -345,7 +345,7 @@ async def rename(client: Client, options: argparse.Namespace) -> int:
             return tally.finish(f"{printable(sources[0])} to {printable(target)}")
 
     whole = [] if keep else await _whole_top_folders(client, options, sources)
-    for folder, found in await groups(client, options, sources, tally):
+    for folder, found in await groups(client, options, sources, tally, target):
         await client.trees.rename(folder, target, tally.ended, replace=options.force, files=found, keep=keep)
     for folder in whole:
         await client.folders.remove_emptied(folder)
