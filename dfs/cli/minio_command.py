@@ -15,6 +15,7 @@ from dfs.cli.flags import parser_of
 from dfs.cli.minio_environment import listen_address
 from dfs.cli.serve.command import SERVE
 from dfs.client.names import is_bucket_name
+from dfs.disk.clutter import is_clutter
 from dfs.protocol.messages.safety import MAX_LABELS
 from dfs.runtime.local_cluster import BESIDE_MINIO
 
@@ -24,7 +25,7 @@ NEEDLESS = ("--quiet", "--anonymous")  # dfs logs little, and no secret
 CERTIFICATES = "for HTTPS, use `dfs serve --cert FILE --cert-key FILE --https PORT` as the command"
 HINTS = {"--certs-dir": CERTIFICATES, "-S": CERTIFICATES, "--json": "set DFS_LOG_FORMAT=json instead"}
 NOT_PASSED_ON = ("--json", "--config", "--dir")  # MinIO means something else by the first two
-PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore", ".DS_Store"}
+PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore"}
 
 
 @frozen
@@ -90,11 +91,15 @@ def prepared_buckets(volume: str) -> list[str] | None:
     None if the volume is empty, or holds more than those, placeholders and the disk of dfs beside them.
     """
     with suppress(OSError):
-        names = set(os.listdir(volume)) - {"lost+found"}
+        names = _names_in(volume) - {"lost+found"}
         folders = {name: os.path.join(volume, name) for name in sorted(names - PLACEHOLDERS - {BESIDE_MINIO})}
-        if names and all(is_bucket_name(name) and not os.listdir(path) for name, path in folders.items()):
+        if names and all(is_bucket_name(name) and not _names_in(path) for name, path in folders.items()):
             return None if any(map(os.path.ismount, folders.values())) else list(folders)
     return None
+
+
+def _names_in(folder: str) -> set[str]:
+    return {name for name in os.listdir(folder) if not is_clutter(name)}
 
 
 def _expand(pattern: str) -> Iterator[str]:

@@ -60,6 +60,12 @@ class EntryTests(SynchronousTestCase):
         self.assertEqual(self.server(".dfs/chunks", "later"), ["serve", f"{self.home}/volume/.dfs"])
         self.assertEqual(os.environ["MINIO_DEFAULT_BUCKETS"], ",later,media")
 
+    def test_prepared_buckets_on_a_nas(self):
+        """What a NAS or a desktop has left in the volume or in those folders changes nothing."""
+        folders = "media/@eaDir", "photos/.DS_Store", "@eaDir", "#recycle"
+        self.assertEqual(self.server(*folders), ["serve", f"{self.home}/volume/.dfs"])
+        self.assertEqual(os.environ["MINIO_DEFAULT_BUCKETS"], ",media,photos")
+
     def test_file_of_variables(self):
         """It may name the volumes, and its buckets do not displace the prepared ones."""
         (self.home / "volume" / "media").mkdir(parents=True)
