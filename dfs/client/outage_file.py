@@ -1,8 +1,8 @@
 """The file by which `dfs serve` reports an outage to commands on its machine, while no member runs.  Everything blocks.
 
 The file lies beside the saved logins, and so on none of the disks.  It counts only while its writer holds a lock on
-it, so a `dfs serve` that was killed leaves nothing that misleads.  One that cannot start leaves its reason without a
-lock, and the next start removes that.
+it, so a `dfs serve` that was killed leaves nothing that misleads.  One that cannot start leaves its reason in a second
+file, and the next start removes that.
 """
 
 from __future__ import annotations
@@ -15,9 +15,10 @@ from typing import BinaryIO
 from dfs.client import logins
 from dfs.codec.compile import Codec, Malformed
 from dfs.protocol.limits import MAX_BODY
-from dfs.protocol.messages import OutageCause, ServeOutage
+from dfs.protocol.messages import ServeOutage
 
 CODEC = Codec(ServeOutage, version=1)
+ENDED = ".ended"
 NO_CLUSTER = b""
 """Stands for the id of the cluster while `dfs serve` has found no disk."""
 
@@ -60,30 +61,34 @@ def _write(path: str, content: bytes) -> BinaryIO:
     return file
 
 
-def leave(cluster: bytes, outage: ServeOutage) -> None:
-    """Leave the reason why `dfs serve` has ended, for the commands that come after it."""
-    assert outage.cause == OutageCause.SERVE_ENDED
-    with suppress(OSError):  # as in OutageFile.publish
-        _write(_path(cluster), CODEC.encode(outage)).close()
-
-
-def forget_end(cluster: bytes) -> None:
-    """Remove what :func:`leave` has left."""
-    if (outage := read(cluster)) and outage.cause == OutageCause.SERVE_ENDED:
-        with suppress(OSError):
-            os.unlink(_path(cluster))
-
-
 def read(cluster: bytes, home: str = "") -> ServeOutage | None:
-    """The outage that `dfs serve` on this machine has published for the cluster, or None.
+    """The outage that a running `dfs serve` on this machine has published for the cluster, or None.
 
     :param home: that of the user who runs `dfs serve`, if that is another one.
     """
     with suppress(OSError, Malformed), open(_path(cluster, home), "rb") as file:
-        outage: ServeOutage = CODEC.decode(file.read(MAX_BODY))
-        if outage.cause == OutageCause.SERVE_ENDED or _is_locked(file):
-            return outage
+        if _is_locked(file):
+            return CODEC.decode(file.read(MAX_BODY))
     return None
+
+
+def leave(cluster: bytes, outage: ServeOutage) -> None:
+    """Leave the reason why `dfs serve` has ended, for the commands that come after it."""
+    with suppress(OSError):  # as in OutageFile.publish
+        _write(_path(cluster) + ENDED, CODEC.encode(outage)).close()
+
+
+def read_end(cluster: bytes, home: str = "") -> ServeOutage | None:
+    """What :func:`leave` has left, or None.  ``home`` is as for :func:`read`."""
+    with suppress(OSError, Malformed), open(_path(cluster, home) + ENDED, "rb") as file:
+        return CODEC.decode(file.read(MAX_BODY))
+    return None
+
+
+def forget_end(cluster: bytes) -> None:
+    """Remove what :func:`leave` has left."""
+    with suppress(OSError):
+        os.unlink(_path(cluster) + ENDED)
 
 
 def _is_locked(file: BinaryIO) -> bool:

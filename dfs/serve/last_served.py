@@ -96,14 +96,18 @@ class LastServed:
             await self._runtime.threads.run(self._write, self.latest)
 
     def _read(self) -> list[Served]:
-        with suppress(ValueError, TypeError, Malformed):
-            rows = json.loads(self._system.recall(self._cluster))
-            return [_entry(*row) for row in rows]
-        return []
+        return entries_of(self._system.recall(self._cluster))
 
     def _write(self, latest: Served) -> None:
         entries = [latest, *(each for each in self._read() if not set(each.paths) <= set(latest.paths))]
         self._system.remember(self._cluster, json.dumps([_row(each) for each in entries[:MAX_ENTRIES]]))
+
+
+def entries_of(note: str) -> list[Served]:
+    """Decode a cluster's note, the latest entry first.  A damaged note has none."""
+    with suppress(ValueError, TypeError, Malformed):
+        return [_entry(*row) for row in json.loads(note)]
+    return []
 
 
 def _row(entry: Served) -> tuple[object, ...]:

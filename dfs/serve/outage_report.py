@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
-from dfs.client import outage_file
 from dfs.client.admin.status import ask
 from dfs.client.errors import DFSError
 from dfs.client.health.outages import SYMPTOMS, TRANSIENT_CAUSES, problem_of, rank
 from dfs.protocol.messages import Done, OutageCause, ReportOutage, ServeOutage
 from dfs.runtime.concurrency import gather
-from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.serve import labels
 from dfs.serve.machine import Machine
@@ -34,13 +32,6 @@ async def wait_for_disks(machine: Machine, log: Callable[[str], None]) -> None:
         await machine.publish(labels.outage(machine, OutageCause.NO_DISK, machine.options.paths))
         await machine.poll_once()
     await machine.publish(None)
-
-
-async def report_end(machine: Machine, failure: CommandFailed, runtime: Runtime) -> None:
-    """Let `dfs status` say why `dfs serve` ends, after it has ended.  A service has nobody who reads its output."""
-    reason = "; ".join(filter(None, (failure.message, failure.hint)))
-    outage = labels.outage(machine, OutageCause.SERVE_ENDED, notes=[reason])
-    await runtime.threads.run(outage_file.leave, bytes.fromhex(machine.cluster), outage)
 
 
 class OutageReporter:

@@ -390,7 +390,9 @@ def _local_outage(login: logins.Login | None, addresses: list[str]) -> ServeOuta
     login = login or logins.saved_for(addresses)
     clusters = [*([login.cluster] if login else []), outage_file.NO_CLUSTER]
     homes = dict.fromkeys(("", service_home()))  # the service has a user of its own, whose files root can read
-    return next(filter(None, (outage_file.read(cluster, home) for cluster in clusters for home in homes)), None)
+    readers = outage_file.read, outage_file.read_end  # what a running one says goes first
+    found = (read(cluster, home) for read in readers for cluster in clusters for home in homes)
+    return next(filter(None, found), None)
 
 
 async def _status(runtime: Runtime, addresses: list[str], options: argparse.Namespace, settings: Settings) -> int:

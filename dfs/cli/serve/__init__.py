@@ -7,6 +7,7 @@
 - :mod:`~dfs.cli.serve.memory_limit`: how the machine's memory is shared out;
 - :mod:`~dfs.cli.serve.ports`: frees the ports of a gateway that was killed and cannot end;
 - :mod:`~dfs.cli.serve.key_file`: the keys and other files that the servers inherit;
+- :mod:`~dfs.cli.serve.last_error`: keeps the error with which it has ended, for `dfs status`;
 - :mod:`~dfs.cli.serve.announcer`, :mod:`~dfs.cli.serve.welcome`: when a start is printed, and what it says;
 - :mod:`~dfs.cli.serve.invite`, :mod:`~dfs.cli.serve.retire`, :mod:`~dfs.cli.serve.install`,
   :mod:`~dfs.cli.serve.read_only`: the commands and flags of these names.

@@ -20,14 +20,13 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.connect import disk_keys, given_settings, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.first_key import FirstKey, from_environment
-from dfs.cli.serve import install, invite, read_only
+from dfs.cli.serve import install, invite, last_error, read_only
 from dfs.cli.serve.announcer import Announcer
 from dfs.cli.serve.host import Log
 from dfs.cli.serve.key_file import InheritedFile, KeyFile
 from dfs.cli.serve.launcher import DEFAULT_PROCESSES, Launcher, LauncherGone, default_gateways
 from dfs.cli.serve.memory_limit import gateway_memory, index_memory
 from dfs.cli.sigterm import expect_sigterm
-from dfs.client import outage_file
 from dfs.codec.text import pasted, read_line
 from dfs.disk.real import RealDisk
 from dfs.disk.shared_memory import memory_file
@@ -56,7 +55,7 @@ from dfs.runtime.supervisor import stop_signals
 from dfs.serve import labels, network
 from dfs.serve.joining import join
 from dfs.serve.machine import MAX_NAME, Machine, ServeOptions
-from dfs.serve.outage_report import report_end, wait_for_disks
+from dfs.serve.outage_report import wait_for_disks
 from dfs.serve.peers import MIN_SECRET, Peers
 from dfs.serve.recovery import requests
 from dfs.serve.servers import GatewayAddresses, Servers
@@ -342,6 +341,11 @@ def read_invitation() -> str:
 def _before(options: argparse.Namespace) -> None:
     """Split into launcher and supervisor while there is neither a reactor nor a thread."""
     expect_sigterm(not (options.install or options.recover))  # these two have a task, which would be left undone
+    with last_error.kept(options):
+        _prepare(options)
+
+
+def _prepare(options: argparse.Namespace) -> None:
     settings = settings_of(options)
     if settings[PROTECT] == "off":
         raise SettingError("`dfs serve` makes protected clusters only, because S3 needs logins: unset DFS_PROTECT")
@@ -446,7 +450,8 @@ def _check_other_machines(machine: Machine) -> None:
 async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
     finish = (lambda code: None) if options.install else options.launcher.finish
     try:
-        code = await _serve(options, settings, runtime)
+        with last_error.kept(options):
+            code = await _serve(options, settings, runtime)
     except LauncherGone:
         raise CommandFailed("`dfs serve` was killed, so its servers have ended", "start it again") from None
     except CommandFailed as error:
@@ -515,14 +520,12 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         log(note)
     if is_there:
         await machine.saved()  # the disks are locked now, so no other `dfs serve` has anything to say of them
-        await runtime.threads.run(outage_file.forget_end, bytes.fromhex(machine.cluster))
+        await runtime.threads.run(last_error.forget, machine.cluster)
 
-    try:
-        return await _run(options, settings, runtime, machine, first, is_there, log)
-    except CommandFailed as failure:
-        if machine.key and not options.recover:
-            await report_end(machine, failure, runtime)
-        raise
+    code = await _run(options, settings, runtime, machine, first, is_there, log)
+    if machine.key:  # another start may have been refused meanwhile
+        await runtime.threads.run(last_error.forget, machine.cluster)
+    return code
 
 
 async def _run(

@@ -194,7 +194,7 @@ def _failed_start(outage: ServeOutage) -> Description:
 
 def _serve_ended(outage: ServeOutage) -> Description:
     summary = f"`dfs serve` on {outage.line.machine} has ended with an error."
-    text = joined(f"It said: {_notes(outage)}", "Remove that cause, and start `dfs serve` again.")
+    text = joined(_notes(outage), "Remove that cause, and start `dfs serve` again.")
     return summary, [Advice(text, "A service of `dfs serve --install` tries again by itself.")]
 
 

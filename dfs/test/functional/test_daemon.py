@@ -113,6 +113,25 @@ class EndTests(ServeCase):
         self.assertEqual(self.serve(1, disks).stop(), 0)
         self.assertNotIn("gone.pem", self.dfs("status", "--json", code=5))
 
+    def test_early_reasons(self):
+        """So it does if the start ends before a disk is read, as when a boot lacks the disk key or the address."""
+        disks = self.disks("one")
+        self.assertEqual(self.serve(1, disks).stop(), 0)
+        for flag, reason in {
+            f"--disk-key-file={self.folder}/stick/key": "disk key file .*/stick/key is missing",
+            "--address=192.0.2.99": "192.0.2.99: Cannot assign",
+        }.items():
+            self.assertEqual(self.start([flag, *disks]).process.wait(TIMEOUT), 2)
+            self.assertRegex(self.dfs("status", "--json", code=5), rf"At \d{{4}}-\S+ it said: .*{reason}")
+
+    def test_reason_of_a_second_one(self):
+        """A start that was refused beside a running `dfs serve` is not named as the reason why that one has ended."""
+        disks = self.disks("one")
+        served = self.serve(1, disks)
+        self.assertEqual(self.start([f"--disk-key-file={self.folder}/key", *disks]).process.wait(TIMEOUT), 2)
+        self.assertEqual(served.stop(), 0)
+        self.assertNotIn("disk key", self.dfs("status", "--json", code=5))
+
 
 class ClutterTests(ServeCase):
     def litter(self, disk):
