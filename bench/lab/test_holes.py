@@ -74,7 +74,7 @@ class HoleTests(SynchronousTestCase):
             filler.unlink(missing_ok=True)
 
         compactor = Compactor(fake_runtime(), self.store)
-        while result_of(compactor.round()) or result_of(self.store.packed.punch_next()):
+        while result_of(compactor.round()) or result_of(compactor.punch_next()):
             pass
         self.assertEqual(compactor.moved == 0, has_holes)
         counted = result_of(self.store.disk.space()).free - self.store.disk.free_space.space.free

@@ -16,7 +16,6 @@ where no record begins is left alone: what is damaged there is kept as it is.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from functools import partial
 from itertools import islice
 from typing import Any
 
@@ -148,10 +147,31 @@ class Compactor:
     async def _round(self) -> None:
         packing = self._store.packed
         end = self._seconds() + self._interval / TIME_SHARE_DIVISOR
-        check = partial(index_check.check_next, self._store)
-        for step in (check, self.round, packing.summarise, packing.punch_next):
+        for step in (self._check_next, self.round, packing.summarise, self.punch_next):
             while await step() and self._seconds() < end and not self._rounds.stopped:
                 pass
+
+    async def _check_next(self) -> int:
+        """As index_check.check_next.  An error is only logged, so that one bad segment does not stop all compaction."""
+        try:
+            return await index_check.check_next(self._store)
+        except DFSError as error:
+            _log.info("the check of the index was interrupted and will continue later: {error}", error=error)
+            return 0
+
+    async def punch_next(self) -> int:
+        """Punch holes in the oldest segment that is due.  Returns its number, or 0 if it is still due or there is none.
+        Raises DFSError."""
+        packing = self._store.packed
+        number = next(packing.usage.unpunched(), 0)
+        if not packing.may_punch(number):
+            return 0
+        await self._punch(number)
+        return 0 if packing.may_punch(number) else number
+
+    async def _punch(self, number: int) -> None:
+        await index_check.check(self._store, number)
+        await self._store.packed.punch(number)
 
     async def round(self) -> int:
         """Free the space of the segment that is most worth it, if one is due.  Returns its number, or 0 for none.
@@ -164,7 +184,7 @@ class Compactor:
             return 0
 
         if packing.may_punch(number) and packing.usage.rank(number) != EMPTY:  # holes cost less than copies
-            await packing.punch(number)
+            await self._punch(number)
             if packing.may_punch(number) or not self._is_due(number):
                 return number
         await self._compact(number)

@@ -25,10 +25,17 @@ async def check_next(store: ChunkStore) -> int:
     number = store.packed.usage.last_upto(store.saved.unchecked_upto)
     if not number:
         return 0
-    if await store.disk.with_files(_may_have_new_marks, number):
-        await drop_removed(store, await store.packed.scan(number))
+    await check(store, number)
     store.saved.checked(number)
     return number
+
+
+async def check(store: ChunkStore, number: int) -> None:
+    """Compare a segment with the index, unless :func:`check_next` is past it.  This must come before a hole is punched
+    in it, which would destroy what can still be rescued.  Raises DFSError.
+    """
+    if number <= store.saved.unchecked_upto and await store.disk.with_files(_may_have_new_marks, number):
+        await drop_removed(store, await store.packed.scan(number))
 
 
 async def drop_removed(store: ChunkStore, found: SegmentContent) -> int:

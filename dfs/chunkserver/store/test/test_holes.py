@@ -234,5 +234,5 @@ class NoHolesTests(HolesCase):
     def test_no_scan_for_holes(self) -> None:
         """A segment is not read in the hope of holes once the file system has refused one."""
         before = self.disk.operations
-        self.run_now(self.store.packed.punch_next())
+        self.run_now(Compactor(fake_runtime(), self.store).punch_next())
         self.assertEqual(self.disk.operations, before)
