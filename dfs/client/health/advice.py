@@ -77,6 +77,10 @@ ADD_DISK = {
     POD: "Raise `replicas` with `helm upgrade --reuse-values`.",
 }
 CHECK_DISK = Advice("Check the disk and its cable (see `dmesg`), or replace the disk.")
+RESTORED_THERE = (
+    "A file that was restored only there is not added. "
+    "It stays in the trash until `dfs trash empty`, and is lost if it has left the trash already."
+)
 HANDS_OFF = "Never remove the files of dfs itself, such as the folders `chunks` and `metadata`."
 TRIES_AGAIN = "dfs tries again by itself, at least twice a minute."
 MOUNT_WRITABLE = Advice(
@@ -440,7 +444,7 @@ def choose_branch(evidence: str, layout: Layout, leader: str | None) -> list[Adv
     """
     holds = "Until you choose, the trash, expiry rules and deletes free no space."
     merges = "Files that only the other metadata has are added. Its renames, deletes, users and settings are not."
-    merges = joined(merges, "A file that only it has restored stays in the trash until `dfs trash empty`.")
+    merges = joined(merges, RESTORED_THERE)
     if layout.starter is not Starter.SERVE:
         return [Advice("Keep the files as they are served now.", joined(merges, holds), (("dfs", "rebuild"),))]
 

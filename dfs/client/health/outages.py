@@ -12,7 +12,7 @@ import shlex
 from collections.abc import Callable, Iterable, Sequence
 
 from dfs.client.health import commands
-from dfs.client.health.advice import HANDS_OFF, MOUNT_WRITABLE, bring_back, mend_start, upgrade, wait
+from dfs.client.health.advice import HANDS_OFF, MOUNT_WRITABLE, RESTORED_THERE, bring_back, mend_start, upgrade, wait
 from dfs.client.health.answer import Advice, Problem, Tone
 from dfs.client.health.words import joined, listed, sentence_of, too_few_answer
 from dfs.protocol.messages import OutageCause as Cause
@@ -126,6 +126,7 @@ def _forked(outage: ServeOutage) -> Description:
     steps = [Advice(f"To keep the files as {other} serves them, run `dfs status` there, which shows the command.")]
     if outage.base:
         reason = f"Files that only {other} has are added. Its renames, deletes, users and settings are lost."
+        reason = joined(reason, RESTORED_THERE)
         steps += _read_meanwhile(outage)
         purpose = f"To keep the files as {here} has them instead"
         steps.append(commands.recover(outage.line, purpose, reason, outage.base))

@@ -185,7 +185,7 @@ def _outcome(machine: Machine, report: Report, nodes: Sequence[NodeInfo]) -> str
     return (
         f"the cluster keeps the state that it serves, and the fork has ended. Files of the other side that were added: "
         f"{added} under their names, and {apart} under {LOST}/. Its other changes are left out: renames, deletes, "
-        f"empty files, users and keys, locks, snapshots and settings. What was in the trash when the two sides parted "
-        f"stays there until `dfs trash empty`, because the other side may have restored it. "
+        f"empty files, users and keys, locks, snapshots and settings. What is still in the trash from before the two "
+        f"sides parted stays there until `dfs trash empty`, because the other side may have restored it. "
         f"{restore.not_asked(not_asked)}"
     ).strip()

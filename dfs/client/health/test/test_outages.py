@@ -28,6 +28,13 @@ class OutageTests(SynchronousTestCase):
             for health in assess(given), unreachable(None, "no answer", outage(cause)):
                 self.assertEqual([each.message for each in health.problems], [problem_of(outage(cause)).message])
 
+    def test_limit_of_a_merge(self):
+        """Each advice that promises the other side's files says which of them are not added, and may be lost."""
+        fork = served(leader="nasa-1.m1", alarms=alarms((m.ProblemKind.FORKED, "a:/mnt/1/aside")))
+        for problem in problem_of(outage("forked")), assess(fork).problems[0]:
+            (promise,) = [text for step in problem.advice if "are added" in (text := step.sentence_for(()))]
+            self.assertRegex(promise, "restored .* not added.* lost")
+
     def test_recovery_comes_last(self):
         """It is never the first step while something is missing, and none at all where another step ends the outage."""
         for cause in m.OutageCause:
