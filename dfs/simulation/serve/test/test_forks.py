@@ -203,6 +203,24 @@ class PutBackTests(ForkCase):
         self.ask(lambda client: client.restore(deleted.file_id))
         self.assertEqual(self.ask(self.owner.read_all)["files/00"], b"content")
 
+    def test_restored_on_the_side_that_is_left(self):
+        """The same holds if the owner goes on from the other side, which has the file in the trash (S85)."""
+        self.owner.lifetimes = Lifetimes(trash=200.0)
+        nas = self.machine(3)
+        deleted = self.ask(lambda client: client.delete("files/00"))
+        self.wait(2.0)
+        image = self.owner.take_image()
+        self.store()
+        self.put_back(image, nas, ONE, TWO, mounted=[ONE, TWO])
+        self.ask(lambda client: client.restore(deleted.file_id))
+        nas.mount(THREE)
+        self.wait()
+
+        self.assertTrue(self.do(self.owner.choose(other_branch=True)))
+        self.wait(200.0)
+        self.ask(lambda client: client.restore(deleted.file_id))
+        self.assertEqual(self.ask(self.owner.read_all)["files/00"], b"content")
+
     def test_nothing_is_erased_meanwhile(self):
         """Not even what the owner deletes for good, because the other side still has it (S85)."""
         self.two_of_three_put_back()
