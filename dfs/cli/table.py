@@ -59,7 +59,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("snapshot", "history.snapshots:SNAPSHOT", "Create, list, delete or schedule snapshots of a bucket."),
         Row("versioning", "history.versions:VERSIONING", "Show, enable or suspend the S3 versioning of a bucket."),
         Row("lock", "history.locks:LOCK", "Protect versions and snapshots from being removed."),
-        Row("mirror", "mirror:MIRROR", "Back up buckets and users to S3 or to another cluster."),
+        Row("mirror", "mirror.actions:MIRROR", "Back up buckets and users to S3 or to another cluster."),
     ),
     "folders": (
         Row("mkdir", "files.folders:MKDIR", "Create folders that exist even while they are empty."),

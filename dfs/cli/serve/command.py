@@ -158,7 +158,7 @@ def _folder(text: str) -> str:
 def _mirror(text: str) -> tuple[str, list[str]]:
     """Parse the value of --mirror into the mirror's name and the arguments for `dfs mirror run`, with absolute
     paths."""
-    from dfs.cli.mirror import parse_run  # here, because few machines run a mirror
+    from dfs.cli.mirror.copying import parse_run  # here, because few machines run a mirror
 
     try:
         options = parse_run(words := shlex.split(text))

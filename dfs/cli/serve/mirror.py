@@ -12,7 +12,8 @@ from twisted.logger import Logger
 
 from dfs.cli.connect import key_login, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
-from dfs.cli.mirror import Journal, mirror_options, parse_run, setup_of
+from dfs.cli.mirror.clusters import setup_of
+from dfs.cli.mirror.copying import Journal, mirror_options, parse_run
 from dfs.cli.output import Bar, printable
 from dfs.client.logins import Login
 from dfs.client.sync.mirror.whole import MirrorRunner

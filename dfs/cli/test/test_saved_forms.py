@@ -15,10 +15,11 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.tap import Options
-from dfs.cli import first_key, minio_environment, mirror
+from dfs.cli import first_key, minio_environment
 from dfs.cli.commands.login import new_login
 from dfs.cli.connect import settings_of
 from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.mirror import key_file
 from dfs.cli.parse import parse
 from dfs.cli.serve.command import read_invitation
 from dfs.cli.serve.invite import parse_invitation
@@ -120,7 +121,7 @@ def readers() -> dict[str, Reader]:
     own = authority.issue(ring, "nas", ["nas"], datetime(2026, 1, 1, tzinfo=UTC)) + authority.key_of(ring, "nas")
     secret = "a secret"
     return {
-        "backup key": Reader("cli/mirror", BACKUP_KEY.line(), mirror._read_key, BACKUP_KEY),
+        "backup key": Reader("cli/mirror/key_file", BACKUP_KEY.line(), key_file.read_key, BACKUP_KEY),
         "disk key": Reader(
             "disk/keys", f"{KEY.hex()}\n{'AB' * 32}", lambda path: DiskKeys.read(RealDisk(), path).keys,
             (KEY, b"\xab" * 32),

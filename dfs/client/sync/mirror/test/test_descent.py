@@ -2,8 +2,8 @@
 
 import json
 
-from dfs.cli import mirror as command
 from dfs.cli.errors import CommandFailed
+from dfs.cli.mirror import clusters as command
 from dfs.client.api import ClientOptions, connect
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.mirror.state import STATE

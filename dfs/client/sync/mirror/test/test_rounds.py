@@ -14,9 +14,9 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli import mirror as command
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.main import call
+from dfs.cli.mirror import clusters as command
 from dfs.cli.output import Bar
 from dfs.cli.parse import parse
 from dfs.client.api import ClientOptions, connect

@@ -9,10 +9,10 @@ from pathlib import Path
 from attrs import evolve
 from twisted.internet.defer import CancelledError
 
-from dfs.cli import mirror as command
 from dfs.cli.commands import audit
 from dfs.cli.commands.status import unprotected_lines
 from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.mirror import clusters as command
 from dfs.client.api import ClientOptions, connect
 from dfs.client.context import Context
 from dfs.client.errors import BadRequest, FileExists, Forbidden, Locked, PermissionDenied, PreconditionFailed

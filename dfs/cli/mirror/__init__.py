@@ -1,0 +1,9 @@
+"""`dfs mirror`: its actions, their flags, and what they print.  dfs.client.sync.mirror does the work.
+
+actions    the table of the actions
+records    add, list, remove, confirm and exempt
+copying    run and check
+restoring  restore and promote
+clusters   opens the clusters or the service that the flags name
+key_file   the file with the backup key
+"""

@@ -1,0 +1,18 @@
+"""The table of the actions of `dfs mirror`."""
+
+from __future__ import annotations
+
+from dfs.cli.command import Action
+from dfs.cli.mirror import copying, records, restoring
+
+MIRROR = (
+    Action("add", "Add a mirror of all buckets and users, or of one bucket.", records.ADD),
+    Action("list", "Show the mirrors, and how far behind each is.", records.LIST, "ls"),
+    Action("remove", "Remove a mirror. Its target keeps its files.", records.REMOVE, "rm"),
+    Action("run", "Copy the folder to a target, and keep it current.", copying.RUN),
+    Action("check", "Read the folder and its copy, and list what differs.", copying.CHECK),
+    Action("confirm", "Let a mirror carry out the deletes that it holds back.", records.CONFIRM),
+    Action("exempt", "Mark a bucket as needing no backup.", records.EXEMPT),
+    Action("promote", "Use a copy in this cluster in place of its source.", restoring.PROMOTE),
+    Action("restore", "Fetch a copy into this cluster: everything, or one bucket.", restoring.RESTORE),
+)

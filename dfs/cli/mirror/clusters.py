@@ -1,0 +1,101 @@
+"""Opens the two clusters or the service of a mirror, as the flags name them."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from collections.abc import Callable
+from functools import partial
+
+from dfs.cli import flags
+from dfs.cli.command import Parser
+from dfs.cli.connect import folder_login, meta_addresses, open_client
+from dfs.cli.errors import CommandFailed
+from dfs.cli.sync import Printer, service_flags, transfer_options
+from dfs.client import logins
+from dfs.client.api import Client
+from dfs.client.folders import under
+from dfs.client.sync.mirror.options import (
+    Setup,
+    check_location,
+    check_logins,
+    prefix_of,
+)
+from dfs.client.sync.options import SCHEME
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.options import META
+from dfs.runtime.settings import Settings
+
+AGAIN = "run the same command again to continue"
+OwnLogin = Callable[[], logins.Login] | None
+"""Gives the login for the command's own cluster, if the flags do not."""
+
+
+def _client(
+    options: argparse.Namespace, settings: Settings, runtime: Runtime, own: OwnLogin, path: str | None
+) -> Client:
+    """Open a client for the cluster of the login in the file ``path``, or else for the command's own cluster.  Raises
+    CommandFailed, SettingError.
+    """
+    if not path and own is None:
+        addresses = meta_addresses(options, settings, META)
+        return open_client(addresses, settings, runtime, folder_login(options, addresses))
+    login = logins.read(path) if path else own and own()
+    if login is None:
+        raise CommandFailed(f"cannot read {path}", "it should hold the login that `dfs user add` printed", 2)
+    return open_client(list(login.meta), settings, runtime, login)
+
+
+def setup_of(
+    options: argparse.Namespace, settings: Settings, runtime: Runtime, printer: Printer, own: OwnLogin = None
+) -> Setup:
+    folder, copy = (partial(_client, options, settings, runtime, own, path) for path in _logins(options))
+    return Setup(runtime, folder, copy, printer, transfer_options(options, settings))
+
+
+def _name(text: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9][\w.-]{0,63}", text, re.ASCII):
+        raise argparse.ArgumentTypeError(f"{text!r} cannot name a mirror; use up to 64 letters, digits, _, . and -")
+    return text
+
+
+def parse_folder(text: str) -> str:
+    """Check a folder of the form ``dfs:FOLDER`` for argparse, and add its final ``/``."""
+    if text.startswith(SCHEME):
+        text = SCHEME + under(flags.prefix(text.removeprefix(SCHEME)))
+    prefix_of(text)
+    return text
+
+
+def parse_place(text: str) -> str:
+    if text.startswith(SCHEME):
+        return parse_folder(text)
+    check_location(text)
+    return text
+
+
+def name_flag(parser: Parser) -> None:
+    parser.add_argument("name", type=_name, help="the name of the mirror")
+
+
+def transfer_flags(parser: Parser, source: str) -> None:
+    parser.add_argument("--from", dest="source_login", metavar="FILE", help=f"a file with a login for {source}")
+    parser.add_argument("--parallel", type=flags.at_least_one, metavar="N", help="how many files to transfer at once")
+    parser.set_defaults(replication=None, checksum=False, target_login=None)
+    service_flags(parser)
+
+
+def _logins(options: argparse.Namespace) -> tuple[str | None, str | None]:
+    """Return the login files that the flags name: for the cluster of the mirrored folder, and for that of the copy."""
+    reads_copy = options.action in ("restore", "times")
+    return (None, options.source_login) if reads_copy else (options.source_login, options.target_login)
+
+
+def check_sides(options: argparse.Namespace, words: str, may_be_one: bool = False) -> None:
+    """Raises UsageError unless the logins fit the target.
+
+    :param words: the flags that give a login.
+    :param may_be_one: the copy may lie in the command's own cluster.
+    """
+    folder, copy = _logins(options)
+    check_logins(options.target, transfer_options(options), bool(copy), bool(folder) or may_be_one, words)

@@ -1,0 +1,158 @@
+"""`dfs mirror run` and `dfs mirror check`: the actions that keep a copy current."""
+
+from __future__ import annotations
+
+import argparse
+import re
+import sys
+from collections.abc import Sequence
+
+from attrs import asdict
+
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
+from dfs.cli.commands.status import folder_title
+from dfs.cli.mirror.clusters import AGAIN, check_sides, name_flag, parse_place, setup_of, transfer_flags
+from dfs.cli.output import Bar, count, show_time
+from dfs.cli.sync import Printer
+from dfs.client.errors import DFSError
+from dfs.client.health.words import without_figures
+from dfs.client.results import Mismatch, RoundResult
+from dfs.client.sync.mirror import check as checking
+from dfs.client.sync.mirror.options import (
+    DEFAULT_INTERVAL,
+    MIN_RATE_LIMIT,
+    MirrorOptions,
+)
+from dfs.client.sync.mirror.whole import MirrorRunner
+from dfs.client.sync.options import S3, SCHEME
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.settings import Settings
+from dfs.runtime.units import format_size
+
+MAX_REPORTED = 10_000
+EXAMPLES = """examples:
+  dfs mirror run NAME s3://backup --profile offsite          a mirror of all buckets
+  dfs mirror run NAME s3://backup/photos --profile offsite   to a bucket
+  dfs mirror run NAME dfs:photos --from first.login          typed at the second site
+  dfs mirror run NAME dfs:photos --to second.login           typed at the first site"""
+
+
+class Journal(Printer):
+    """Prints the progress of a running mirror: a line for each round that did something, and each problem once.
+
+    :param reports_all: also the rounds in which nothing changed.
+    """
+
+    def __init__(self, as_json: bool, bar: Bar, reports_all: bool) -> None:
+        super().__init__(as_json, bar)
+        self._reports_all = reports_all
+        self._problem = ""
+        self._reported: set[str] = set()
+
+    def failed(self, name: str, error: DFSError) -> None:
+        if name not in self._reported:
+            if len(self._reported) == MAX_REPORTED:
+                self._reported.clear()
+            self._reported.add(name)
+            self.warn(f"{name}: {error.message}", "", error.exit_code)
+
+    def problem(self, error: DFSError, hint: str) -> None:
+        if (subject := without_figures(error.message)) != self._problem:
+            self._problem = subject
+            self.warn(error.message, hint, error.exit_code)
+
+    def round_ended(self, result: RoundResult) -> None:
+        if result.finished:
+            self._problem = ""
+        if self._reports_all or result.compared_all or result.files or result.deleted:
+            parts = [f"copied {count(result.files, 'file')} ({format_size(result.bytes)})"]
+            parts += [f"{result.deleted} deleted"] * bool(result.deleted)
+            parts += [f"{result.refused} refused"] * bool(result.refused) + ["not finished"] * (not result.finished)
+            sums = {name: value for name, value in asdict(result).items() if name not in ("folder", "time_ms")}
+            time = show_time(result.time_ms)
+            title = folder_title(result.folder)
+            self.say(f"{title} as of {time}: {', '.join(parts)}", time=time, folder=result.folder, **sums)
+            sys.stdout.flush()
+
+
+class _Differences(Printer):
+    def differs(self, found: Mismatch) -> None:
+        self.say(f"{found.kind:<9}  {found.name}", name=found.name, difference=found.kind)
+
+
+def mirror_options(options: argparse.Namespace) -> MirrorOptions:
+    return MirrorOptions(options.name, options.target, options.limit, options.interval, options.once, options.take_over)
+
+
+async def run(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
+    setup = setup_of(options, settings, runtime, Journal(options.json, bar, options.once))
+    return int(not (await MirrorRunner(setup, mirror_options(options)).run()).is_complete)
+
+
+async def check(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
+    printer = _Differences(options.json, bar)
+    setup = setup_of(options, settings, runtime, printer)
+    result = await checking.check(setup, options.name, options.target, options.repair)
+    sums = asdict(result)
+    printer.say(", ".join(f"{number} {kind}" for kind, number in sums.items() if number or kind == "same"), **sums)
+    return int(not result.is_equal)
+
+
+def _rate(text: str) -> int:
+    """Parse a rate such as 5MB or 40Mbit into bytes a second, for argparse."""
+    bits = re.fullmatch(r"(.*?[kmg]?)bit", text := text.removesuffix("/s"), re.IGNORECASE)
+    rate = flags.size(f"{bits[1]}B") // 8 if bits else flags.size(text)
+    if rate < MIN_RATE_LIMIT:
+        raise argparse.ArgumentTypeError(f"{text!r} is less than 10 kB a second; write it as in 5MB or 40Mbit")
+    return rate
+
+
+def _target_flags(parser: Parser) -> None:
+    name_flag(parser)
+    parser.add_argument("target", type=parse_place, help=f"where the copy is: {S3}BUCKET/PREFIX or {SCHEME}FOLDER")
+    parser.add_argument("--to", dest="target_login", metavar="FILE", help="a file with a login for the target cluster")
+    transfer_flags(parser, "the cluster that has the mirror")
+
+
+def _run_flags(parser: Parser) -> None:
+    parser.epilog = EXAMPLES
+    _target_flags(parser)
+    add = parser.add_argument
+    add("--limit", type=_rate, metavar="RATE", help="copy at most so much a second, such as 5MB or 40Mbit")
+    add(
+        "--interval",
+        type=flags.duration,
+        default=DEFAULT_INTERVAL,
+        metavar="TIME",
+        help="between rounds (default: 10s)",
+    )
+    add("--once", action="store_true", help="bring the target up to date, then exit")
+    add("--take-over", action="store_true", help="with --once: use a target that is another mirror's, or was promoted")
+
+
+def _check_flags(parser: Parser) -> None:
+    _target_flags(parser)
+    add = parser.add_argument
+    add("--quick", dest="checksum", action="store_false", help="compare digests and properties, but read no bytes")
+    add("--repair", action="store_true", help="copy what is missing or different; nothing is deleted")
+    parser.set_defaults(checksum=True)
+
+
+def _check_clusters(options: argparse.Namespace) -> None:
+    check_sides(options, "--from FILE or --to FILE")
+    if options.action == "run":
+        mirror_options(options)
+
+
+def parse_run(words: Sequence[str]) -> argparse.Namespace:
+    """The options of `dfs mirror run` with these words, for a mirror that `dfs serve` runs.  Raises UsageError."""
+    parser = Parser(prog="dfs mirror run", parents=[flags.common(None)])
+    _run_flags(parser)
+    options = parser.parse_args(words, argparse.Namespace(action="run", needs_cluster=False))
+    _check_clusters(options)
+    return options
+
+
+RUN = Command(run, _run_flags, _check_clusters, progress="mirror", if_interrupted=AGAIN, needs_cluster=False)
+CHECK = Command(check, _check_flags, _check_clusters, progress="check")
