@@ -33,6 +33,12 @@ class ForeignNameTests(SynchronousTestCase):
             self.assertIn(path.name, str(error))
             path.unlink()
 
+    def test_copy_of_a_segment(self):
+        """The refusal proposes no name.  Whoever took it would replace the real segment with an old copy."""
+        (self.segments / "00000007.seg.bak").touch()
+        error = self.assertRaises(RefusedStart, segment_scan.numbers_of, self.disk, self.layout)
+        self.assertNotRegex(str(error).partition(".bak")[2], r"\d\.seg")
+
     def test_among_replicas(self):
         """They stay where they are.  Only what looks like a replica is set aside."""
         folder = Path(paths.chunk_folders(self.layout.root)[0])
