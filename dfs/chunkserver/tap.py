@@ -37,6 +37,7 @@ from dfs.runtime.daemon import (
     check_node_name,
     check_rack,
     end_process,
+    outlast_hangup,
     setting_flags,
     spare_garbage_collector,
 )
@@ -152,6 +153,7 @@ def makeService(options: Options) -> IService:
 
     install_monotonic(reactor)
     spare_garbage_collector(reactor)
+    outlast_hangup(reactor)
     options.try_start()
     keys = options.config.disk_keys
     is_in_background = options.parent is not None and not options.parent["nodaemon"]

@@ -14,7 +14,7 @@ from dfs.disk.real import OpenFiles, RealDisk
 from dfs.metaserver.options import Options as Options
 from dfs.metaserver.server import MetaServer
 from dfs.runtime.clock import install_monotonic
-from dfs.runtime.daemon import end_process, restart_process, spare_garbage_collector
+from dfs.runtime.daemon import end_process, outlast_hangup, restart_process, spare_garbage_collector
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.real import serving_runtime
 
@@ -24,6 +24,7 @@ def makeService(options: Options) -> IService:
 
     install_monotonic(reactor)
     spare_garbage_collector(reactor)
+    outlast_hangup(reactor)
     folder = os.getcwd()
 
     def end(message: str) -> None:

@@ -97,6 +97,12 @@ def reload_on_hangup(reactor: Any, reload: Callable[[], None]) -> None:
     reactor.callWhenRunning(handle_hangup, partial(soon, reload), partial(soon, _stop, reactor), later)
 
 
+def outlast_hangup(reactor: Any) -> None:
+    """Like :func:`reload_on_hangup`, for a server that has nothing to reload."""
+    if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # that of `nohup` must last through restart_process
+        reload_on_hangup(reactor, lambda: None)
+
+
 def _stop(reactor: Any) -> None:
     try:
         reactor.stop()

@@ -15,6 +15,7 @@ from dfs.test.functional.cluster import TIMEOUT
 from dfs.test.functional.served import ServeCase, is_running
 
 KEPT = "the former certificate stays in use"
+TWISTD = [sys.executable, "-c", "from twisted.scripts.twistd import run; run()", "-n", "--pidfile="]
 IN_TERMINAL = """
 import os, signal, sys
 signal.signal(signal.SIGHUP, getattr(signal, sys.argv[2]))
@@ -22,6 +23,11 @@ os.setsid()
 os.dup2(os.open(sys.argv[1], os.O_RDWR), 0)
 os.execv(sys.argv[3], sys.argv[3:])
 """
+
+
+def catches_hangup(pid):
+    caught = Path(f"/proc/{pid}/status").read_text().partition("SigCgt:")[2].split()[0]
+    return int(caught, 16) >> (signal.SIGHUP - 1) & 1
 
 
 class HangupTests(ServeCase):
@@ -84,21 +90,47 @@ class HangupTests(ServeCase):
         self.assert_reloads(served, lambda: served.process.send_signal(signal.SIGHUP), lambda: served.errors)
         self.assertEqual(served.stop(), 0)
 
-    def test_twistd(self):
-        """`twistd dfs-s3` does the same."""
+    def key_flag(self):
         key_file = Path(self.folder, "cluster.key")
         key_file.touch(0o600)
         key_file.write_text(os.urandom(32).hex())
-        twistd = [sys.executable, "-c", "from twisted.scripts.twistd import run; run()", "-n", "--pidfile="]
-        flags = [f"--meta={self.address(1)}:7001", f"--key-file={key_file}", *self.renew("first")]
+        return f"--key-file={key_file}"
+
+    def test_twistd(self):
+        """`twistd dfs-s3` does the same."""
+        flags = [f"--meta={self.address(1)}:7001", self.key_flag(), *self.renew("first")]
         https = f"--https=tcp:9443:interface={self.address(1)}"
-        gateway, window = self.in_terminal("gateway", [*twistd, "dfs-s3", https, *flags])
+        gateway, window = self.in_terminal("gateway", [*TWISTD, "dfs-s3", https, *flags])
         self.until(lambda: self.shows("first"), "the gateway")
         self.assert_reloads(
             gateway, lambda: gateway.process.send_signal(signal.SIGHUP), lambda: gateway.out + gateway.errors
         )
         window.close()
         self.assertEqual(gateway.process.wait(TIMEOUT), 0)
+
+    def test_other_daemons(self):
+        """A hook may send SIGHUP to every twistd.  Those without a certificate serve on, until their terminal goes."""
+        host, key = self.address(1), self.key_flag()
+        roles = {
+            "dfs-meta": ["--node-id=m1", f"--peers=m1={host}:7001", f"--listen=tcp:7001:interface={host}"],
+            "dfs-chunk": ["--node-id=c1", f"--meta={host}:7001", f"--listen=tcp:7101:interface={host}"],
+        }
+        roles["dfs-chunk"].append(f"--advertise={host}:7101")
+        started = [
+            self.in_terminal(plugin, [*TWISTD, plugin, f"--data={self.folder}/{plugin}.data", key, *flags])
+            for plugin, flags in roles.items()
+        ]
+        for daemon, _ in started:
+            self.until(lambda daemon=daemon: catches_hangup(daemon.process.pid), "a handler of SIGHUP")
+            daemon.process.send_signal(signal.SIGHUP)
+        self.run_dfs("login", key, f"--meta={host}:7001")
+        put = self.run_dfs("put", "-", "box/file", f"--meta={host}:7001", "--replication=1", data=b"stored")
+        self.assertEqual(put.returncode, 0, put.stderr)
+
+        for daemon, window in reversed(started):
+            self.assertIsNone(daemon.process.poll())
+            window.close()
+            self.assertEqual(daemon.process.wait(TIMEOUT), 0)
 
 
 class EndTests(ServeCase):
