@@ -61,6 +61,9 @@ WEBSITE_ERROR = f"{S3}website-error"
 DROPS_SLASHES = "dfs.s3.drops-slashes"
 """A property of a bucket.  As at MinIO, the key ``/a//b`` then means ``a/b``."""
 
+GUESS_TYPE = "dfs.guess-type"
+"""A property of a copy that has the ETag of a file which did not come through S3.  See :func:`guesses_type`."""
+
 
 def properties_of(info: FileInfo) -> Properties:
     return info.properties or Properties()
@@ -75,7 +78,16 @@ def etag_of(info: FileInfo) -> str:
     """
     if etag := info.properties and info.properties.get(ETAG):
         return etag
-    return f"{(info.origin_digest or info.digest)[:16].hex()}-1"
+    return etag_of_digest(info.origin_digest or info.digest)
+
+
+def etag_of_digest(digest: bytes) -> str:
+    return f"{digest[:16].hex()}-1"
+
+
+def guesses_type(properties: Properties) -> bool:
+    """Whether a file's Content-Type comes from its name.  An object that S3 stored without one has DEFAULT_TYPE."""
+    return not properties.content_type and (not properties.get(ETAG) or bool(properties.get(GUESS_TYPE)))
 
 
 def from_headers(headers: dict[str, str]) -> Properties:
@@ -101,7 +113,7 @@ def _described(describing: tuple[tuple[str, str], ...]) -> Properties:
 def to_headers(info: FileInfo) -> dict[str, str]:
     properties = properties_of(info)
     tags = 0
-    guessed = None if properties.get(ETAG) else mimetypes.types_map.get(splitext(info.name)[1].lower())
+    guessed = mimetypes.types_map.get(splitext(info.name)[1].lower()) if guesses_type(properties) else None
     headers = {
         "ETag": header_value(f'"{etag_of(info)}"'),
         "Last-Modified": _http_date(info.last_change_ms // 1000),

@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import islice
 
-from attrs import frozen
+from attrs import field, frozen
 from twisted.internet.defer import CancelledError, Deferred
 
 from dfs.client.base import BaseClient
@@ -16,6 +16,7 @@ from dfs.client.errors import DFSError, FileNotFound, Unavailable
 from dfs.client.remote_file import RemoteFile
 from dfs.client.sync import objects
 from dfs.client.sync.compare import Change, Entry
+from dfs.client.sync.identity import UploadTimes
 from dfs.client.sync.route import READ_LENGTH, FlatRoute
 from dfs.client.upload.begin import LARGE_CHUNK_SIZE
 from dfs.protocol.messages import FileInfo
@@ -31,11 +32,15 @@ LARGE_CHUNKS = 64 << 20
 @frozen
 class ToCluster(FlatRoute):
     """Copies files to ``target_prefix`` in the cluster of ``target``.  A copy of a plain file is cut into the same
-    chunks, so it has the same digest.  Its redundancy is that of its own folder."""
+    chunks, so it has the same digest.  Its redundancy is that of its own folder.
+
+    :ivar upload_times: is given for a restore, whose files get the times of upload that their copies have saved.
+    """
 
     target: BaseClient
     target_prefix: str
     repairs: bool = False
+    upload_times: UploadTimes | None = field(default=None, kw_only=True)
 
     async def remove(self, change: Change) -> bool:
         with suppress(FileNotFound):
@@ -75,6 +80,12 @@ class ToCluster(FlatRoute):
             properties = objects.for_other_cluster(info)
             former = change.former and change.former.info
             properties = objects.as_repaired(properties) if self.repairs else properties
+            provenance = None
+            if self.upload_times is None:
+                properties = objects.with_upload_time(properties, info)
+            else:
+                provenance = await self.upload_times.provenance(objects.saved_upload_ms(info))
+
             if former and not self.options.checksum and objects.has_bytes_of(former, info):
                 await self.target.set_properties(name, properties, if_version=former.file_id)
                 return 0
@@ -88,6 +99,7 @@ class ToCluster(FlatRoute):
                     properties=lambda: properties,  # from a function, so that the ETag is kept
                     replication=self.options.replication,
                     chunk_size=info.chunk_size if info.count else None,
+                    provenance=provenance,
                 )
             return file.size
 

@@ -7,8 +7,9 @@ own properties.  While it fits, neither has changed.  In the copy of a whole buc
 
 An object that was copied from a file has the metadata EXTRA, its *record*.  That holds a *stamp*, which is a hash of
 the file's digest and properties; no clocks are compared, because those of two sites differ.  It also holds all the
-properties, because services drop, add and rewrite headers, and several have no tags.  The usual headers are sent too,
-for other S3 clients.  If a service refuses them, the upload is tried in the other FORMS.
+properties, because services drop, add and rewrite headers, and several have no tags.  And it holds the file's identity
+(identity.py).  The usual headers are sent too, for other S3 clients.  If a service refuses them, the upload is tried in
+the other FORMS.
 """
 
 from __future__ import annotations
@@ -26,14 +27,18 @@ from attrs import evolve, frozen
 from dfs.client import s3_metadata as metadata
 from dfs.client.download.chunk_map import is_composed
 from dfs.client.errors import BadRequest
-from dfs.client.s3_metadata import KEPT, META, properties_of
+from dfs.client.s3_metadata import GUESS_TYPE, KEPT, META, etag_of, properties_of
 from dfs.client.sync.compare import Entry
+from dfs.client.sync.identity import Identity, if_it_fits, likely_upload_ms
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import CHECKSUM, ETAG, S3_TIME, TAG, Properties, check_properties
 
 RECEIPT = "dfs.receipt"
 REPAIRED = "dfs.repaired"
 """On a file that a check has repaired in a mirror's copy, so that a promotion does not take that back."""
+
+UPLOADED = "dfs.uploaded"
+"""On a mirror's copy in another cluster: the time of upload of its file, in ms."""
 
 EXTRA = f"{META}dfs-sync"
 OWN = "."  # in EXTRA, begins the key of an own property
@@ -42,7 +47,7 @@ IN_PARTS = "parts"  # in EXTRA, in place of the MD5 of an object that was upload
 MAX_RECORD = 1 << 17  # bytes of an unpacked record, which is more than the largest properties take
 
 _HASH_LENGTH = 32
-_INESSENTIAL = ETAG, CHECKSUM, RECEIPT, REPAIRED
+_INESSENTIAL = ETAG, CHECKSUM, RECEIPT, REPAIRED, UPLOADED, GUESS_TYPE
 _PLAIN_KEY = re.compile(r"[a-z0-9][a-z0-9_.-]*")
 _PLAIN_VALUE = re.compile(r"[!-~]+( [!-~]+)*")
 
@@ -54,11 +59,13 @@ class Form:
     :ivar holds: what the record has in full, so that the usual headers for it do not count.
     :ivar shows_tags: the tags are also sent as tags.
     :ivar is_packed: the record is compressed, and no other header says anything about the file.
+    :ivar has_identity: the record has the file's identity.
     """
 
     holds: tuple[str, ...] = ("headers", "tags", "metadata")
     shows_tags: bool = True
     is_packed: bool = False
+    has_identity: bool = True
 
 
 FORMS = (
@@ -68,6 +75,8 @@ FORMS = (
     Form(("headers", "tags"), shows_tags=False),
     Form(shows_tags=False, is_packed=True),
     Form(("headers",)),  # long tags fit only where they do not count as metadata
+    Form(shows_tags=False, is_packed=True, has_identity=False),  # the file matters more than its ETag
+    Form(("headers",), has_identity=False),
 )
 """In the order in which they are tried."""
 
@@ -112,29 +121,45 @@ def came_from(info: FileInfo, identity: str) -> bool:
 
 def is_copy_of_file(headers: Mapping[str, str], info: FileInfo) -> bool:
     """Whether the object was copied from this file as it is now."""
-    return dict(parse_qsl(headers.get(EXTRA, ""))).get("stamp") == _stamp(info)
+    if dict(parse_qsl(headers.get(EXTRA, ""))).get("stamp") != _stamp(info):
+        return False
+    record = _sound_record(headers)
+    sums = etag_of(info), properties_of(info).get(CHECKSUM)  # the same bytes may have been uploaded in another way
+    return "etag" not in record or (record["etag"], record.get("checksum", "")) == sums
 
 
 def for_other_cluster(info: FileInfo) -> Properties:
     """The properties of a file's copy in another cluster.
 
-    Copies have the same digest, unless the file is composed of others.  Then a receipt stands for the digest."""
+    Copies have the same digest, unless the file is composed of others.  Then a receipt stands for the digest, and the
+    copy is given the file's ETag."""
     given = properties_of(info)
-    if given.get(REPAIRED):
-        given = given.changed({REPAIRED: None})
+    if given.get(REPAIRED) or given.get(UPLOADED):
+        given = given.changed({REPAIRED: None, UPLOADED: None})
     properties = evolve(given, modified_ns=given.modified_ns or info.created_ms * 10**6)
-    if is_composed(info):
-        with suppress(BadRequest):  # it does not fit, so the file may be copied once too often
-            check_properties(marked := properties.changed({RECEIPT: _hash(info.digest)}))
-            return marked
+    if is_composed(info):  # without the receipt, the file may be copied once too often
+        return Identity.of(info).added_to(if_it_fits(properties, {RECEIPT: _hash(info.digest)}))
     return properties
+
+
+def with_upload_time(properties: Properties, info: FileInfo) -> Properties:
+    """Add the time of upload of the file ``info`` to the properties of its copy in another cluster."""
+    return if_it_fits(properties, {UPLOADED: str(Identity.of(info).uploaded_ms)})
+
+
+def saved_upload_ms(copy: FileInfo) -> int:
+    """The time of upload that a copy in another cluster has saved, or 0."""
+    properties = properties_of(copy)
+    return _number(properties.get(UPLOADED)) or likely_upload_ms(properties.mode, properties.modified_ns)
+
+
+def _number(text: str) -> int:
+    return int(text) if re.fullmatch("[0-9]{1,20}", text) else 0
 
 
 def as_repaired(properties: Properties) -> Properties:
-    with suppress(BadRequest):  # the mark does not fit, so a promotion asks whether to undo this file
-        check_properties(marked := properties.changed({REPAIRED: "1"}))
-        return marked
-    return properties
+    """Mark a copy as repaired.  If the mark does not fit, a promotion asks whether to undo this file."""
+    return if_it_fits(properties, {REPAIRED: "1"})
 
 
 def is_repaired(info: FileInfo | None) -> bool:
@@ -146,8 +171,14 @@ def has_bytes_of(copy: FileInfo, info: FileInfo) -> bool:
     ``info``."""
     ours = properties_of(info)
     theirs = properties_of(copy)
-    is_marked = copy.digest == info.digest or theirs.get(RECEIPT) == _hash(info.digest)
-    return is_marked and copy.size == info.size and all(ours.get(key) == theirs.get(key) for key in (ETAG, CHECKSUM))
+    if copy.size != info.size or ours.get(CHECKSUM) != theirs.get(CHECKSUM):
+        return False
+    has_same_etag = etag_of(copy) == etag_of(info)
+    if copy.digest == info.digest or theirs.get(RECEIPT) == _hash(info.digest):
+        return has_same_etag or ours.get(ETAG) == theirs.get(ETAG)
+
+    # ``info`` may be a copy of ``copy``, as in a restore.  Its receipt would outlast a change, but not its ETag.
+    return has_same_etag and ours.get(RECEIPT) == _hash(copy.digest)
 
 
 def to_headers(info: FileInfo, md5: str = IN_PARTS, form: Form = FORMS[0]) -> dict[str, str]:
@@ -162,6 +193,8 @@ def to_headers(info: FileInfo, md5: str = IN_PARTS, form: Form = FORMS[0]) -> di
     # The record holds in full what the file has none of.  Forms that differ only in that give equal headers.
     lacks = {"tags": not metadata.tags_of(properties), "metadata": not _plain_metadata(properties)}
     record["holds"] = " ".join(each for each in FORMS[0].holds if each in form.holds or lacks.get(each))
+    if form.has_identity:
+        record |= _identity_fields(Identity.of(info))
     record["sum"] = _sum(record)
 
     stamp = {"stamp": _stamp(info)}
@@ -169,6 +202,31 @@ def to_headers(info: FileInfo, md5: str = IN_PARTS, form: Form = FORMS[0]) -> di
         packed = urlsafe_b64encode(zlib.compress(urlencode(record).encode(), 9)).decode()
         return {"Content-Type": metadata.DEFAULT_TYPE, EXTRA: urlencode(stamp | {"packed": packed})}
     return _usual_headers(info, time, form.shows_tags) | {EXTRA: urlencode(stamp | record)}
+
+
+def _identity_fields(identity: Identity) -> dict[str, str]:
+    fields = {"etag": identity.etag, "uploaded": str(identity.uploaded_ms)}
+    if identity.checksum:
+        fields["checksum"] = identity.checksum
+    if identity.guesses_type:
+        fields["guess"] = "1"
+    return fields
+
+
+def recorded_identity(headers: Mapping[str, str]) -> Identity:
+    """The identity of the file that an object was copied from, as far as it is known.
+
+    The records of 0.6.0 have none.  But S3 gives a file no mode, and guesses a type only for files from elsewhere.
+    """
+    record = _sound_record(headers)
+    if "etag" in record:
+        uploaded_ms = _number(record.get("uploaded", ""))
+        return Identity(record["etag"], record.get("checksum", ""), "guess" in record, uploaded_ms)
+
+    mode = _number(record.get("mode", ""))
+    was_guessed = headers.get("content-type", metadata.DEFAULT_TYPE) != metadata.DEFAULT_TYPE
+    guesses_type = record.get("type") == "" and (was_guessed or bool(mode))
+    return Identity(guesses_type=guesses_type, uploaded_ms=likely_upload_ms(mode, _number(record.get("time", ""))))
 
 
 def _usual_headers(info: FileInfo, time_ns: int, shows_tags: bool) -> dict[str, str]:
@@ -229,12 +287,17 @@ def _record(headers: Mapping[str, str]) -> dict[str, str]:
     return record
 
 
+def _sound_record(headers: Mapping[str, str]) -> dict[str, str]:
+    """The fields of an object's record.  A damaged record has none."""
+    try:
+        return _record(headers)
+    except BadRequest:  # to_properties reports it, unless the record is only metadata like any other
+        return {}
+
+
 def recorded_md5(headers: Mapping[str, str]) -> str:
     """The MD5 with which dfs has uploaded an object, IN_PARTS, or "" if that is not known."""
-    try:
-        return _record(headers).get("md5", "")
-    except BadRequest:  # to_properties reports it, unless the record is only metadata like any other
-        return ""
+    return _sound_record(headers).get("md5", "")
 
 
 def _without(headers: Mapping[str, str], beginnings: Iterable[str]) -> dict[str, str]:

@@ -13,6 +13,7 @@ past       the snapshots or versions of the copy, and the copy as of a time
 check      compares the folder and its copy, and repairs the copy
 recover    promote and restore
 settings   a folder's settings, as the state keeps them
+marker     a folder's own mode, owner and time, as the state keeps them
 
 A *whole* mirror covers all buckets, and the users:
 

@@ -15,6 +15,7 @@ from dfs.client.folders import under
 from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.compare import Entry, FlatComparison, Listing, stored_listing
 from dfs.client.sync.exclude import Excludes
+from dfs.client.sync.identity import UploadTimes
 from dfs.client.sync.mirror.descent import lineage_of
 from dfs.client.sync.mirror.options import Setup, check_location, prefix_of
 from dfs.client.sync.mirror.state import FENCE, OWN_FILES, STATE, State, decode
@@ -130,7 +131,7 @@ class FolderLocation:
         address = min((member.address for member in status.members), default="")
         return Site(status.cluster_id.hex()[:16], top_folder(self.prefix), f"{self.title} at {address}")
 
-    def route_from(self, client: BaseClient, prefix: str, repairs: bool = False) -> FlatRoute:
+    def route_from(self, client: BaseClient, prefix: str, repairs: bool = False) -> ToCluster:
         use = self.setup
         return ToCluster(
             client,
@@ -145,7 +146,8 @@ class FolderLocation:
         )
 
     def route_to(self, client: BaseClient, prefix: str) -> FlatRoute:
-        return FolderLocation(self.setup, client, prefix, "").route_from(self.client, self.prefix)
+        route = FolderLocation(self.setup, client, prefix, "").route_from(self.client, self.prefix)
+        return evolve(route, upload_times=UploadTimes(client))
 
 
 @frozen

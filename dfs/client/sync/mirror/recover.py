@@ -19,6 +19,7 @@ from dfs.client.progress import Observer
 from dfs.client.sync.compare import Change, Listing, Step, stored_listing
 from dfs.client.sync.mirror import census, past
 from dfs.client.sync.mirror.locations import FolderLocation, Location, comparison, open_location
+from dfs.client.sync.mirror.marker import restore_marker
 from dfs.client.sync.mirror.options import Setup, prefix_of
 from dfs.client.sync.mirror.run import WATCH_INTERVAL
 from dfs.client.sync.mirror.settings import apply_settings, check_default_lock, check_exposure, had_locks
@@ -231,6 +232,7 @@ async def promote(setup: Setup, copy: str, keep_newer: bool = False, ask: Ask | 
         if promoted != state:  # the folder may be at its quota by now
             await location.save(promoted)  # from now on, changes are those of users
         await past.end(location)
+        await restore_marker(client, prefix, state.marker)
         await _put_to_use(client, prefix, state, setup.observer.warn)
     return _recovered(location, state, missing, undone)
 
@@ -260,6 +262,7 @@ async def restore(
                 f"the files get the default lock of {top_folder(prefix)}, and not their former locks or holds"
             )
 
+        await restore_marker(client, prefix, state.marker)  # its mode guards the files while they come
         fetched = await fetch(client, location, prefix, state, force, observer.progress)
         if not fetched.failures:  # a quota or a rule of expiry could hinder the next try
             await _put_to_use(client, prefix, state, observer.warn)

@@ -33,6 +33,7 @@ from dfs.client.sync.bucket_settings import Stored
 from dfs.client.sync.mirror import exact_settings, past
 from dfs.client.sync.mirror.catalog import Catalog, path_of, title_of
 from dfs.client.sync.mirror.locations import Location, open_location
+from dfs.client.sync.mirror.marker import restore_marker
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.recover import fetch
 from dfs.client.sync.mirror.restore_users import UserRestore, without_ended_keys
@@ -223,6 +224,7 @@ class _Restore:
             await self._note_unfinished(folder, True)
         gets_settings = not self._was_configured or self._subject_of(folder) in self._unfinished
         await check_exposure(client, folder, state.settings)
+        await restore_marker(client, folder, state.marker)
         if is_new:
             with suppress(FileExists):
                 await client.folders.make(folder)

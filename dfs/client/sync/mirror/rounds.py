@@ -38,6 +38,7 @@ from dfs.client.results import RoundResult
 from dfs.client.sync.compare import BATCH_NAMES, Change, Entry, Listing, Step, stored_listing
 from dfs.client.sync.mirror import census
 from dfs.client.sync.mirror.locations import Location, comparison, stored_entry
+from dfs.client.sync.mirror.marker import saved_marker
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.state import DELETE, OWN_FILES, State
 from dfs.client.sync.route import RequestFailed
@@ -81,6 +82,7 @@ class Round:
         self._route = location.route_from(self._source, mirror.folder)
         self._sizes: dict[str, int] = {}  # of the files under way
         self._census = census.Census()
+        self._marker: dict[str, Any] = {}
         self._later: dict[str, ChangeKind] | None = None  # the changes after a confirmation that counts
         self._lost = 0  # files that those deleted
         self.owed = {} if retries else dict(state.owed)
@@ -133,6 +135,7 @@ class Round:
             return
 
         await self._count(changes)
+        self._marker = await saved_marker(self._source, self._folder)
         vanished = self._vanished_in_gap if changes is None else partial(_sorted, _paths(changes, ChangeKind.DELETED))
         if allowed := await self._guard(vanished):
             await self._delete(allowed)
@@ -149,6 +152,8 @@ class Round:
         found = self._census
         peak = self._peak()
         state = evolve(self._state, position=mirror.round, position_ms=mirror.round_ms, owed=self.owed, ended_ms=0)
+        if self._marker or not self.held:  # the copy of a removed folder keeps its mode
+            state = evolve(state, marker=self._marker)
         if self.held:
             kept = found | census.decode(state.census) if self._later is None else found
             state = evolve(state, census=census.encode(kept), census_at=0)

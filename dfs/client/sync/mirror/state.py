@@ -9,6 +9,7 @@ from typing import Any
 
 from attrs import Factory, asdict, fields, frozen
 
+from dfs.client.sync.mirror.marker import properties_in
 from dfs.protocol.lineage import LINEAGE_CODEC, Lineage
 from dfs.protocol.messages.mirrors import MIRROR_STATE
 from dfs.runtime.errors import CommandFailed
@@ -23,7 +24,7 @@ OWN_FILES = (STATE, FENCE)
 FORMAT = 1
 DELETE = -1  # in place of a size in ``owed``
 
-_ADDED = {"census": "", "census_at": 0, "missing": -1, "own_epoch": -1, "source": "", "ended_ms": 0}
+_ADDED = {"census": "", "census_at": 0, "missing": -1, "own_epoch": -1, "source": "", "ended_ms": 0, "marker": {}}
 """The fields that older versions did not write."""
 
 
@@ -50,6 +51,7 @@ class State:
     :ivar source: a position of the source's lineage in hexadecimal, or "" if that is not known.  See descent.py.
     :ivar ended_ms: 0 if the end of a round saved this.  Else its beginning did, and the last one ended at this time of
         the target.
+    :ivar marker: the folder's own mode, owner and time.  See marker.py.
     :ivar saved_ms: when the file that this was read from was written.  It is not stored.
     :ivar version: the file id or ETag of the file that this was read from.  It is not stored, and a save is refused if
         the file has changed since.  With "" a save replaces whatever is there.
@@ -76,6 +78,7 @@ class State:
     own_epoch: int = -1
     source: str = ""
     ended_ms: int = 0
+    marker: dict[str, Any] = Factory(dict)
     saved_ms: int = 0
     version: str = ""
 
@@ -117,6 +120,8 @@ def decode(data: bytes, where: str, version: str = "", saved_ms: int = 0) -> Sta
             raise ValueError("the census is not made of numbers")
         if (position := state.source_position) is not None and not position.runs:
             raise ValueError("the position has no run")
+        if state.marker:
+            properties_in(state.marker)
     except (ValueError, TypeError, KeyError) as error:
         hint = "`dfs mirror restore --at` takes an earlier copy; to go on with the mirror, delete the file"
         raise StateDamaged(f"{where}{STATE} is damaged", hint, 6) from error

@@ -28,6 +28,7 @@ from dfs.client.sync.mirror import past, rounds
 from dfs.client.sync.mirror.locations import FolderLocation
 from dfs.client.sync.mirror.run import WATCH_INTERVAL
 from dfs.client.sync.mirror.state import FENCE, STATE
+from dfs.client.sync.objects import UPLOADED
 from dfs.metaserver.apply.files import feed
 from dfs.protocol.messages import ExpiryFilter, ExpiryRule, MirrorStep, Schedule
 from dfs.protocol.values import ETAG, TAG, Properties
@@ -152,7 +153,8 @@ class RoundTests(MirrorCase):
         self.assertEqual(self.round()["files"], 5)
         self.assertEqual(self.mirror(CHECK, 1)["extra"], 1)
         self.do(self.fs.delete("b/theirs"))
-        self.assertEqual(*(self.do(self.fs.stat(name)).properties for name in ("a/tagged", "b/tagged")))
+        file, copy = (self.do(self.fs.stat(name)) for name in ("a/tagged", "b/tagged"))
+        self.assertEqual(copy.properties, file.properties.changed({UPLOADED: str(file.created_ms // 1000 * 1000)}))
         self.do(self.fs.rename("a/gone", "a/d/moved"))
         self.do(self.fs.upload(b"more", "a/old", append=True, replication=1))
         self.assertEqual(self.mirror(CHECK)["pending"], 3)
