@@ -18,6 +18,8 @@ bucket           the calls to an S3 service, and their errors
 bucket_settings  the table of a bucket's settings, and of what carries each to another bucket
 exposure         whether a folder is more public than the bucket that its files come from
 objects          an object's headers as a file's properties, and back
+layout           where a mirror's files lie in a bucket: under their paths, or under aliases
+aliases          the name of an object whose path a service cannot hold
 identity         the ETag, checksum and time of upload that a restore gives back to a file
 mirror/          asynchronous replication of buckets to another cluster or service: backups
 importing/       migration of versions, settings and users from another S3 service

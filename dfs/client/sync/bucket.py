@@ -56,6 +56,8 @@ CHECKSUM_HEADER = "x-amz-checksum-"
 
 GATEWAY_ID = re.compile("[0-9a-f]{16}")  # the host id in the answers of a dfs gateway
 
+MINIO_REQUEST_ID = re.compile("1[0-9A-F]{15}")  # the time in nanoseconds.  Proxies leave this header alone
+
 MINIO_OWNER = {"DisplayName": "minio", "ID": "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4"}
 """Of the buckets of every MinIO.  It shows one behind a proxy that replaces the header Server, as nginx does."""
 
@@ -183,12 +185,13 @@ class Service:
     :param timeout: seconds without an answer after which a request is repeated.
     :ivar now_ms: the time of its last answer, by its own clock.
     :ivar refuses_tags: it has refused an upload with tags, and taken the same one without.
+    :ivar has_folders: it may be MinIO, which keeps its objects in the folders of a file system.
     :ivar is_cloudflare: it may be R2, where the ETags of uploads in parts prove nothing, and names that are equal in
         Unicode's form NFC are one object.
     """
 
     _hints = HINTS
-    is_dfs = is_cloudflare = refuses_tags = False
+    is_dfs = is_cloudflare = has_folders = refuses_tags = False
 
     def __init__(
         self, reactor: Any, threads: IThreads, endpoint: str | None, profile: str | None, timeout: float, pool: int
@@ -330,6 +333,8 @@ class Service:
         if server.startswith("MinIO"):
             self.is_minio = True
             self.client.meta.events.register("before-call.s3.GetObject", _ask_for_tags, unique_id="dfs-tags")
+        request_id = str(answer["ResponseMetadata"].get("RequestId", ""))
+        self.has_folders = self.is_minio or (not self.is_dfs and bool(MINIO_REQUEST_ID.fullmatch(request_id)))
         return host_id
 
     async def probe_cors(self) -> None:

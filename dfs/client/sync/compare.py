@@ -43,7 +43,7 @@ class Entry:
     alone there.
 
     A file of the cluster has ``info``, and an object has an ``etag``, and ``headers`` if they were asked for.
-    One of the past has a ``version``.
+    One of the past has a ``version``.  An object that a mirror keeps under an ``alias`` has that whole key.
     """
 
     size: int = 0
@@ -55,6 +55,7 @@ class Entry:
     etag: str = ""
     headers: Mapping[str, str] | None = None
     version: str = ""
+    alias: str = ""
 
 
 Level = dict[str, Entry]

@@ -121,7 +121,7 @@ class MinioTests(GuideCase):
         ours = self.start_cluster()
         self.assertEqual(self.type(restore)[1], "")
         restored = bucket_contents(ours, "photos")
-        self.assertEqual(restored, photos | {"film": photos["film"] | {"ETag": restored["film"]["ETag"]}})
+        self.assertEqual(restored, photos)
         self.assertEqual(ours.get_bucket_tagging(Bucket="photos")["TagSet"], [{"Key": "site", "Value": "first"}])
         self.assertIn("copied 0 files", self.type(take_over)[0])
         self.second_site(*second_site, restored)
@@ -142,14 +142,14 @@ class MinioTests(GuideCase):
             self.assertEqual(ours.list_objects_v2(Bucket="empty")["KeyCount"], int(is_new))
 
     def refused_name(self):
-        """MinIO takes no name with an empty part.  That holds up no other."""
+        """MinIO takes no name with an empty part, so that file gets an alias."""
         run = "mirror", "run", "cloud", "s3://backup/photos", "--profile", "offsite", "--once"
         self.dfs("put", "-", "--name", "photos/a//b", data=b"odd")
         self.dfs("put", "-", "photos/new", data=b"new")
-        self.assertIn("photos/a//b: ", self.dfs(*run, code=1))
-        self.assertEqual(self.document("status")["mirrors"][0]["refused"], 1)
+        self.assertIn("copied 2 files", self.dfs(*run))
+        self.assertEqual(self.document("status")["mirrors"][0]["refused"], 0)
         self.dfs("rm", "--name", "photos/a//b", "--name", "photos/new")
-        self.assertIn("1 deleted", self.dfs(*run))
+        self.assertIn("2 deleted", self.dfs(*run))
 
     def second_site(self, add, run, promote, photos):
         self.type(add)

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from dfs.client.base import BaseClient
 from dfs.client.errors import BadName, DFSError, FileExists, FileNotFound, Unavailable
@@ -28,6 +28,7 @@ from dfs.raft.survivor import epoch_of
 
 if TYPE_CHECKING:
     from dfs.client.sync.bucket import Bucket
+    from dfs.client.sync.layout import Known, Layout
 
 JSON = "application/json"
 
@@ -70,8 +71,12 @@ class FolderLocation:
     title: str
 
     def below(self, path: str) -> FolderLocation:
-        """The location of a folder within this one."""
+        """The location of a copy that begins in a folder of this one."""
         return evolve(self, prefix=self.prefix + path, title=self.title + path)
+
+    def within(self, path: str) -> FolderLocation:
+        """The part of this copy whose paths begin so, for reading."""
+        return self.below(path)
 
     def listing(self) -> Listing:
         return stored_listing(self.client, self.prefix)
@@ -152,27 +157,35 @@ class FolderLocation:
 
 @frozen
 class BucketLocation:
-    """The objects of a bucket, below a prefix, that hold a mirror's copy.  It has the calls of FolderLocation."""
+    """The objects of a bucket, below a prefix, that hold a mirror's copy.  It has the calls of FolderLocation.
+
+    :ivar inside: the end of the bucket's prefix that lies within the copy.  Aliases lie at the top of the copy.
+    :ivar known: what a round has learned of the bucket.  Without it, each call asks anew.
+    """
 
     setup: Setup
     bucket: Bucket
     title: str
+    inside: str = ""
+    known: Known | None = field(default=None, eq=False)
 
     def below(self, path: str) -> BucketLocation:
-        return evolve(self, bucket=evolve(self.bucket, prefix=self.bucket.prefix + path), title=self.title + path)
+        return BucketLocation(self.setup, evolve(self.bucket, prefix=self.bucket.prefix + path), self.title + path)
+
+    def within(self, path: str) -> BucketLocation:
+        return evolve(self.below(path), inside=self.inside + path)
+
+    def _layout(self) -> Layout:
+        from dfs.client.sync.layout import Known, Layout
+
+        return Layout(evolve(self.bucket, prefix=self.bucket.prefix.removesuffix(self.inside)), self.known or Known())
 
     def listing(self) -> Listing:
-        return self.bucket.entries()
+        return self._layout().listing(self.inside)
 
     async def lookup(self, path: str) -> Entry | None:
-        from dfs.client.sync.bucket import BadAnswer, Refused
-
         try:
-            return await self.bucket.head(path)
-        except BadAnswer:
-            return Entry(-1)
-        except (FileNotFound, Refused):  # the second: no object can have this name
-            return None
+            return await self._layout().lookup(self.inside + path)
         except Unavailable:
             raise
         except DFSError:
@@ -199,10 +212,12 @@ class BucketLocation:
         return evolve(state, version=state.version and etag)
 
     async def fenced(self, state: State) -> BucketLocation:
-        """Return this location unchanged.  S3 cannot make the change of one object depend on another, so a bucket has
+        """The same location for one round.  S3 cannot make the change of one object depend on another, so a bucket has
         no fence.
         """
-        return self
+        from dfs.client.sync.layout import Known
+
+        return evolve(self, known=Known())
 
     async def own_stamp(self) -> int:
         return 0
@@ -220,11 +235,20 @@ class BucketLocation:
         return Site(await service.host_id(self.bucket.name), f"{self.bucket.name}/", f"{self.title} at {host}")
 
     def route_from(self, client: BaseClient, prefix: str, repairs: bool = False) -> FlatRoute:
-        from dfs.client.sync.s3 import ToBucket
+        from dfs.client.sync.s3 import ToMirror
 
         use = self.setup
         budget = use.route_budget()
-        return ToBucket(client, use.transfer, use.runtime, prefix, self.bucket, limit=use.limit, budget=budget)
+        return ToMirror(
+            client,
+            use.transfer,
+            use.runtime,
+            prefix,
+            self.bucket,
+            limit=use.limit,
+            budget=budget,
+            layout=self._layout(),
+        )
 
     def route_to(self, client: BaseClient, prefix: str) -> FlatRoute:
         from dfs.client.sync.s3 import FromMirror

@@ -47,6 +47,7 @@ class Profile:
     :ivar parts_etag: "md5" as at Amazon, "random" in that form, or "plain" for one that looks like a single MD5.
     :ivar write_gap: seconds within which a second write of a key gets 429, or with ``reorders`` lands before the first.
     :ivar folds_names: names that are equal in Unicode's form NFC are one object.
+    :ivar hides_below: a listing lacks ``a/b`` while ``a`` has any version or a delete marker.
     :ivar versions: "listed", "none", or "unnamed" for a listing without version ids.
     :ivar min_part: bytes.  Tests lower it, and ``page``, the keys in one answer to a listing.
     """
@@ -69,12 +70,19 @@ class Profile:
     write_gap: float = 0.0
     reorders: bool = False
     folds_names: bool = False
+    hides_below: bool = False
     versions: str = "listed"
     min_part: int = 5 << 20
     page: int = 1000
 
 
 AMAZON = Profile()
+
+MINIO = Profile(  # as seen with the real one, which the fire drill runs
+    server="MinIO",
+    bad_name=r"//|(^|/)\.\.?(/|$)|[^/]{256}",
+    hides_below=True,
+)
 
 R2 = Profile(  # developers.cloudflare.com/r2/
     server="cloudflare",
@@ -394,6 +402,9 @@ class StandIn(ThreadingHTTPServer):
         query = request.query
         prefix = self._folded(query.get("prefix", ""))
         histories = [each for key, each in self.buckets[request.bucket].items() if key.startswith(prefix)]
+        if self.profile.hides_below:
+            folders = tuple(f"{key}/" for key in self.buckets[request.bucket])
+            histories = [each for each in histories if not each[-1].key.startswith(folders)]
         histories.sort(key=lambda versions: versions[-1].key)
         has_versions = self.profile.versions != "none"
         if "list-type" in query:

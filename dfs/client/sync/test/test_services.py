@@ -213,9 +213,8 @@ class ProfileTests(ServiceCase):
         self.assert_restores()
 
         self.serve(ALL_LIMITS)
-        self.put("line\nbreak")
         self.attempt(f"run m {TARGET} --once")
-        self.assertEqual(self.status().refused, 2)
+        self.assertEqual(self.status().refused, 1)
         self.assertEqual(self.service.objects().keys(), {"p/kept", "p/old", "p/gone", f"p/{STATE}"})
 
     def test_writes_are_spaced(self):
@@ -227,17 +226,19 @@ class ProfileTests(ServiceCase):
         self.assertEqual(self.service.hasty, [])
 
     def test_other_spelling(self):
-        """At R2, a rename to an equal name does not delete the copy, and of two such names one is refused."""
+        """At R2, a rename to an equal name does not delete the copy, and two such names are both kept."""
         self.serve(services.R2)
         self.put("cafe\u0301")
+        self.sync("dfs:a", TARGET)
         self.run_once()
         self.do(self.fs.rename("a/cafe\u0301", "a/caf\u00e9"))
         self.run_once()
         self.assert_restores()
 
         self.put("cafe\u0301", content=b"other")
-        self.attempt(f"run m {TARGET} --once")
-        self.assertEqual(self.status().refused, 1)
+        self.assertEqual(self.sync("dfs:a", TARGET), [set(), {"cafe\u0301"}])
+        self.run_once()
+        self.assert_restores("c/")
         self.assertEqual(self.service.objects()["p/caf\u00e9"].body, "cafe\u0301".encode())
 
     def test_no_past(self):
