@@ -262,7 +262,6 @@ async def restore(
                 f"the files get the default lock of {top_folder(prefix)}, and not their former locks or holds"
             )
 
-        await restore_marker(client, prefix, state.marker)  # its mode guards the files while they come
         fetched = await fetch(client, location, prefix, state, force, observer.progress)
         if not fetched.failures:  # a quota or a rule of expiry could hinder the next try
             await _put_to_use(client, prefix, state, observer.warn)
@@ -296,6 +295,7 @@ async def fetch(
             else:
                 yield step
 
+    await restore_marker(client, prefix, state.marker)  # its mode guards the files while they come
     route = location.route_to(client, prefix)
     inventory = Inventory(state)
     stored = partial(stored_listing, client, prefix)
