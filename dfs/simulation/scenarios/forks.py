@@ -172,6 +172,7 @@ async def nothing_is_erased(env: Environment) -> None:
     for name in ("deleted", "d/converted", "other"):
         await env.put(name)
     await open_fork(env)
+    await env.sleep(2.0)  # the trash would spare what was deleted in the second in which the two sides parted
     files = env.client.files
     await files.delete("deleted")
     del env.stored["deleted"]
