@@ -25,6 +25,8 @@ from xml.sax.saxutils import escape
 
 from attrs import Factory, define, evolve, frozen
 
+from dfs.client.sync.test.line import Line
+
 META = "x-amz-meta-"
 STORED = "content-type", "cache-control", "content-disposition", "content-encoding", "content-language", "expires"
 
@@ -208,7 +210,8 @@ class StandIn(ThreadingHTTPServer):
     """
     :ivar buckets: by bucket and key, the versions of an object, oldest first.
     :ivar clock: gives the wall time.  Beside a simulated cluster, it must be the simulated one.
-    :ivar seen: all requests.
+    :ivar line: breaks, and fails single requests.  It is sound until a test sets another.
+    :ivar seen: all requests that arrived.
     :ivar hasty: the keys that were written twice within the profile's ``write_gap``.
     :ivar tamper: is called with each request and its answer, and returns the answer that is sent.
     """
@@ -222,6 +225,7 @@ class StandIn(ThreadingHTTPServer):
         self.clock = clock
         self.buckets = {name: {} for name in buckets}
         self.uploads = {}
+        self.line = Line()
         self.seen = []
         self.hasty = []
         self.tamper = lambda request, answer: answer
@@ -374,10 +378,13 @@ class StandIn(ThreadingHTTPServer):
         stored, received = self.uploads[upload_id]
         if request.method == "PUT":
             received[int(request.query["partNumber"])] = request.body
+            stored.time = self.clock()
             return Answer(200, {"etag": f'"{md5(request.body).hexdigest()}"', "content-length": "0"})
         if request.method == "DELETE":
             del self.uploads[upload_id]
             return Answer(204)
+        if request.method == "GET":
+            return self._list_parts(stored, received, int(request.query.get("part-number-marker", 0)))
 
         parts = [part for _, part in sorted(received.items())]
         lengths = tuple(map(len, parts))
@@ -395,6 +402,17 @@ class StandIn(ThreadingHTTPServer):
         self._write(request.bucket, evolve(stored, body=b"".join(parts), etag=etag, parts=lengths))
         del self.uploads[upload_id]
         return document("CompleteMultipartUploadResult", elements(ETag=f'"{etag}"'))
+
+    def _list_parts(self, stored, received, after):
+        left = sorted(number for number in received if number > after)
+        page = left[: self.profile.page]
+        rows = elements(IsTruncated=str(len(page) < len(left)).lower(), NextPartNumberMarker=max(page, default=0))
+        for number in page:
+            part = received[number]
+            etag = f'"{md5(part).hexdigest()}"'
+            row = elements(PartNumber=number, Size=len(part), ETag=etag, LastModified=iso_time(stored.time))
+            rows += f"<Part>{row}</Part>"
+        return document("ListPartsResult", rows)
 
     # ---- buckets
 
@@ -453,9 +471,13 @@ class Handler(BaseHTTPRequestHandler):
         url = urlsplit(self.path)
         bucket, _, key = url.path[1:].partition("/")
         headers = {name.lower(): value for name, value in self.headers.items()}
-        body = self.rfile.read(int(headers.get("content-length", 0)))
         query = dict(parse_qsl(url.query, keep_blank_values=True))
-        answer = self.server.answer(Request(self.command, bucket, unquote(key), query, headers, body))
+        line = self.server.line
+
+        def serve(body):
+            return self.server.answer(Request(self.command, bucket, unquote(key), query, headers, body))
+
+        answer = line.exchange(self.rfile, int(headers.get("content-length", 0)), serve, error)
 
         body = answer.body
         has_body = self.command != "HEAD" and answer.status != 204
@@ -469,6 +491,6 @@ class Handler(BaseHTTPRequestHandler):
             self.send_header(name, value)
         self.end_headers()
         if has_body:
-            self.wfile.write(body)
+            line.write(self.wfile, body)
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
