@@ -4,7 +4,7 @@
 source                             route
 =================================  =====================================================================
 one chunk up to 4 MiB, in memory   shares its requests with other such files (:mod:`dfs.client.small`)
-a path                             has a manifest, so it can be resumed
+a path, or a resumable stream      has a manifest, so it can be resumed
 anything else, and every part      is streamed once, chunk by chunk
 =================================  =====================================================================
 
@@ -28,12 +28,13 @@ from dfs.client.results import UploadResult
 from dfs.client.small.requests import SharedRequests
 from dfs.client.small.transfer import upload_small
 from dfs.client.upload.begin import UploadOptions, with_scheme
+from dfs.client.upload.resumable import ResumableStream, upload_resumable
 from dfs.client.upload.sources import ISource, StreamSource, from_file_object, from_iterator
 from dfs.client.upload.upload import upload_path, upload_stream
 from dfs.protocol.limits import MAX_MEDIUM
 from dfs.protocol.values import PIECE
 
-Uploadable = str | os.PathLike[str] | bytes | BinaryIO | AsyncIterator[bytes] | ISource
+Uploadable = str | os.PathLike[str] | bytes | BinaryIO | AsyncIterator[bytes] | ISource | ResumableStream
 
 
 def upload_any(
@@ -54,6 +55,8 @@ def upload_any(
         return (_upload_held if len(source) > PIECE else _upload_batched)(requests, source, options, progress)
     if isinstance(source, str | os.PathLike):
         return upload_path(context, os.path.abspath(source), options, progress)
+    if isinstance(source, ResumableStream):
+        return upload_resumable(context, source, options, progress)
     if isinstance(source, AsyncIterator):
         source = from_iterator(source, options.chunk_size_for(None))
     if isinstance(source, StreamSource):
@@ -66,8 +69,8 @@ def upload_any(
 
 def check_source(source: object) -> None:
     """Raises TypeError unless ``source`` is of a type that can be uploaded."""
-    is_usual = isinstance(source, bytes | str | os.PathLike | AsyncIterator) or hasattr(source, "read")
-    if not is_usual and not ISource.providedBy(source):
+    is_usual = isinstance(source, bytes | str | os.PathLike | AsyncIterator | ResumableStream)
+    if not is_usual and not hasattr(source, "read") and not ISource.providedBy(source):
         raise TypeError(f"a source is a path, bytes, a file or an async iterator, not {type(source).__name__}")
 
 

@@ -9,12 +9,15 @@ run              one run: compare, copy, delete.  It is the same for all sides
 compare          how two sides differ: folder by folder for a disk, name by name for a bucket
 exclude          the patterns of --exclude
 route            the base of all routes, which copy and delete in one direction; the rate limit
+long_files       the queue in which long files wait, so that the others pass them
 disk             the routes to and from a folder of this machine
 s3               the routes to and from a bucket
 sender           sends a file to a bucket, whole or in parts
+open_uploads     the notes by which an upload in parts is resumed or aborted
 download         reads an object, and verifies it
 cluster          the route to another cluster, which a mirror takes
 bucket           the calls to an S3 service, and their errors
+retries          when a request to that service is repeated
 bucket_settings  the table of a bucket's settings, and of what carries each to another bucket
 exposure         whether a folder is more public than the bucket that its files come from
 objects          an object's headers as a file's properties, and back

@@ -1,6 +1,6 @@
 """Makes the calls to an S3 service with boto3 on threads, and turns their errors into DFSErrors.
 
-boto3 finds endpoint and credentials, signs, and repeats a request that failed.
+boto3 finds endpoint and credentials, and signs.  It sends each request once, and retries.py says when it is repeated.
 
 Only what all services offer is needed; test/services.py has their differences.  An answer that lacks something, or
 cannot be parsed, raises BadAnswer, which concerns that one request.
@@ -28,10 +28,12 @@ from botocore.config import Config
 from botocore.parsers import ResponseParserError
 from botocore.session import Session
 from botocore.utils import parse_timestamp
+from urllib3.exceptions import SSLError
 
 from dfs.client.errors import BadRequest, DFSError, FileNotFound, PermissionDenied, Unavailable
 from dfs.client.sync.bucket_settings import SETTINGS, BucketSetting
 from dfs.client.sync.compare import Entry, Listing
+from dfs.client.sync.retries import Retries, RetryLimits
 from dfs.client.sync.route import RequestFailed
 from dfs.codec.text import pasted
 from dfs.runtime.concurrency import pause
@@ -41,8 +43,8 @@ from dfs.runtime.locks import Lock
 
 T = TypeVar("T")
 
-MAX_RESUMES = 3
-"""How often in a row a download is continued without getting any further."""
+FIRST_PATIENCE = 5.0
+"""Seconds for which a service is tried that has never answered.  Its address is more likely wrong than its line."""
 
 MAX_FAILURES = 32
 """If the service fails on so many requests in a row, it is taken to be down or full."""
@@ -51,6 +53,9 @@ TOKEN_SECONDS = 3600
 
 WRITE_GAP = 1.0
 """Seconds between two writes of one key.  R2 and Google Cloud Storage refuse a faster one, and B2 may reorder them."""
+
+NOTE_PREFIX = ".dfs-upload-"
+"""Begins the path of a note on an open upload (see open_uploads.py)."""
 
 CHECKSUM_HEADER = "x-amz-checksum-"
 
@@ -64,7 +69,7 @@ MINIO_OWNER = {"DisplayName": "minio", "ID": "02d6176db174dc93cb1b899f7c6078f086
 KEYS_HINT = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or choose a profile with --profile"
 ADDRESS_HINT = "check --endpoint-url or AWS_ENDPOINT_URL"
 PADDED_SECRET_HINT = "AWS_SECRET_ACCESS_KEY begins or ends with a space; remove that, unless it belongs to the key"
-CONNECTION_ERRORS = (boto.ConnectionError, boto.HTTPClientError, boto.IncompleteReadError)
+CONNECTION_ERRORS = (boto.ConnectionError, boto.HTTPClientError, boto.IncompleteReadError, SSLError)
 PARSE_ERRORS = (ResponseParserError, LookupError, ValueError, TypeError, AttributeError, OverflowError)
 """What botocore raises for an answer that is not as its model says."""
 
@@ -95,6 +100,10 @@ class Garbled(Refused):
     """The request did not arrive as it was sent.  The same one may succeed later."""
 
 
+class BadDigest(Garbled):
+    """The bytes of the request were changed on the way."""
+
+
 class BadAnswer(Garbled):
     """The answer lacks something, or cannot be parsed."""
 
@@ -107,6 +116,10 @@ class ServiceFailed(DFSError):
 
 class ServerError(ServiceFailed, RequestFailed):
     """The service answered with a status of 5xx, or hung up."""
+
+
+class Full(ServiceFailed):
+    """The service has no space left, or a quota is used up."""
 
 
 class Unsupported(ServiceFailed):
@@ -123,8 +136,8 @@ BY_CODE: dict[str, type[DFSError]] = {
     "MethodNotAllowed": NotAllowed,
     "PreconditionFailed": Replaced,
     "InvalidArgument": InvalidArgument,
-    "BadDigest": Garbled,
-    "XAmzContentSHA256Mismatch": Garbled,
+    "BadDigest": BadDigest,
+    "XAmzContentSHA256Mismatch": BadDigest,
     "IncompleteBody": Garbled,
     "RequestTimeout": Garbled,
     "ClientDisconnect": Garbled,  # R2
@@ -138,8 +151,12 @@ BY_STATUS: dict[int, type[DFSError]] = {
     404: FileNotFound,
     429: ServiceFailed,
     501: Unsupported,
-    507: ServiceFailed,  # it is full
+    507: Full,
 }
+
+PASSING = (Unavailable, ServiceFailed, Garbled)
+LASTING = (Full, Unsupported, BadAnswer)
+"""A request is repeated after an error that is among PASSING, and not among these."""
 
 UNANSWERED = (PermissionDenied, Refused, ServiceFailed, FileNotFound)
 """What comes of a question that the keys may not ask, or that the service does not know."""
@@ -182,7 +199,10 @@ class WriteSpacing:
 class Service:
     """One S3 endpoint.  Creating it blocks, and raises CommandFailed.
 
-    :param timeout: seconds without an answer after which a request is repeated.
+    :param timeout: seconds without an answer after which a request is repeated.  One that the service fails on is
+        repeated for as long.
+    :param max_outage: seconds for which a request is repeated while the service cannot be reached.
+    :param warn: is told once of each outage that has lasted for ``timeout``, and is waited for longer.
     :ivar now_ms: the time of its last answer, by its own clock.
     :ivar refuses_tags: it has refused an upload with tags, and taken the same one without.
     :ivar has_folders: it may be MinIO, which keeps its objects in the folders of a file system.
@@ -194,8 +214,19 @@ class Service:
     is_dfs = is_cloudflare = has_folders = refuses_tags = False
 
     def __init__(
-        self, reactor: Any, threads: IThreads, endpoint: str | None, profile: str | None, timeout: float, pool: int
+        self,
+        reactor: Any,
+        threads: IThreads,
+        endpoint: str | None,
+        profile: str | None,
+        timeout: float,
+        pool: int,
+        max_outage: float = 0.0,
+        warn: Callable[[str], None] = lambda _: None,
     ) -> None:
+        self._reactor = reactor
+        self._warn = warn
+        self._has_answered = self._has_warned = False
         self._threads = threads
         self._failures = self.now_ms = 0
         self.is_minio = self.allows_any_origin = False
@@ -206,6 +237,7 @@ class Service:
             connect_timeout=timeout,
             read_timeout=timeout,
             max_pool_connections=pool,
+            retries={"total_max_attempts": 1},
             signature_version="s3v4",
             # Many services refuse the checksums that boto3 adds by default.  All of them check Content-MD5.
             request_checksum_calculation="when_required",
@@ -219,6 +251,7 @@ class Service:
                 endpoint = session.get_scoped_config().get("endpoint_url")
             self.client = boto3.Session(botocore_session=session).client("s3", endpoint_url=endpoint, config=config)
             credentials = session.get_credentials()
+            self._limits = RetryLimits(timeout, max(timeout, max_outage), session.get_config_variable("max_attempts"))
         except (boto.BotoCoreError, ValueError) as error:
             raise CommandFailed(f"cannot use S3: {error}", "check the flags and the AWS configuration", 2) from error
         if credentials is None:
@@ -243,6 +276,8 @@ class Service:
         self.client.meta.events.register("after-call.s3", self._note_time)
 
     def _note_time(self, http_response: Any, **_: Any) -> None:
+        self._has_answered = True
+        self._has_warned = False
         with suppress(ValueError, OverflowError):  # without a time, nothing counts as old
             self.now_ms = int(parsedate_to_datetime(http_response.headers.get("date", "")).timestamp()) * 1000
 
@@ -251,10 +286,19 @@ class Service:
         self.client.meta.events.register("before-call.s3.GetObject", _ask_for_checksum)
 
     async def run(self, function: Callable[..., T], *arguments: Any) -> T:
-        """Run a blocking function that uses ``client`` on a thread, and translate its errors.  Raises DFSError."""
+        """Run a blocking function once on a thread, and translate its errors.  Raises DFSError."""
+        with self._translated():
+            result: T = await self._threads.run(function, *arguments)
+        return result
+
+    async def request(self, function: Callable[..., T], *arguments: Any) -> T:
+        """Run a blocking function that uses ``client``, and repeat it after an error that may pass.  Raises DFSError.
+
+        The function must give the same result when it is called again.  The pages of a paginator do not: after an error
+        they just end.
+        """
         try:
-            with self._translated():
-                result: T = await self._threads.run(function, *arguments)
+            result = await self._repeat(function, *arguments)
         except ServiceFailed as error:
             self._failures += not isinstance(error, Unsupported)
             if self._failures < MAX_FAILURES:
@@ -264,16 +308,37 @@ class Service:
         self._failures = 0
         return result
 
+    async def _repeat(self, function: Callable[..., T], *arguments: Any) -> T:
+        limits = self._limits
+        if not self._has_answered:
+            patience = min(limits.errors, FIRST_PATIENCE)
+            limits = evolve(limits, errors=patience, outage=patience)
+        retries = Retries(limits)
+
+        while True:
+            try:
+                return await self.run(function, *arguments)
+            except LASTING:
+                raise
+            except PASSING as error:
+                now = self._reactor.seconds()
+                if (seconds := retries.failed(now, isinstance(error, Unavailable))) is None:
+                    raise
+            if limits.errors <= retries.outage_length(now) < limits.outage and not self._has_warned:
+                self._has_warned = True
+                self._warn(f"{self.url} cannot be reached; dfs waits up to {limits.outage:g} s for it")
+            await pause(self._reactor, seconds)
+
     async def call(self, operation: str, **parameters: Any) -> Any:
         """Make one request.  Raises DFSError."""
-        return await self.run(lambda: getattr(self.client, operation)(**parameters))
+        return await self.request(lambda: getattr(self.client, operation)(**parameters))
 
     async def write(self, at: Mapping[str, str], function: Callable[[], T]) -> T:
         """Run a function that replaces or deletes an object, WRITE_GAP after the last one for its key."""
         if self.is_minio or self.is_dfs:
-            return await self.run(function)
+            return await self.request(function)
         await self._spacing.wait(at["Bucket"], at["Key"])
-        result = await self.run(function)
+        result = await self.request(function)
         self._spacing.note(at["Bucket"], at["Key"])
         return result
 
@@ -288,7 +353,7 @@ class Service:
         reaches ``limit`` bytes.
         """
         resource = _Resource(path and self.url.rstrip("/") + path, urlencode(query, quote_via=quote))
-        return await self.run(self._fetch, bucket, resource, limit, path or f"/{bucket}?{next(iter(query))}")
+        return await self.request(self._fetch, bucket, resource, limit, path or f"/{bucket}?{next(iter(query))}")
 
     async def metrics(self, path: str, limit: int) -> bytes:
         """GET a page of MinIO's metrics, which takes a token instead of a signature.  It may have ``limit`` bytes."""
@@ -302,9 +367,9 @@ class Service:
                 headers["X-Amz-Security-Token"] = keys.token
             return self._fetch("minio", _Resource(self.url.rstrip("/") + path, "", headers), limit, path)
 
-        return await self.run(fetch)
+        return await self.request(fetch)
 
-    def _fetch(self, bucket: str, resource: _Resource, limit: int, title: str, tries: int = MAX_RESUMES) -> bytes:
+    def _fetch(self, bucket: str, resource: _Resource, limit: int, title: str) -> bytes:
         """Send a GetObject with another URL, because boto3 parses the answer of every other operation.  It blocks."""
         try:
             with closing(self.client.get_object(Bucket=bucket, Key="-", Resource=resource)["Body"]) as body:
@@ -314,10 +379,6 @@ class Service:
         except boto.ClientError as error:
             error.operation_name = f"GET {title}"
             raise
-        except (boto.ResponseStreamingError, boto.IncompleteReadError):
-            if tries == 1:
-                raise
-        return self._fetch(bucket, resource, limit, title, tries - 1)
 
     async def host_id(self, bucket: str) -> str:
         """Make a first request, and return the host id in its answer.  In that header a gateway of dfs names its
@@ -347,7 +408,7 @@ class Service:
 
     async def buckets(self) -> dict[str, int | None]:
         """The names of all buckets, each with the wall time in ms at which it was made."""
-        pages: list[Any] = await self.run(list, self.client.get_paginator("list_buckets").paginate())
+        pages: list[Any] = await self.request(lambda: list(self.client.get_paginator("list_buckets").paginate()))
         self.is_minio |= pages[0].get("Owner") == MINIO_OWNER
         found = [bucket for page in pages for bucket in page.get("Buckets", ())]
         return {
@@ -379,7 +440,7 @@ class Service:
             code = found.get("Code") or str(status)
             kind = BY_STATUS.get(status, ServerError if status >= 500 else Refused)
             if "Quota" in code:  # it is full, whether it says so by 400 or by 403
-                kind = ServiceFailed
+                kind = Full
             kind = BY_CODE.get(code, kind)
             message = f"{self.url} answered {code} to {error.operation_name}: {found.get('Message') or 'no reason'}"
             raise kind(message, self._hints.get(code, "")) from error
@@ -497,6 +558,11 @@ def new_md5(data: bytes = b"") -> Any:
     return hashlib.md5(data, usedforsecurity=False)
 
 
+def is_note(path: str) -> bool:
+    """Whether a path below a bucket's prefix is that of a note on an open upload."""
+    return path.startswith(NOTE_PREFIX) and bool(re.fullmatch("[0-9a-f]{32}", path.removeprefix(NOTE_PREFIX)))
+
+
 def md5_of(data: bytes) -> bytes:
     return bytes(new_md5(data).digest())
 
@@ -528,7 +594,13 @@ class Bucket:
                 if not isinstance(error, (FileNotFound, *UNSUPPORTED)):
                     yield f"{row.title} (could not be read)"
 
-    def entries(self) -> Listing:
+    async def entries(self) -> Listing:
+        """Every object but the notes on open uploads, by its path below the prefix, in the service's order."""
+        async for path, entry in self.listed():
+            if not is_note(path):
+                yield path, entry
+
+    def listed(self) -> Listing:
         """Every object, by its path below the prefix, in the service's order."""
         return self._present() if self.until_ms is None else self._past(self.until_ms)
 
@@ -560,22 +632,25 @@ class Bucket:
 
     async def _version_pages(self, prefix: str) -> AsyncIterator[Any]:
         """Yield the pages of a listing of versions.  Raises Refused if the service has none as S3 has."""
-        paginator = self.service.client.get_paginator("list_object_versions")
-        pages = iter(paginator.paginate(Bucket=self.name, Prefix=prefix))
+        after: dict[str, str] = {}
         unlisted = Refused(f"{self.service.url} does not list versions as S3 does", "restore without --at")
         while True:
             try:
-                page = await self.service.run(next, pages, None)
+                page = await self.service.call("list_object_versions", Bucket=self.name, Prefix=prefix, **after)
             except Unsupported as error:
                 raise unlisted from error
-            if page is None:
-                return
-            is_cut = page.get("IsTruncated") and not page.get("NextKeyMarker")
+            markers = {
+                name: page[f"Next{name}"] for name in ("KeyMarker", "VersionIdMarker") if page.get(f"Next{name}")
+            }
+            is_cut = page.get("IsTruncated") and ("KeyMarker" not in markers or markers == after)
             versions = page.get("Versions", ())
             is_whole = all(each.get("VersionId") and each.get("LastModified") and "Size" in each for each in versions)
             if is_cut or not is_whole:
                 raise unlisted
             yield page
+            if not page.get("IsTruncated"):
+                return
+            after = markers
 
     def _listed(self, found: dict[str, Any]) -> tuple[str, Entry]:
         """Turn an object of a listing into its path and its Entry.  A size that is missing is -1, which no file has."""
@@ -594,14 +669,18 @@ class Bucket:
         return bool(answer.get("Status") == "Enabled")
 
     async def _present(self) -> Listing:
-        pages = iter(
-            self.service.client.get_paginator("list_objects_v2").paginate(Bucket=self.name, Prefix=self.prefix)
-        )
-        while (page := await self.service.run(next, pages, None)) is not None:
-            if "IsTruncated" not in page or (page["IsTruncated"] and not page.get("NextContinuationToken")):
+        after: dict[str, str] = {}
+        while True:
+            page = await self.service.call("list_objects_v2", Bucket=self.name, Prefix=self.prefix, **after)
+            token = page.get("NextContinuationToken")
+            is_cut = page.get("IsTruncated") and (not token or token == after.get("ContinuationToken"))
+            if "IsTruncated" not in page or is_cut:
                 raise Refused(f"{self.service.url} does not list objects as S3 does (ListObjectsV2)", ADDRESS_HINT)
             for found in sorted(page.get("Contents", ()), key=key_of):
                 yield self._listed(found)
+            if not page["IsTruncated"]:
+                return
+            after = {"ContinuationToken": token}
 
     async def head(self, path: str, version: str = "") -> Entry:
         """Look up an object and its headers.  A size that is missing is -1.  Raises FileNotFound."""
@@ -630,7 +709,7 @@ class Bucket:
             answer = self.service.client.get_object(**at)
             return bytes(answer["Body"].read()), answer
 
-        content, found = await self.service.run(read)
+        content, found = await self.service.request(read)
         self.service.note_age(at, found)
         time_ns = _time_ms(found) * 10**6 if found.get("LastModified") else 0
         headers = found["ResponseMetadata"]["HTTPHeaders"]
@@ -648,7 +727,7 @@ class Bucket:
             digest = b64encode(md5 or md5_of(body)).decode()
             return str(required(call(**at, Body=body, ContentMD5=digest, **parameters), "ETag"))
 
-        return await (self.service.run(send) if operation == "upload_part" else self.service.write(at, send))
+        return await (self.service.request(send) if operation == "upload_part" else self.service.write(at, send))
 
     async def change(self, operation: str, path: str, **parameters: Any) -> None:
         """Delete an object, or complete its upload."""

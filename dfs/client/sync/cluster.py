@@ -17,8 +17,11 @@ from dfs.client.remote_file import RemoteFile
 from dfs.client.sync import objects
 from dfs.client.sync.compare import Change, Entry
 from dfs.client.sync.identity import UploadTimes
+from dfs.client.sync.long_files import LONG_FILE, Paused
 from dfs.client.sync.route import READ_LENGTH, FlatRoute
 from dfs.client.upload.begin import LARGE_CHUNK_SIZE
+from dfs.client.upload.resumable import Kept, ResumableStream
+from dfs.client.upload_route import Uploadable
 from dfs.protocol.messages import FileInfo
 from dfs.runtime.cleanup import Afterwards
 
@@ -90,10 +93,17 @@ class ToCluster(FlatRoute):
                 await self.target.set_properties(name, properties, if_version=former.file_id)
                 return 0
             reads: deque[Deferred[bytes]] = deque()
-            pieces = self._pieces(file, reads, advance)
+            pieces = partial(self._pieces, file, reads, advance)
             with Afterwards(lambda: _drop(reads)):
+                source: Uploadable
+                if file.size > LONG_FILE:
+                    source = ResumableStream(info.digest.hex(), file.size, pieces, (Paused,))
+                elif file.size > READ_LENGTH:
+                    source = pieces()
+                else:
+                    source = b"".join([piece async for piece in pieces()])
                 await self.target.upload(
-                    b"".join([piece async for piece in pieces]) if file.size <= READ_LENGTH else pieces,
+                    source,
                     name,
                     replace=True,
                     properties=lambda: properties,  # from a function, so that the ETag is kept
@@ -104,20 +114,27 @@ class ToCluster(FlatRoute):
             return file.size
 
     async def _pieces(
-        self, file: RemoteFile, reads: deque[Deferred[bytes]], advance: Callable[[int], None]
+        self, file: RemoteFile, reads: deque[Deferred[bytes]], advance: Callable[[int], None], kept: Kept | None = None
     ) -> AsyncIterator[bytes]:
         """Yield the bytes of a file in order, reading ahead.
 
         :param reads: holds the reads that are under way and not yet waited for.
+        :param kept: what the target has of a long file, which is left out.
         """
+        start = 0
+        if kept is not None:
+            start = kept.length
+            advance(start)
         length = max(READ_LENGTH, file.info.chunk_size)
-        offsets = iter(range(0, file.size, length))
+        offsets = iter(range(start, file.size, length))
         ahead = 1 if length > LARGE_CHUNK_SIZE else max(2, READ_AHEAD_BYTES // length)  # the upload holds one more
         while True:
             for offset in islice(offsets, ahead - len(reads)):
                 reads.append(Deferred.fromCoroutine(self.read(file, offset, length)))
             if not reads:
                 return
+            if kept is not None and kept.is_resumable and self.long_files.is_paused:
+                raise Paused
             piece = await reads.popleft()
             advance(len(piece))
             yield piece

@@ -15,7 +15,6 @@ from dfs.client.errors import ChunkUnreadable
 from dfs.client.sync.bucket import (
     CHECKSUM_HEADER,
     CONNECTION_ERRORS,
-    MAX_RESUMES,
     BadAnswer,
     Bucket,
     ServiceFailed,
@@ -27,6 +26,9 @@ from dfs.client.sync.bucket import (
 from dfs.client.sync.compare import Entry
 from dfs.client.sync.objects import IN_PARTS, recorded_md5
 
+MAX_RESUMES = 3
+"""How often in a row a download is continued at once without getting any further."""
+
 
 class Download:
     """An object that is read from beginning to end, and compared with its ETag.  Everything here blocks.
@@ -35,7 +37,9 @@ class Download:
     for the length of each part.  That of an object encrypted with KMS says nothing about the bytes.  An object
     that dfs has uploaded in one piece has its MD5 in its record too, and either may prove the bytes.
 
-    :ivar is_verified: false if only the length can be checked.
+    ``ask_for_part`` and ``read`` may be called again after an error, and lose nothing by it.
+
+    :ivar identity: differs whenever the bytes may.  It is "" if the object has no ETag.
     :ivar fast_hash: of the bytes so far.
     :ivar etag: at the end, the ETag for a copy.
     """
@@ -52,6 +56,8 @@ class Download:
         self.etag = etag.lower()
         self._version = self._object | ({"IfMatch": f'"{etag}"'} if etag else {})
         self.done = 0
+        self._unread: list[bytes] = []  # what a read that failed had fetched
+        self._is_broken = False  # the body does not go on at ``done``
         self.fast_hash = xxh3_128()
         self._digests: list[bytes] = []
         self._digest = new_md5()
@@ -69,9 +75,26 @@ class Download:
         is_random = may_be_r2 if part_count else recorded == IN_PARTS  # the ETag is then no MD5
 
         self._trusts_etag = use_etag and bool(form) and not is_encrypted and not is_random
-        self._part_ends = self._ends(part_count) if self._trusts_etag and part_count else []
-        self._recorded_md5 = "" if recorded == IN_PARTS or self._part_ends else recorded
-        self.is_verified = self._trusts_etag or bool(self._recorded_md5)
+        self._part_count = part_count if self._trusts_etag else 0
+        self._part_ends: list[int] = []
+        self._recorded = "" if recorded == IN_PARTS else recorded
+        self.identity = (
+            ascii((bucket.service.url, self._object, etag, self.headers.get("last-modified"))) if etag else ""
+        )
+
+    @property
+    def _recorded_md5(self) -> str:
+        return "" if self._part_count else self._recorded
+
+    @property
+    def is_verified(self) -> bool:
+        """False if only the length can be checked."""
+        return self._trusts_etag or bool(self._recorded_md5)
+
+    @property
+    def lacks_parts(self) -> bool:
+        """Whether ``ask_for_part`` must be called before the first read."""
+        return len(self._part_ends) < self._part_count
 
     def _get_as_stored(self, listed: Entry) -> Any:
         """Request the object, so that it comes with the bytes that were stored.  Raises BadAnswer.
@@ -103,56 +126,86 @@ class Download:
                 return f"{name.removeprefix(CHECKSUM_HEADER).upper()}:{value}"
         return ""
 
-    def _ends(self, count: int) -> list[int]:
-        """Ask the service for the offset at which each part of the object ends.  The list is empty if it does not
-        tell."""
-        ends = [0]
-        for number in range(1, count + 1):
-            try:
-                part = self._client.head_object(**self._version, PartNumber=number)
-            except boto.ClientError as error:
-                if error.response["ResponseMetadata"]["HTTPStatusCode"] not in (400, 416, 501):
-                    raise
-                break
-            if part.get("PartsCount") != count:
-                break
-            ends.append(ends[-1] + max(0, part.get("ContentLength", 0)))
-        self._trusts_etag = len(ends) == count + 1 and ends[-1] == self.size
-        return ends[1:] if self._trusts_etag else []
+    def ask_for_part(self) -> None:
+        """Ask the service where the next part ends.  If it does not tell, the ETag cannot be checked."""
+        try:
+            part = self._client.head_object(**self._version, PartNumber=len(self._part_ends) + 1)
+        except boto.ClientError as error:
+            if error.response["ResponseMetadata"]["HTTPStatusCode"] not in (400, 416, 501):
+                raise
+            part = {}
+
+        start = self._part_ends[-1] if self._part_ends else 0
+        self._part_ends.append(start + max(0, part.get("ContentLength", 0)))
+        adds_up = self.lacks_parts or self._part_ends[-1] == self.size
+        if part.get("PartsCount") != self._part_count or not adds_up:
+            self._trusts_etag = False
+            self._part_count = 0
+            self._part_ends = []
 
     def read(self, length: int) -> bytes:
         """The next bytes, fewer only at the end.  The last call raises ChunkUnreadable if the bytes are wrong."""
-        pieces = []
-        end = min(self.size, self.done + length)
+        end = min(self.size, self.done - sum(map(len, self._unread)) + length)
         while self.done < end:
-            pieces.append(self._read(min([end, *self._part_ends[len(self._digests) :][:1]]) - self.done))
-            self._digest.update(pieces[-1])
-            self.fast_hash.update(pieces[-1])
-            self.done += len(pieces[-1])
-            while self._part_ends[len(self._digests) :][:1] == [self.done]:
-                self._digests.append(self._digest.digest())
-                self._digest = new_md5()
+            self._unread.append(self._read(end - self.done))
+            self._digest_next(self._unread[-1])
         if self.done == self.size:
             self._finish()
-        return b"".join(pieces)
+        content = b"".join(self._unread)
+        self._unread = []
+        return content
+
+    def skip(self, content: bytes) -> None:
+        """Take the next bytes from an earlier download, in place of the service's.  They are verified with the rest."""
+        self._break()
+        self._digest_next(content)
+        if self.done == self.size:
+            self._finish()
+
+    def _digest_next(self, content: bytes) -> None:
+        self.fast_hash.update(content)
+        rest = memoryview(content)
+        while rest:
+            number = len(self._digests)
+            end = self._part_ends[number] if number < len(self._part_ends) else self.size
+            piece, rest = rest[: end - self.done], rest[end - self.done :]
+            self._digest.update(piece)
+            self.done += len(piece)
+            if self._part_ends and self.done == end:
+                self._digests.append(self._digest.digest())
+                self._digest = new_md5()
 
     def _read(self, length: int) -> bytes:
-        if not length:
-            return b""
+        """Fetch some of the next bytes, with a new request if the last one broke off."""
         for _ in range(MAX_RESUMES):
+            if self._is_broken:
+                self._request_rest()
             with suppress(*CONNECTION_ERRORS):
                 if piece := bytes(self._body.read(length)):  # an answer without a length may just end
                     return piece
-            self._body.close()
-            rest = f"bytes={self.done}-"
-            answer = self._client.get_object(**self._version, Range=rest, AcceptsGzip=self._accepts_gzip)
-            self._body = answer["Body"]
-            if answer.get("ContentLength") != self.size - self.done:
-                break
+            self._break()
         raise ServiceFailed(f"the download broke off after {self.done} of {self.size} bytes", "run this again")
 
+    def _break(self) -> None:
+        self._body.close()
+        self._is_broken = True
+
+    def _request_rest(self) -> None:
+        answer = self._client.get_object(**self._version, Range=f"bytes={self.done}-", AcceptsGzip=self._accepts_gzip)
+        if answer.get("ContentLength") != self.size - self.done:
+            answer["Body"].close()
+            raise BadAnswer(f"the download cannot go on after {self.done} of {self.size} bytes", "run this again")
+        self._body = answer["Body"]
+        self._is_broken = False
+
+    def _has_more(self) -> bool:
+        """Whether bytes follow the expected ones.  To find the end also puts the connection back into the pool."""
+        with suppress(*CONNECTION_ERRORS):
+            return not self._is_broken and bool(self._body.read(1))
+        return False
+
     def _finish(self) -> None:
-        if "content-length" not in self.headers and self._body.read(1):
+        if "content-length" not in self.headers and self._has_more():
             raise BadAnswer(f"the service sent more than the {self.size} bytes that it lists", "run this again")
         found = self._digest.hexdigest()
         if self._part_ends:
@@ -170,7 +223,7 @@ class Download:
 
     def close(self) -> None:
         """Give up the connection, unless all was read."""
-        if self.done < self.size or self._body.read(1):  # the read puts the connection back into the pool
+        if self.done < self.size or self._has_more():
             self._body.close()
 
 

@@ -19,6 +19,10 @@ AT_ONCE = 16
 FAR_AT_ONCE = 64
 """Each small file waits for several round trips, so it takes many to fill a far link."""
 
+LONG_AT_ONCE = 3
+OUTAGE_PATIENCES = 20
+"""An outage of a service is waited for this many times the patience: ten minutes by default."""
+
 
 @frozen
 class TransferOptions:
@@ -29,7 +33,10 @@ class TransferOptions:
     :ivar min_copies: a stored file that has fewer is stored again.
     :ivar checksum: compare the bytes even where all else agrees.
     :ivar endpoint_url, profile: the S3 service.  The default is that of the AWS configuration.
-    :ivar patience: seconds without an answer after which a request to that service is repeated.
+    :ivar patience: seconds without an answer after which a request to that service is repeated.  One that the service
+        fails on is repeated for as long.
+    :ivar waits_for_line: a service that cannot be reached is waited for much longer.  A mirror does not do that,
+        because it reports the outage and tries again by itself.
     """
 
     parallel: int | None = None
@@ -42,10 +49,20 @@ class TransferOptions:
     profile: str | None = None
     ignore_etags: bool = False
     patience: float = 30.0
+    waits_for_line: bool = True
 
     @property
     def at_once(self) -> int:
         return self.parallel or AT_ONCE
+
+    @property
+    def long_at_once(self) -> int:
+        """How many of the files in flight may be long ones (see long_files.py)."""
+        return min(self.at_once, max(LONG_AT_ONCE, self.at_once // 5))
+
+    @property
+    def max_outage(self) -> float:
+        return self.patience * (OUTAGE_PATIENCES if self.waits_for_line else 1)
 
     def check_no_service(self, what: str) -> None:
         """Raises UsageError if an S3 service is chosen."""

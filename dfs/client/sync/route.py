@@ -17,9 +17,10 @@ from dfs.client.many import Ended, OnFileDone
 from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
 from dfs.client.sync.compare import Change, Entry
+from dfs.client.sync.long_files import LONG_FILE, LongFiles
 from dfs.client.sync.options import TransferOptions
 from dfs.runtime.byte_semaphore import ByteSemaphore
-from dfs.runtime.concurrency import for_each, pause
+from dfs.runtime.concurrency import for_each, gather, pause
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.locks import Semaphore, locked
 
@@ -50,6 +51,12 @@ class Route(ABC):
     @abstractmethod
     async def remove(self, change: Change) -> bool:
         """Delete a path from the target.  Returns whether it is gone.  Raises DFSError or OSError."""
+
+    async def clean_up(self, warn: Callable[[str, str], None]) -> None:
+        """Remove from the target what interrupted copies have left, and no later one will use.  Call it after
+        ``transfer``.  Raises Unavailable.
+        """
+        return
 
     async def remove_stored(self, change: Change) -> bool:
         """Delete a file of the cluster, unless it was replaced since the comparison."""
@@ -83,10 +90,12 @@ class Budget:
     """The semaphores that bound the memory of transfers.  Routes that run side by side share one Budget.
 
     :ivar large_files: a turn for each file above MAX_SMALL_FILE bytes that is in flight.
+    :ivar long_files: a further turn for each of those that is above LONG_FILE bytes.
     """
 
     def __init__(self, options: TransferOptions) -> None:
         self.large_files = Semaphore(options.at_once)
+        self.long_files = Semaphore(options.long_at_once)
         self._memory: dict[int, ByteSemaphore] = {}
 
     def memory(self, limit: int) -> ByteSemaphore:
@@ -98,10 +107,14 @@ class Budget:
 
 @frozen
 class FlatRoute(Route):
-    """A route whose other side has flat names as the cluster has: a bucket, or a second cluster."""
+    """A route whose other side has flat names as the cluster has: a bucket, or a second cluster.
+
+    :ivar long_files: those of its transfer.  A route carries out one transfer at a time.
+    """
 
     limit: RateLimit | None = field(default=None, kw_only=True)
     budget: Budget = field(default=Factory(lambda self: Budget(self.options), takes_self=True), kw_only=True, eq=False)
+    long_files: LongFiles = field(factory=LongFiles, init=False, eq=False)
 
     @abstractmethod
     async def is_same(self, path: str, one: Entry, other: Entry) -> bool:
@@ -110,11 +123,14 @@ class FlatRoute(Route):
 
     @abstractmethod
     async def _copy(self, change: Change, advance: Callable[[int], None]) -> int:
-        """Copy one file, and return its size."""
+        """Copy one file, and return its size.  That of a long file raises Paused if ``long_files`` asks for it."""
 
     async def transfer(self, changes: AsyncIterator[Change], on_file_done: OnFileDone, progress: Observer) -> None:
         reactor = self.runtime.reactor
         meter = Meter(reactor.seconds, None, progress)
+        long_files = self.long_files
+        long_files.reset()
+        in_flight = Semaphore(self._small_at_once())
 
         async def work(change: Change) -> None:
             size = 0
@@ -128,7 +144,18 @@ class FlatRoute(Route):
                 error = failure
             on_file_done(Ended(self.prefix + change.path, "", size, False, error))
 
-        await for_each(reactor, changes, work, self._small_at_once())
+        async def work_in_turn(change: Change) -> None:
+            await locked(in_flight, partial(work, change))
+
+        async def work_or_queue(change: Change) -> None:
+            await (long_files.add(change) if change.entry.size > LONG_FILE else work_in_turn(change))
+
+        async def take_changes() -> None:
+            await for_each(reactor, changes, work_or_queue, self._small_at_once())
+            long_files.close()
+
+        copy_long = long_files.run(reactor, work_in_turn, self.budget.long_files, self.options.long_at_once)
+        await gather(reactor, (copy_long, take_changes()))
 
     def _small_at_once(self) -> int:
         """The number of files of up to MAX_SMALL_FILE bytes that are copied at once."""

@@ -68,6 +68,7 @@ class Sync:
             await self._copy(self._route, self._comparison.changes())
         if {"add", "delete"} <= actions and not self._failures:
             await self._copy(self._route, _additions(self._comparison.changes()))
+        await self._route.clean_up(self._observer.warn)
         if "delete" in actions and self._failures:
             self._observer.warn("what the source lacks was not deleted, because of the failures above")
         elif "delete" in actions:

@@ -1,28 +1,38 @@
-"""Sends the bytes of a file to a bucket: in one request, or in parts."""
+"""Sends the bytes of a file to a bucket: in one request, or in parts.
+
+An upload in parts stays open after an error that may pass, and the next attempt sends only the parts that the service
+lacks.  open_uploads.py says how it is found again.
+"""
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
-from datetime import timedelta
 from functools import partial
 from typing import TypeVar
 
-from attrs import frozen
+from attrs import evolve, frozen
 
-from dfs.client.errors import DFSError
+from dfs.client.errors import ChunkUnreachable, DFSError, FileNotFound, PermissionDenied
 from dfs.client.remote_file import RemoteFile
 from dfs.client.sync import objects
 from dfs.client.sync.bucket import (
+    PASSING,
+    UNANSWERED,
+    BadDigest,
     Bucket,
+    Full,
     Garbled,
     InvalidArgument,
     Refused,
-    ServiceFailed,
     Unsupported,
+    is_note,
     md5_of,
     required,
 )
+from dfs.client.sync.long_files import Paused
+from dfs.client.sync.open_uploads import Note, OpenUploads, Part
 from dfs.client.sync.route import MAX_SMALL_FILE, FlatRoute
 from dfs.protocol.messages import FileInfo
 from dfs.runtime.concurrency import gather
@@ -32,12 +42,12 @@ T = TypeVar("T")
 PART_SIZE = 16 << 20
 MAX_PART = 5 << 30  # this and the next are the limits of S3
 MAX_PARTS = 10_000
-PARTS_AT_ONCE = 4
+PARTS_AT_ONCE = 3  # of one file.  A break of the line costs them all
 MAX_HELD_BYTES = 256 << 20
 """Bytes of files and parts that are held while they are sent.  A larger part is held alone."""
 
-ABANDONED_AFTER = timedelta(days=1)
-"""A multipart upload of this age was left by a run that was killed."""
+MAX_IDLE = 86_400.0
+"""Seconds without a new part after which a noted upload is aborted, although its file may still be there."""
 
 
 def part_size(size: int) -> int:
@@ -56,6 +66,8 @@ class Sender:
 
     async def send(self, path: str, file: RemoteFile, advance: Callable[[int], None]) -> None:
         """Store a file as the object ``path``.  Raises DFSError."""
+        if is_note(path):
+            raise Refused("dfs keeps this name for its notes on open uploads", "rename it")
         if file.size <= PART_SIZE:
             await self._send_whole(path, file)
             advance(file.size)
@@ -103,45 +115,160 @@ class Sender:
             md5 = md5_of(body) if len(body) <= MAX_SMALL_FILE else await self.route.runtime.threads.run(md5_of, body)
             await self._in_any_form(file.info, md5.hex(), partial(self.bucket.send, "put_object", path, body, md5))
 
+    # ---- in parts
+
+    @property
+    def _uploads(self) -> OpenUploads:
+        return OpenUploads(self.bucket)
+
+    async def _source(self) -> str:
+        return f"{(await self.route.client.status()).cluster_id.hex()}:{self.route.prefix}"
+
     async def _send_parts(self, path: str, file: RemoteFile, advance: Callable[[int], None]) -> None:
-        call = self.bucket.service.call
-        at = self.bucket.at(path)
+        wanted = Note(await self._source(), file.info.name, path, _fingerprint(file.info))
+        resumed = await self._resume(wanted)
+        note, parts = resumed or (await self._create(wanted, file.info), {})
+        is_noted = resumed is not None
+
+        try:
+            is_noted = is_noted or await self._save(note)
+            await self._send_missing(note, file, parts, is_noted, advance)
+            await self._complete(note, file.info, parts)
+        except Exception as error:
+            if not is_noted or not _may_resume(error):
+                with suppress(DFSError):  # the first error is the one to report, and clean_up tries again
+                    await self._abandon(note)
+            raise
+
+        if is_noted:
+            with suppress(DFSError):  # the file is copied, and clean_up tries again
+                await self._uploads.forget(note)
+
+    async def _resume(self, wanted: Note) -> tuple[Note, dict[int, Part]] | None:
+        """Find the open upload of this very file, with its parts.  That of another state of the file is aborted."""
+        with suppress(PermissionDenied):  # keys that may only write begin anew each time
+            if (note := await self._uploads.load(wanted.own_path)) is None:
+                return None
+            if note.fingerprint == wanted.fingerprint:
+                with suppress(FileNotFound, Refused, Unsupported, PermissionDenied):  # it is gone, or cannot be listed
+                    return note, await self._uploads.parts(note)
+            await self._uploads.abort(note)
+        return None
+
+    async def _create(self, wanted: Note, info: FileInfo) -> Note:
+        create = partial(self.bucket.service.call, "create_multipart_upload", **self.bucket.at(wanted.path))
+        created = await self._in_any_form(info, objects.IN_PARTS, create)
+        return evolve(wanted, upload_id=required(created, "UploadId"))
+
+    async def _save(self, note: Note) -> bool:
+        """Store a note.  Returns False if the service refuses it, as a policy on names may.  The upload then goes on,
+        but cannot be resumed.
+        """
+        try:
+            await self._uploads.save(note)
+        except Garbled:
+            raise
+        except (PermissionDenied, Refused):
+            return False
+        return True
+
+    async def _send_missing(
+        self, note: Note, file: RemoteFile, parts: dict[int, Part], may_pause: bool, advance: Callable[[int], None]
+    ) -> None:
+        """Send the parts that ``parts`` lacks, and add them to it.
+
+        After an error, those in flight are still waited for.  The next attempt need not send them, and none arrives
+        after an abort.
+        """
         length = part_size(file.size)
-        await self._abort_abandoned(path)
-        begun = await self._in_any_form(file.info, objects.IN_PARTS, partial(call, "create_multipart_upload", **at))
-        upload = required(begun, "UploadId")
         offsets = enumerate(range(0, file.size, length), 1)
-        etags = dict[int, str]()
+        errors: list[Exception] = []
+
+        async def send(number: int, offset: int, size: int) -> Part:
+            if may_pause and self.route.long_files.is_paused:
+                raise Paused
+            async with self._held(file, offset, size) as body:
+                etag = await self.bucket.send(
+                    "upload_part", note.path, body, UploadId=note.upload_id, PartNumber=number
+                )
+            return Part(size, etag)
 
         async def work() -> None:
             for number, offset in offsets:
-                async with self._held(file, offset, length) as body:
-                    etags[number] = await self.bucket.send(
-                        "upload_part", path, body, UploadId=upload, PartNumber=number
-                    )
-                advance(len(body))
-                del body  # it no longer counts towards MAX_HELD_BYTES
+                if errors:
+                    return
+                size = min(length, file.size - offset)
+                try:
+                    if number not in parts or parts[number].size != size:
+                        parts[number] = await send(number, offset, size)
+                except (DFSError, Paused) as error:
+                    errors.append(error)
+                else:
+                    advance(size)
 
+        await gather(self.route.runtime.reactor, (work() for _ in range(PARTS_AT_ONCE)))
+        if errors:
+            raise errors[0]
+
+    async def _complete(self, note: Note, info: FileInfo, parts: dict[int, Part]) -> None:
+        count = -(-info.size // part_size(info.size))
+        listed = [{"PartNumber": number, "ETag": parts[number].etag} for number in range(1, count + 1)]
         try:
-            await gather(self.route.runtime.reactor, (work() for _ in range(PARTS_AT_ONCE)))
-            parts = [{"PartNumber": number, "ETag": etag} for number, etag in sorted(etags.items())]
             await self.bucket.change(
-                "complete_multipart_upload", path, UploadId=upload, MultipartUpload={"Parts": parts}
+                "complete_multipart_upload", note.path, UploadId=note.upload_id, MultipartUpload={"Parts": listed}
             )
-        except Exception:
-            with suppress(DFSError):  # the first error is the one to report, and a later run aborts the upload
-                await call("abort_multipart_upload", **at, UploadId=upload)
-            raise
+        except FileNotFound:  # an earlier attempt may have completed it, and lost its answer
+            if not objects.is_copy_of_file((await self.bucket.head(note.path)).headers or {}, info):
+                raise
 
-    async def _abort_abandoned(self, path: str) -> None:
-        """Abort the multipart uploads of this key that a killed run has left.  Parts cost money until their upload is
-        aborted.  A younger upload may belong to a run that is still going.
-        """
-        call = self.bucket.service.call
-        at = self.bucket.at(path)
-        before = self.route.runtime.wall_time() - ABANDONED_AFTER.total_seconds()
-        with suppress(Refused, PermissionError, ServiceFailed, FileNotFoundError):  # the copy does not depend on this
-            found = await call("list_multipart_uploads", Bucket=at["Bucket"], Prefix=at["Key"])
-            for upload in found.get("Uploads", ()):
-                if upload.get("Key") == at["Key"] and required(upload, "Initiated").timestamp() < before:
-                    await call("abort_multipart_upload", **at, UploadId=required(upload, "UploadId"))
+    async def _abandon(self, note: Note) -> None:
+        await self._uploads.abort(note)
+        await self._uploads.forget(note)
+
+    # ---- what interrupted uploads have left
+
+    async def clean_up(self, warn: Callable[[str, str], None]) -> None:
+        """Abort the noted uploads that nobody will resume, because a service bills their parts.  Raises Unavailable."""
+        with suppress(*UNANSWERED):  # of the listing.  The notes stay for the next run
+            async for note, written in self._uploads.notes():
+                try:
+                    if await self._is_abandoned(note, written):
+                        await self._abandon(note)
+                except UNANSWERED as error:
+                    message = (
+                        f"what an upload of {note.name} has left at the service cannot be removed: {error.message}"
+                    )
+                    warn(message, "the next run tries again; the keys must be allowed to abort uploads and to delete")
+
+    async def _is_abandoned(self, note: Note, written: float) -> bool:
+        if note.source == await self._source():
+            try:
+                async with await self.route.client.open(note.name) as file:
+                    if _fingerprint(file.info) != note.fingerprint:
+                        return True
+            except FileNotFound:
+                return True
+
+        # The upload may be that of a run which is still going, or which will be started again.
+        try:
+            parts = await self._uploads.parts(note)
+        except FileNotFound:
+            return True
+        last_part = max([written, *(part.time for part in parts.values())])
+        return 0 < last_part < self.bucket.service.now_ms / 1000 - MAX_IDLE
+
+
+def _fingerprint(info: FileInfo) -> str:
+    """A hash of all that decides the parts and the headers of a file's object."""
+    decisive = info.digest, info.size, part_size(info.size), sorted(objects.to_headers(info).items())
+    return hashlib.sha256(ascii(decisive).encode()).hexdigest()
+
+
+def _may_resume(error: Exception) -> bool:
+    """Whether an upload is kept open after this error.  At a full service its parts would keep other files out, and a
+    way that changes the bytes at each attempt does not mend by itself.
+    """
+    if isinstance(error, Full | Unsupported | BadDigest):
+        return False
+    is_interruption = not isinstance(error, DFSError)  # it was paused or cancelled
+    return is_interruption or isinstance(error, (*PASSING, ChunkUnreachable))

@@ -57,7 +57,9 @@ async def sync(client: BaseClient, options: SyncOptions, runtime: Runtime, obser
 
 
 @asynccontextmanager
-async def open_service(options: TransferOptions, runtime: Runtime) -> AsyncIterator[Service]:
+async def open_service(
+    options: TransferOptions, runtime: Runtime, warn: Callable[[str], None]
+) -> AsyncIterator[Service]:
     """Connect to the S3 service that the options name, with real threads of its own.  Raises CommandFailed."""
     try:
         from dfs.client.sync.bucket import Service
@@ -68,7 +70,15 @@ async def open_service(options: TransferOptions, runtime: Runtime) -> AsyncItera
     threads = PoolThreads(runtime.reactor, size)
     try:
         yield await threads.run(
-            Service, runtime.reactor, threads, options.endpoint_url, options.profile, options.patience, size
+            Service,
+            runtime.reactor,
+            threads,
+            options.endpoint_url,
+            options.profile,
+            options.patience,
+            size,
+            options.max_outage,
+            warn,
         )
     finally:
         threads.stop()  # type: ignore[unused-awaitable]  # after a failure, one may still wait for the service
@@ -144,7 +154,7 @@ class _Sides:
     async def with_service(self) -> str:
         """Sync one bucket, or all; returns the address of the service."""
         options = self.options
-        async with open_service(options.transfer, self.runtime) as service:
+        async with open_service(options.transfer, self.runtime, self.observer.warn) as service:
             from dfs.client.sync.bucket import Bucket
             from dfs.client.sync.s3 import FromBucket, ToBucket
 

@@ -3,6 +3,7 @@
 - :mod:`~dfs.client.upload.upload`: one upload, from its beginning to its name;
 - :mod:`~dfs.client.upload.begin`: anew, or where a former upload of the same file stopped, as
   :mod:`~dfs.client.upload.manifest` remembers it;
+- :mod:`~dfs.client.upload.resumable`: the same for a stream that can be read again, as a restore has;
 - :mod:`~dfs.client.upload.sources`: where the bytes come from, chunk by chunk;
 - :mod:`~dfs.client.upload.store_chunk`: one chunk until it is durable: where it goes
   (:mod:`~dfs.client.upload.placements`), and its way there (:mod:`~dfs.client.upload.send`);

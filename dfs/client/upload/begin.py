@@ -272,9 +272,7 @@ async def begin(
     (:meth:`dfs.client.upload.manifest.ManifestFolder.save`).
     """
     assert source.size is not None
-    if not context.caller.cluster:  # nobody was asked yet, and a manifest is of one cluster only
-        await context.ask(GetStatus(), Status)
-    cluster = context.caller.cluster.hex()
+    cluster = await cluster_of(context)
     key = manifest_key(cluster, options.name, path, source.size, source.modified)
 
     if not options.resume:
@@ -283,17 +281,14 @@ async def begin(
         await forget_manifest(folder, key)
         return StartedUpload(None, granted, {}, None)
 
-    manifest = await _load(folder, key)
     former: UploadGranted | None = None
-    if manifest is not None:
-        resumed = await _resume(context, manifest, options)
-        if resumed is not None:
-            former = resumed.granted
-            if resumed.finished is not None:
-                if await is_stored(context, source, resumed.finished, options):
-                    return resumed
-            elif former is None or former.replication == options.replication:
+    if (resumed := await resume(context, folder, key, options)) is not None:
+        former = resumed.granted
+        if resumed.finished is not None:
+            if await is_stored(context, source, resumed.finished, options):
                 return resumed
+        elif former is None or former.replication == options.replication:
+            return resumed
     await check_free_space_for_file(context, options, source)
     granted = await create(context, options, source.size)  # first: a refused upload loses nothing of the former
     if former is not None:
@@ -310,6 +305,19 @@ async def begin(
         options.replaces,
     )
     return StartedUpload(None, granted, {}, manifest)
+
+
+async def cluster_of(context: Context) -> str:
+    """The cluster's id in hexadecimal.  A manifest is of one cluster only."""
+    if not context.caller.cluster:  # nobody was asked yet
+        await context.ask(GetStatus(), Status)
+    return context.caller.cluster.hex()
+
+
+async def resume(context: Context, folder: ManifestFolder, key: str, options: UploadOptions) -> StartedUpload | None:
+    """Resume the upload of the manifest with this key.  Returns None if a new one must begin."""
+    manifest = await _load(folder, key)
+    return None if manifest is None else await _resume(context, manifest, options)
 
 
 async def _load(folder: ManifestFolder, key: str) -> Manifest | None:

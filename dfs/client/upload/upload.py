@@ -95,6 +95,13 @@ class Upload:
         self.resumed = 0
         self.degraded = granted.degraded
 
+    def skip(self, chunks: list[CommittedChunk]) -> None:
+        """Count chunks that are durable already, and that the source will not give."""
+        for chunk in chunks:
+            self._hashes[chunk.index] = chunk.sha256
+            self.size += chunk.length
+            self.resumed += chunk.length
+
     async def run(self) -> bytes:
         """Store every chunk, and return the file's digest.  Then :meth:`commit`."""
         reactor = self._context.runtime.reactor
@@ -250,7 +257,7 @@ async def upload_path(context: Context, path: str, options: UploadOptions, progr
             return finished_result(start.finished, context.runtime.reactor.seconds() - began)
         assert start.granted is not None
         source.set_chunk_size(start.granted.chunk_size)
-        warning = "" if start.manifest is None or start.saved else await _keep(folder, start.manifest)
+        warning = "" if start.manifest is None or start.saved else await keep_manifest(folder, start.manifest)
         if start.manifest is None or warning:
             result = await _upload_once(context, source, start.granted, options, progress, began)
             return evolve(result, warning=warning)
@@ -273,7 +280,7 @@ async def upload_path(context: Context, path: str, options: UploadOptions, progr
             await forget_manifest(folder, start.manifest.key())
             raise Unavailable(error.message, "the next try uploads the file from its start") from error
         await _remember(folder, start.manifest)
-        return _result(context, options.name, start.granted, upload, digest, began)
+        return result_of(context, options.name, start.granted, upload, digest, began)
     finally:
         source.close()
 
@@ -318,10 +325,10 @@ async def _upload_once(
     except Exception:
         await abort_upload(context, granted.file_id, granted.epoch)
         raise
-    return _result(context, options.name, granted, upload, digest, began)
+    return result_of(context, options.name, granted, upload, digest, began)
 
 
-async def _keep(folder: ManifestFolder, manifest: Manifest) -> str:
+async def keep_manifest(folder: ManifestFolder, manifest: Manifest) -> str:
     """Save the manifest durably, before any byte is sent.  Returns a warning if that fails, and else "".
 
     Without a place for it, as in a container without a home, the upload goes on but cannot be resumed.
@@ -342,7 +349,7 @@ async def _remember(folder: ManifestFolder, manifest: Manifest | None) -> None:
         _log.warn("{reason}", reason=error.message)
 
 
-def _result(
+def result_of(
     context: Context, name: str, granted: UploadGranted, upload: Upload, digest: bytes, began: float
 ) -> UploadResult:
     return UploadResult(

@@ -55,7 +55,7 @@ async def run_import(
     if not (await client.users.whoami()).user.admin:
         hint = "`dfs sync s3:// dfs:` copies the current objects with the rights that you have"
         raise PermissionDenied("permission denied: only an admin can import", hint)
-    async with open_service(evolve(options.transfer, endpoint_url=options.url), runtime) as service:
+    async with open_service(evolve(options.transfer, endpoint_url=options.url), runtime, observer.warn) as service:
         from dfs.client.sync.bucket import ADDRESS_HINT  # it needs boto3
 
         try:

@@ -266,7 +266,7 @@ async def open_location(setup: Setup, text: str) -> AsyncIterator[Location]:
     """Connect to the bucket or the folder that ``text`` names.  Raises CommandFailed, UsageError, Unavailable."""
     check_location(text)
     if text.startswith(S3):
-        async with open_service(setup.transfer, setup.runtime) as service:
+        async with open_service(setup.transfer, setup.runtime, setup.observer.warn) as service:
             from dfs.client.sync.bucket import Bucket
 
             name, _, key = text.removeprefix(S3).partition("/")

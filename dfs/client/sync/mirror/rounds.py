@@ -131,6 +131,7 @@ class Round:
             changed = _paths(changes, ChangeKind.PUT)
             copies = self._compared(partial(_sorted, changed | retried.keys()), delete=False)
         await self._route.transfer(self._only("copy", copies), self._ended, self._setup.observer.progress)
+        await self._route.clean_up(self._setup.observer.warn)
         if self.obstacle is not None:
             return
 

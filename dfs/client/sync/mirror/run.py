@@ -72,6 +72,7 @@ class Runner:
         self._options = options
         self._observer = setup.observer
         self._reactor = setup.runtime.reactor
+        setup = evolve(setup, transfer=evolve(setup.transfer, waits_for_line=False))
         self._setup = evolve(setup, limit=RateLimit(self._reactor, options.limit) if options.limit else None)
         self._number = int.from_bytes(setup.runtime.entropy(8)) | 1
         self._has_begun = self._renews = False
