@@ -202,7 +202,7 @@ class Service:
     :param timeout: seconds without an answer after which a request is repeated.  One that the service fails on is
         repeated for as long.
     :param max_outage: seconds for which a request is repeated while the service cannot be reached.
-    :param warn: is told once of each outage that has lasted for ``timeout``, and is waited for longer.
+    :ivar warn: tells the user, for example of an outage that has lasted for ``timeout`` and is waited for longer.
     :ivar now_ms: the time of its last answer, by its own clock.
     :ivar refuses_tags: it has refused an upload with tags, and taken the same one without.
     :ivar has_folders: it may be MinIO, which keeps its objects in the folders of a file system.
@@ -225,7 +225,7 @@ class Service:
         warn: Callable[[str], None] = lambda _: None,
     ) -> None:
         self._reactor = reactor
-        self._warn = warn
+        self.warn = warn
         self._has_answered = self._has_warned = False
         self._threads = threads
         self._failures = self.now_ms = 0
@@ -326,7 +326,7 @@ class Service:
                     raise
             if limits.errors <= retries.outage_length(now) < limits.outage and not self._has_warned:
                 self._has_warned = True
-                self._warn(f"{self.url} cannot be reached; dfs waits up to {limits.outage:g} s for it")
+                self.warn(f"{self.url} cannot be reached; dfs waits up to {limits.outage:g} s for it")
             await pause(self._reactor, seconds)
 
     async def call(self, operation: str, **parameters: Any) -> Any:

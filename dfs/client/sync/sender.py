@@ -150,8 +150,13 @@ class Sender:
             if (note := await self._uploads.load(wanted.own_path)) is None:
                 return None
             if note.fingerprint == wanted.fingerprint:
-                with suppress(FileNotFound, Refused, Unsupported, PermissionDenied):  # it is gone, or cannot be listed
+                try:
                     return note, await self._uploads.parts(note)
+                except FileNotFound:  # it has expired
+                    return None
+                except (Refused, Unsupported, PermissionDenied) as error:
+                    reason = f"the keys need s3:ListMultipartUploadParts to go on with it ({error.message})"
+                    self.bucket.service.warn(f"{note.name} is sent from its beginning, because {reason}")
             await self._uploads.abort(note)
         return None
 
@@ -254,6 +259,8 @@ class Sender:
             parts = await self._uploads.parts(note)
         except FileNotFound:
             return True
+        except PermissionDenied:  # then nobody can resume it either
+            parts = {}
         last_part = max([written, *(part.time for part in parts.values())])
         return 0 < last_part < self.bucket.service.now_ms / 1000 - MAX_IDLE
 

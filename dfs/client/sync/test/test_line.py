@@ -207,6 +207,16 @@ class OpenUploadTests(LineCase):
             self.copy(TARGET, f"dfs:{number}")
             self.assertEqual(self.files(f"{number}/"), self.files("a/"))
 
+    def test_parts_are_not_listed(self):
+        """With keys that may not list parts, the file is sent anew, and a warning names the missing right."""
+        self.interrupt()
+        denied = services.error(403, "AccessDenied")
+        self.service.tamper = lambda request, answer: denied if "part-number-marker" in request.query else answer
+        self.run_once()
+        self.assertIn("s3:ListMultipartUploadParts", self.errors.getvalue())
+        self.assertEqual(self.service.objects()["p/film"].body, content(1))
+        self.assert_nothing_left()
+
     def test_expired(self):
         """An upload that the service has ended is begun anew."""
         self.interrupt()
