@@ -65,6 +65,7 @@ LEVEL_9 = 9
 UPLOAD_ID_LEVEL = LEVEL_9  # a gateway reads the ids of uploads that begin with a letter
 AGE_LEVEL = LEVEL_9  # a state that is too old to compare is no fork; the tables keep the clocks of more starts
 SPARING_LEVEL = LEVEL_9  # after a fork, the trash keeps what the other branch may have restored
+MIRROR_ALARM_LEVEL = LEVEL_9  # a mirror's errors are timed, its default alarm is an hour, and advice on space names it
 FAILED_START_LEVEL = LEVEL_9  # ReportDisks names the servers that cannot start
 
 LEVEL = LEVEL_9

@@ -130,6 +130,8 @@ def mirror_line(mirror: dict[str, Any]) -> str:
     """Format in one line how far behind a mirror is, and what holds it up."""
     lag = format_duration(mirror["lag_seconds"])
     parts = ["current" if mirror["state"] == "current" else f"{lag} behind"]
+    if mirror["state"] == "current" and mirror["problem"]:  # the target may be gone, with all that was copied
+        parts = ["no change waits"]
     if mirror["copied_up_to_ms"] is None:
         parts = [f"added {lag} ago, " + ("in its first round" if mirror["target"] else "has not run yet")]
     if mirror["refused"]:

@@ -13,9 +13,10 @@ from dfs.client.upload import begin
 from dfs.client.upload.sources import FileBody
 from dfs.client.versions import Versions
 from dfs.disk.watermarks import MIB, watermarks_of
-from dfs.metaserver.requests import space_use
+from dfs.metaserver.requests import full_disks, space_use
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.lineage import Lineage, Run
-from dfs.protocol.messages import CheckRoom, Done, Fork, Remedy
+from dfs.protocol.messages import CheckRoom, Done, Fork, MirrorReport, MirrorStep, Remedy
 from dfs.protocol.messages.folders import Locking
 from dfs.protocol.messages.space import SpaceUse
 from dfs.protocol.values import CHUNK_SIZE
@@ -69,6 +70,59 @@ class SpaceTests(test_history.HistoryCase):
         self.dfs("history set p --keep 30d")
         self.put("p/a", b"x" * 1000)
         self.dfs("rm p/a")
+        self.follow(Remedy.DROP_HISTORY, 1001)
+
+    def mirrored(self, problem=""):
+        """A mirror has copied p/ with a large file, which is deleted then."""
+        self.put("p/a", b"x" * 1000)
+        self.dfs("trash empty --yes")
+        self.dfs("mirror add cloud p")
+        self.mirror_round()
+        self.dfs("rm p/a")
+        if problem:
+            self.step(MirrorStep.REPORT, MirrorReport(problem=problem))
+
+    def step(self, step, report=None):
+        mirrors = self.fs.mirrors
+        self.run_now(mirrors.move(self.run_now(mirrors.find("cloud")).mirror, 1, step, report))
+
+    def mirror_round(self):
+        self.step(MirrorStep.BEGIN)
+        self.step(MirrorStep.FINISH, MirrorReport())
+
+    def test_mirror_that_fails(self):
+        """Neither the trash nor the history is advised for what it keeps.  An older client is told no remedy."""
+        self.mirrored("the target is away")
+        self.assertEqual((self.space().remedy, self.space().frees), (Remedy.REMOVE_MIRROR, 1000))
+        self.dfs("trash empty --yes")
+        use = self.space()
+        self.assertIn("let the mirror cloud catch up, which frees up to 1000 B;", use.advice)
+
+        patch = self.patch(full_disks, "MIRROR_ALARM_LEVEL", LEVEL + 1)
+        self.assertEqual(self.space().remedy, Remedy.DELETE_FILES)
+        patch.restore()
+        self.dfs(use.command.removeprefix("dfs "))
+        self.assertEqual(self.space().snapshots, 0)
+
+    def test_mirror_that_has_not_run(self):
+        """It is named for what has left the trash, even before it counts as behind."""
+        self.mirrored()
+        self.dfs("trash empty --yes")
+        self.assertEqual((self.space().command, self.space().frees), ("dfs mirror remove cloud", 1000))
+
+    def test_mirror_that_is_current(self):
+        """Its snapshot keeps nothing, so it does not stand in the way of other advice."""
+        self.mirrored()
+        self.mirror_round()
+        self.follow(Remedy.EMPTY_TRASH, 1000)
+
+    def test_mirror_and_window(self):
+        """The mirror is named first, without a promise.  Then the history can be dropped."""
+        self.dfs("history set p --keep 30d")
+        self.mirrored("the target is away")
+        self.assertEqual(self.space().remedy, Remedy.REMOVE_MIRROR)
+        self.assertIn("that no other history keeps", self.space().advice)
+        self.dfs("mirror remove cloud")
         self.follow(Remedy.DROP_HISTORY, 1001)
 
     @slow

@@ -13,8 +13,9 @@ from dfs.client.names import check_name
 from dfs.client.results import MirrorStatus
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, Unavailable
+from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS
 
-ALARM_AFTER = 900.0
+ALARM_AFTER = DEFAULT_ALARM_MS / 1000
 
 
 def status_of(found: m.MirrorLag) -> MirrorStatus:
@@ -60,7 +61,7 @@ class MirrorRecords:
         """Add a mirror of a top folder, and turn the folder's feed on.
 
         :param user: who may run it besides admins.  This user needs only the rights to read and list the folder.
-        :param alarm_after: a lag of more seconds raises an alarm.
+        :param alarm_after: a lag or an error that lasts more seconds raises an alarm.
         :raises FileExists: a mirror has this name.
         """
         for text in (name, folder, user or "-"):

@@ -193,6 +193,14 @@ def make_free_space(facts: Facts) -> tuple[Advice, ...]:
         reason = f"That frees {space.gain}. Present files stay. Look at `{preview}` first. This asks before it erases."
         return add, Advice(text, reason, (tuple(shlex.split(space.command)),))
 
+    if space is not None and space.remedy is Remedy.REMOVE_MIRROR:
+        text = f"Let the mirror {space.place} catch up. This shows what holds it up."
+        why = f"Deleted and replaced files keep their space until its next round, which frees {space.gain}."
+        catch_up = Advice(text, joined(why, holders), (("dfs", "mirror", "list"),))
+        cost = "The backup stops until you add it again. The target keeps its files, and they are not copied again."
+        remove = Advice("Or remove the mirror, which frees the same.", cost, (tuple(shlex.split(space.command)),))
+        return catch_up, remove, add_disk(layout, "Or add a disk.")
+
     if space is not None and space.remedy is Remedy.REMOVE_OTHER_FILES:
         servers = {each.server for each in space.filled}
         filled = [disk for disk in layout.disks if disk.name in servers]

@@ -1,4 +1,4 @@
-"""Raises alarms when a reader of a change feed falls behind: a mirror, or a target of bucket notifications.
+"""Raises alarms when a reader of a change feed falls behind or fails: a mirror, or a target of bucket notifications.
 
 A mirror's name often tells its folder, so only those who may list that are shown its alarms.
 """
@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables.clock import age_ms
-from dfs.metaserver.tables.mirrors import list_mirrors
+from dfs.metaserver.tables.mirrors import failing_since, list_mirrors
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.subscriptions import Progress
 from dfs.protocol.messages import ProblemKind
@@ -16,15 +16,19 @@ from dfs.protocol.messages.mirrors import RESTORED, MirrorLag, waiting
 from dfs.runtime.units import format_duration
 
 LATE_MS = 300_000  # that events may wait for their target
+HOLDS_SPACE = "until it goes on, deleted files keep their space"
 ALARMS = ProblemKind.MIRROR, ProblemKind.EVENTS_LATE, ProblemKind.EVENTS_LOST
 
 
 async def round(leader: Leader) -> bool:
     services = leader.services
     mirrors = await services.database.read_stale(list_mirrors, services.wall_ms(), leader.now_ms())
+    failures = await services.database.read_stale(failing_since) if mirrors else {}
     targets = await leader.feed_progress.read_stale()
     if leader.active:
-        found = {each.mirror.name: alarm for each in mirrors if (alarm := _alarm(each))}
+        failing_ms = {name: age_ms(stamp, leader.now_ms()) for name, stamp in failures.items()}
+        alarms = {each.mirror.name: _alarm(each, failing_ms.get(each.mirror.name, 0)) for each in mirrors}
+        found = {name: alarm for name, alarm in alarms.items() if alarm}
         services.alarms.replace(ProblemKind.MIRROR, found, {each.mirror.name: each.mirror.folder for each in mirrors})
         _update_target_alarms(leader, targets)
     return False
@@ -47,7 +51,7 @@ def _update_target_alarms(leader: Leader, targets: list[Progress]) -> None:
     leader.services.alarms.replace(ProblemKind.EVENTS_LOST, lost, {folder: folder for folder in lost})
 
 
-def _alarm(found: MirrorLag) -> str:
+def _alarm(found: MirrorLag, failing_ms: int) -> str:
     mirror = found.mirror
     name = found.mirror.name
     if mirror.doubted == RESTORED:
@@ -59,10 +63,14 @@ def _alarm(found: MirrorLag) -> str:
             f"the mirror {name} holds deletes back, because most of {what} is gone; bring the files back with "
             f"`dfs undo`, or run `dfs mirror confirm {name} --count {held}` to delete them at the target too"
         )
+
+    limit = format_duration(mirror.alarm_ms / 1000)
+    if failing_ms > mirror.alarm_ms:
+        return f"the mirror {name} has failed for more than {limit}; `dfs mirror list` shows the error; {HOLDS_SPACE}"
     if (found.lag_ms or 0) > mirror.alarm_ms:
-        limit = format_duration(mirror.alarm_ms / 1000)
         what = f"is more than {limit} behind" if mirror.position else f"has not finished its first round in {limit}"
-        return f"the mirror {name} {what}; check that `dfs mirror run` is running, and see `dfs mirror list`"
+        todo = "check that `dfs mirror run` is running, and see `dfs mirror list`"
+        return f"the mirror {name} {what}; {todo}; {HOLDS_SPACE}"
     if mirror.report.refused:
         return f"the mirror {name} cannot copy or delete some files; `dfs mirror check` names them"
     return ""

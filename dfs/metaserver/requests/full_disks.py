@@ -21,6 +21,8 @@ from dfs.metaserver.requests.space_use import SpaceCount, unfinished
 from dfs.metaserver.tables import queries, space
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, ClusterFull, DFSError, FileTooLarge, NoSpace, Unavailable
+from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.levels import MIRROR_ALARM_LEVEL
 from dfs.protocol.limits import MAX_HINT
 from dfs.protocol.messages.space import Remedy
 from dfs.protocol.messages.users import GUEST
@@ -29,6 +31,7 @@ from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.values import MAX_REPLICATION, NodeState
 from dfs.runtime.units import format_size
 
+FOR_ADMINS = Remedy.END_UPLOADS, Remedy.DROP_HISTORY, Remedy.DROP_VERSIONS, Remedy.REMOVE_MIRROR
 FULL = "the disks are full"
 MAX_ENDED = 256  # uploads in one request
 
@@ -138,13 +141,18 @@ class SpaceRequests:
         self._leading = leading
         self._count = SpaceCount()
 
-    async def space(self, request: m.GetSpace, user: Principal) -> m.SpaceUse:
+    async def space(self, peer: PeerInfo, request: m.GetSpace, user: Principal) -> m.SpaceUse:
+        use = await self._use_for(user)
+        if use.remedy is Remedy.REMOVE_MIRROR and peer.level < MIRROR_ALARM_LEVEL:
+            return evolve(use, remedy=Remedy.DELETE_FILES, place="", frees=0, may_be_locked=False)
+        return use
+
+    async def _use_for(self, user: Principal) -> m.SpaceUse:
         leader = self._leading()
         use = await self._count.of(leader)
         now = leader.services.seconds()
         ended = leader.returning.trash_ended
-        is_for_admins = use.remedy in (Remedy.END_UPLOADS, Remedy.DROP_HISTORY, Remedy.DROP_VERSIONS)
-        if is_for_admins and not (user.admin or user.gateway):
+        if use.remedy in FOR_ADMINS and not (user.admin or user.gateway):
             use = evolve(use, remedy=Remedy.ASK_ADMIN, place="")
         ended_ms = None if ended is None else int(1000 * (now - ended))
         return evolve(use, is_returning=leader.returning.is_expected(now), trash_ended_ms=ended_ms)
@@ -156,7 +164,7 @@ class SpaceRequests:
         kind = FileTooLarge if isinstance(error, _Shortfall) else type(error)
         if user.name == GUEST.name and not user.admin:  # anybody may write to a public bucket
             return kind(FULL, m.SpaceUse(remedy=Remedy.ASK_ADMIN).advice)
-        use = await self.space(m.GetSpace(), user)
+        use = await self._use_for(user)
         if isinstance(error, _Shortfall) and use.command and use.frees - use.trash < error.lacking:
             use = evolve(use, remedy=Remedy.DELETE_FILES)
         if len(use.advice.encode()) > MAX_HINT:

@@ -5,6 +5,7 @@ classes.  If it matters who asks, the method has one of these forms::
 
     async def list_files(self, request: m.ListFiles, user: Principal) -> m.FilePage
     async def register(self, peer: PeerInfo, request: m.Register) -> m.Registered
+    async def space(self, peer: PeerInfo, request: m.GetSpace, user: Principal) -> m.SpaceUse
 """
 
 from __future__ import annotations
@@ -45,6 +46,8 @@ def _served_by(function: Callable[..., object]) -> list[type[Any]]:
 
 
 def _with_arguments(method: Callable[..., Awaitable[object]], parameters: dict[str, Any]) -> Handler:
+    if "peer" in parameters and "user" in parameters:
+        return method
     if "peer" in parameters:
         return lambda peer, request, user: method(peer, request)
     if "user" in parameters:

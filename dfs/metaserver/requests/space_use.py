@@ -95,13 +95,17 @@ async def _count(leader: Leader) -> SpaceUse:
     versions = snapshots = uploads = idle = 0
     trash = head.waiting_bytes  # of it, what nothing else would go on holding
     drop = locked_drop = 0, Remedy.DROP_HISTORY, ""
+    of_mirror = Counter[str]()  # by a mirror's name, what only it keeps
+    maybe_of_mirror = Counter[str]()  # that, and what other history may keep too
     folder: str | None = ""
     while folder is not None:
-        pasts, folder = await leader.services.database.read_stale(space.folder_pasts, folder)
+        pasts, folder = await leader.services.database.read_stale(space.folder_pasts, folder, leader.now_ms())
         for past in pasts:
             versions += past.usage.version_bytes
             snapshots += past.usage.held_bytes
-            trash -= past.usage.trashed_bytes if past.outlives_trash else 0
+            trash -= past.usage.trashed_bytes if past.has_history or _has_stuck_mirror(past) else 0
+            of_mirror.update(_kept_by_mirrors(past) if len(past.mirrors) == 1 and not past.has_history else {})
+            maybe_of_mirror.update(_kept_by_mirrors(past))
             drop = max(drop, _drop(past), key=lambda each: each[0])
             locked_drop = max(locked_drop, _drop(past, with_locked=True), key=lambda each: each[0])
     async for each in unfinished(leader):
@@ -113,25 +117,47 @@ async def _count(leader: Leader) -> SpaceUse:
     least = (use.files + use.trash + versions + snapshots + uploads) // MIN_GAIN_DIVISOR
     # Of steps that free the same, the one that gives up the least comes first.
     steps = (least, Remedy.DELETE_FILES, ""), (trash, Remedy.EMPTY_TRASH, ""), (trash + idle, Remedy.END_UPLOADS, "")
-    frees, remedy, place = max((*steps, drop), key=lambda each: each[0])
-    may_be_locked = remedy is Remedy.DELETE_FILES and locked_drop[0] > least
+    frees, remedy, place = max((*steps, _removal(of_mirror), drop), key=lambda each: each[0])
+    unsure = max(_removal(maybe_of_mirror), locked_drop, key=lambda each: each[0])
+    may_be_locked = remedy is Remedy.DELETE_FILES and unsure[0] > least
     if may_be_locked:
-        frees, remedy, place = locked_drop
+        frees, remedy, place = unsure
     if remedy is Remedy.DELETE_FILES:
         return use
     return evolve(use, remedy=remedy, place=place, frees=frees, may_be_locked=may_be_locked)
 
 
-def _drop(past: space.FolderPast, with_locked: bool = False) -> tuple[int, Remedy, str]:
-    """The bytes that `dfs history drop` would free in a folder, with the remedy and the folder.  ``with_locked``
-    includes what a lock may keep.
+def _has_stuck_mirror(past: space.FolderPast) -> bool:
+    return any(each.is_stuck for each in past.mirrors)
+
+
+def _kept_by_mirrors(past: space.FolderPast) -> dict[str, int]:
+    """By name, the most bytes that each mirror keeps in a folder.  A mirror that works lets go with its next round, so
+    it counts only where nothing else can explain the held files.
     """
     usage = past.usage
-    if (past.has_locked_snapshots and not with_locked) or not past.folder:
+    if _has_stuck_mirror(past):
+        return {each.name: usage.held_bytes + usage.trashed_bytes for each in past.mirrors if each.is_stuck}
+    return {} if past.has_history else {each.name: usage.held_bytes for each in past.mirrors}
+
+
+def _removal(kept: Counter[str]) -> tuple[int, Remedy, str]:
+    """The step for the mirror that keeps the most."""
+    name, size = max(kept.items(), key=lambda each: each[1], default=("", 0))
+    return size, Remedy.REMOVE_MIRROR, name
+
+
+def _drop(past: space.FolderPast, with_locked: bool = False) -> tuple[int, Remedy, str]:
+    """The bytes that `dfs history drop` would free in a folder, with the remedy and the folder.  ``with_locked``
+    includes what a lock may keep.  What a mirror keeps is never included.
+    """
+    usage = past.usage
+    if (past.has_locked_snapshots and not with_locked) or not past.folder or _has_stuck_mirror(past):
         return 0, Remedy.DROP_HISTORY, ""
     versions = 0 if past.may_lock_versions and not with_locked else usage.version_bytes
     remedy = Remedy.DROP_VERSIONS if versions else Remedy.DROP_HISTORY
-    return usage.trashed_bytes + usage.held_bytes + versions, remedy, past.folder
+    held = 0 if past.mirrors and not past.has_history else usage.held_bytes
+    return usage.trashed_bytes + held + versions, remedy, past.folder
 
 
 def _stored(use: SpaceUse) -> int:

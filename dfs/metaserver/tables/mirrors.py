@@ -46,6 +46,11 @@ def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[
     return [MirrorLag(_summed(store, each) if each.is_whole else each, lag_ms(each)) for each in mirrors]
 
 
+def failing_since(store: IKeyValueStore) -> dict[str, int]:
+    """By name, the stamp since which each mirror that fails has run no round to its end."""
+    return {name: row.number for name, row in schema.MIRROR_FAILURES.page(store, MAX_MIRRORS)}
+
+
 def _oldest_change(store: IKeyValueStore, mirror: Mirror) -> tuple[int, int] | None:
     """
     The stamp and wall time of the oldest change that a mirror has not copied.  Where the feed does not reach back to

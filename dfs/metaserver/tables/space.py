@@ -6,10 +6,11 @@ from __future__ import annotations
 
 from dfs.codec.record import record
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.tables import schema
+from dfs.metaserver.tables import clock, schema
 from dfs.metaserver.tables.records import FolderRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages.folders import PastUsage
+from dfs.protocol.messages.history import Snapshot
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import Lock
 
@@ -17,36 +18,75 @@ PAGE_ROWS = 256
 
 
 @record
+class MirrorHold:
+    """A mirror whose snapshot is older than a change of the folder, and so may keep files that have lost their name.
+
+    :ivar is_stuck: it fails or is far behind, so it will not let go of them soon.
+    """
+
+    name: str
+    is_stuck: bool
+
+
+@record
 class FolderPast:
     """The space that a top folder's trash, versions and snapshots use, and what may prevent freeing it.
 
-    :ivar outlives_trash: a window or a snapshot may take over what leaves the trash.
+    :ivar has_history: a window, or a snapshot that is no mirror's, may take over what leaves the trash.
     :ivar has_locked_snapshots, may_lock_versions: then nobody can promise to free what these hold.
+    :ivar mirrors: the one with the oldest snapshot comes first.
     """
 
     folder: str
     usage: PastUsage
-    outlives_trash: bool
+    has_history: bool
     has_locked_snapshots: bool
     may_lock_versions: bool
+    mirrors: tuple[MirrorHold, ...]
 
 
-def folder_pasts(store: IKeyValueStore, start: str) -> tuple[list[FolderPast], str | None]:
+def folder_pasts(store: IKeyValueStore, start: str, time_ms: int) -> tuple[list[FolderPast], str | None]:
     """A page of the history usage of folders from ``start`` on, and the folder at which the next page begins."""
     rows = schema.USAGE.page(store, PAGE_ROWS + 1, start=(start,))
-    found = []
-    for folder, usage in rows[:PAGE_ROWS]:
-        if usage.past is not None:
-            record = schema.FOLDERS.get(store, folder) or FolderRecord()
-            outlives = bool(record.snapshots or record.settings.history.window_ms)
-            is_locked = bool(record.snapshots) and _has_locked_snapshot(store, folder, len(record.snapshots))
-            found.append(FolderPast(folder, usage.past, outlives, is_locked, record.settings.locking is not None))
+    found = [_past(store, folder, usage.past, time_ms) for folder, usage in rows[:PAGE_ROWS] if usage.past is not None]
     return found, rows[PAGE_ROWS][0] if len(rows) > PAGE_ROWS else None
 
 
-def _has_locked_snapshot(store: IKeyValueStore, folder: str, count: int) -> bool:
-    snapshots = (row.snapshot for _, row in schema.SNAPSHOTS.page(store, count, folder + "\0"))
-    return any(each.mirror or each.lock not in (None, Lock()) for each in snapshots)
+def _past(store: IKeyValueStore, folder: str, usage: PastUsage, time_ms: int) -> FolderPast:
+    record = schema.FOLDERS.get(store, folder) or FolderRecord()
+    rows = schema.SNAPSHOTS.page(store, len(record.snapshots), folder + "\0") if record.snapshots else []
+    snapshots = [row.snapshot for _, row in rows]
+    own = [each for each in snapshots if not each.mirror]
+
+    holds: dict[str, MirrorHold] = {}
+    for each in snapshots:
+        if each.mirror and each.mirror not in holds and (hold := _hold(store, folder, record, each, time_ms)):
+            holds[each.mirror] = hold
+
+    return FolderPast(
+        folder,
+        usage,
+        has_history=bool(own or record.settings.history.window_ms),
+        has_locked_snapshots=any(each.lock not in (None, Lock()) for each in own),
+        may_lock_versions=record.settings.locking is not None,
+        mirrors=tuple(holds.values()),
+    )
+
+
+def _hold(
+    store: IKeyValueStore, folder: str, record: FolderRecord, snapshot: Snapshot, time_ms: int
+) -> MirrorHold | None:
+    """What a mirror's snapshot may keep.  None if the folder has not changed since it was taken."""
+    changed_at = snapshot.stamp  # at the earliest, if the feed does not reach back
+    if snapshot.stamp >= record.feed_from:
+        rows = schema.FEED.page(store, 1, folder + "\0", start=(folder, snapshot.stamp + 1))
+        if not rows:
+            return None
+        changed_at = rows[0][1].stamp
+    mirror = schema.MIRRORS.get(store, snapshot.mirror)
+    assert mirror is not None
+    is_late = clock.age_ms(changed_at, time_ms) > mirror.alarm_ms
+    return MirrorHold(mirror.name, is_late or schema.MIRROR_FAILURES.get(store, mirror.name) is not None)
 
 
 def uploads(store: IKeyValueStore, start: int) -> list[tuple[int, UploadRecord]]:

@@ -23,6 +23,7 @@ from dfs.protocol.values import Name
 
 MAX_MIRRORS = 100
 MAX_MIRROR_TEXT = 1024
+DEFAULT_ALARM_MS = 3_600_000
 RESTORED = (1 << 64) - 1
 ALL_BUCKETS = "*"
 MIRROR_STATE = ".dfs-mirror.json"  # the file by which a copy is known
@@ -52,7 +53,7 @@ class Mirror:
     """The source cluster's record of a mirror: who runs it, and how far it has copied.
 
     :ivar user: who may run it, besides admins.
-    :ivar alarm_ms: a longer lag is an alarm.
+    :ivar alarm_ms: a longer lag is an alarm, and so is an error that lasts longer.
     :ivar added: the stamp at which it was added.
     :ivar position: the snapshot of the last finished round, or 0.  ``position_ms`` is its wall time, or that of
         ``added``.

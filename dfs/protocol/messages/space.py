@@ -29,6 +29,7 @@ class Remedy(enum.IntEnum):
     REMOVE_OTHER_FILES = 5
     ASK_ADMIN = 6  # the reader may not take the step, and perhaps may not see its folder
     FREE_MEMBER = 7  # a metadata member lacks space that no deleted file would give it
+    REMOVE_MIRROR = 8  # unless it catches up; for peers of MIRROR_ALARM_LEVEL
 
 
 class TrashCause(enum.IntEnum):
@@ -94,11 +95,12 @@ class SpaceUse:
     :ivar uploads: what unfinished uploads have stored so far.
     :ivar other: about how many bytes other programs have put on disks that are nearly full.
     :ivar remedy: what would free the most, up to ``frees`` bytes.
-    :ivar place: the top folder of the remedy.
+    :ivar place: the top folder of the remedy, or the name of its mirror.
     :ivar is_returning: space is on its way back, so uploads wait for it.
     :ivar trash_ended_ms: how long ago deleted files last ended early for lack of space.  It is None if that has not
         happened under this leader.  Clients of 0.4.0 and earlier read it in place of TrashState.
-    :ivar may_be_locked: locks may keep what the remedy would free.  Such a remedy is named only if there is no other.
+    :ivar may_be_locked: locks may keep what the remedy would free.  What a mirror keeps, other history may keep too.
+        Such a remedy is named only if there is no other.
     :ivar filled: where the remedy is to remove the files of other programs.
     """
 
@@ -141,16 +143,20 @@ class SpaceUse:
             Remedy.END_UPLOADS: "dfs trash empty --uploads",
             Remedy.DROP_HISTORY: drop,
             Remedy.DROP_VERSIONS: drop,
+            Remedy.REMOVE_MIRROR: f"dfs mirror remove {folder}",
         }.get(self.remedy, "")
 
     @property
     def gain(self) -> str:
         """The space that the remedy frees, as a text such as "up to 1.2 GiB"."""
-        return f"up to {format_size(self.frees)}{' that are not locked' if self.may_be_locked else ''}"
+        condition = " that no other history keeps" if self.remedy is Remedy.REMOVE_MIRROR else " that are not locked"
+        return f"up to {format_size(self.frees)}{condition if self.may_be_locked else ''}"
 
     @property
     def advice(self) -> str:
         """The advice on how to free space, worded as the end of a message."""
+        if self.remedy is Remedy.REMOVE_MIRROR:
+            return f"let the mirror {self.place} catch up, which frees {self.gain}; `dfs status` says how"
         if self.command:
             return f"`{self.command}` frees {self.gain}, or add a disk"
         if self.remedy is Remedy.REMOVE_OTHER_FILES:

@@ -292,6 +292,14 @@ class RoomTests(SynchronousTestCase):
         self.assertEqual(problem.advice[-1].lines(), ["dfs history drop 'my box/' --before now --versions"])
         self.assertIn("for good", problem.advice[-1].text)
 
+    def test_mirror_holds_the_space(self):
+        """The first step loses nothing.  The second says that the backup stops."""
+        space = SpaceUse(snapshots=4096, remedy=Remedy.REMOVE_MIRROR, place="cloud", frees=4096)
+        (problem,) = assess(served(*["full"] * 4, space=space)).problems
+        commands = [each.lines() for each in problem.advice[:2]]
+        self.assertEqual(commands, [["dfs mirror list"], ["dfs mirror remove cloud"]])
+        self.assertIn("The backup stops", problem.advice[1].reason)
+
     def test_other_programs(self):
         """Their disks are named by mount point and machine.  They come first where they hold more of them than dfs."""
         filled = FilledDisk("nasb-3", "/mnt/3/chunks at b"), FilledDisk("nasa-1", "/mnt/1/chunks at a")

@@ -34,6 +34,7 @@ from dfs.metaserver.apply.commands import (
     SetBalancing,
     UndrainNode,
 )
+from dfs.metaserver.apply.files.mirrors import raise_default_alarms
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import (
@@ -47,7 +48,7 @@ from dfs.metaserver.tables.records import (
 )
 from dfs.metaserver.tables.transaction import NodeChanged, Transaction
 from dfs.protocol.errors import BadRequest, Forbidden, Unavailable
-from dfs.protocol.levels import AGE_LEVEL, LEVEL_6, READMISSION_LEVEL
+from dfs.protocol.levels import AGE_LEVEL, LEVEL_6, MIRROR_ALARM_LEVEL, READMISSION_LEVEL
 from dfs.protocol.messages import Done, EventKind
 
 FLAPPING_WINDOW_MS = 3_600_000
@@ -202,6 +203,8 @@ def pin(state: Transaction, command: PinMember) -> MemberPinned:
             state.put(schema.COPIED, schema.ALL_COUNTED)
         if command.name == schema.pin_of(AGE_LEVEL):
             undo_false_forks(state)
+        if command.name == schema.pin_of(MIRROR_ALARM_LEVEL):
+            raise_default_alarms(state)
     return MemberPinned(pinned.incarnation)
 
 

@@ -13,15 +13,16 @@ from attrs import evolve
 from dfs.metaserver.apply.files import quota, snapshots
 from dfs.metaserver.apply.files.folders import check_top_folder
 from dfs.metaserver.tables.quoting import quoted
-from dfs.metaserver.tables.records import NEVER
-from dfs.metaserver.tables.schema import MIRRORS
+from dfs.metaserver.tables.records import NEVER, NumberRecord
+from dfs.metaserver.tables.schema import MIRROR_FAILURES, MIRRORS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
-from dfs.protocol.levels import LEVEL_6, LEVEL_7
-from dfs.protocol.messages.mirrors import MAX_MIRRORS, RESTORED, Mirror, MirrorStep, waiting
+from dfs.protocol.levels import LEVEL_6, LEVEL_7, MIRROR_ALARM_LEVEL
+from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, MAX_MIRRORS, RESTORED, Mirror, MirrorStep, waiting
 
 NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
+FORMER_DEFAULT_ALARM_MS = 900_000  # up to 0.6.0
 
 
 def check_new(state: Transaction, name: str) -> None:
@@ -50,8 +51,13 @@ def remove(state: Transaction, command: m.RemoveMirror) -> Mirror:
     """Remove a mirror, and release its snapshots.  The folder's change feed stays on, because others may read it."""
     mirror = named(state, command.name)
     release_snapshots(state, mirror)
-    state.put(MIRRORS, mirror.name, None)
+    forget(state, mirror.name)
     return mirror
+
+
+def forget(state: Transaction, name: str) -> None:
+    state.put(MIRRORS, name, None)
+    _end_failure(state, name)
 
 
 def confirm(state: Transaction, command: m.ConfirmDeletes) -> Mirror:
@@ -95,6 +101,16 @@ def resume_all(state: Transaction) -> None:
             state.put(MIRRORS, name, evolve(mirror, doubted=0 if mirror.is_whole else state.stamp()))
 
 
+def raise_default_alarms(state: Transaction) -> None:
+    """Give the mirrors that have the former default alarm the present one.  This runs once, when MIRROR_ALARM_LEVEL is
+    pinned.  A mirror runs two rounds within that time, so the former one would add too many versions at its target.
+    """
+    for (name,) in state.keys(MIRRORS, MAX_MIRRORS):
+        mirror = named(state, name)
+        if mirror.alarm_ms == FORMER_DEFAULT_ALARM_MS:
+            state.put(MIRRORS, name, evolve(mirror, alarm_ms=DEFAULT_ALARM_MS))
+
+
 def _begin_anew(state: Transaction, mirror: Mirror) -> Mirror:
     """Reset a mirror after a recovery, so that it compares everything again.  Its new ``added`` stamp voids the stamps
     of the lost history that the target has recorded.
@@ -110,7 +126,26 @@ def _begin_anew(state: Transaction, mirror: Mirror) -> Mirror:
 def move(state: Transaction, command: m.MoveMirror) -> Mirror:
     mirror = stepped(state, named(state, command.name), command)
     state.put(MIRRORS, mirror.name, mirror)
+    time_failure(state, command)
     return mirror
+
+
+def time_failure(state: Transaction, command: m.MoveMirror) -> None:
+    """Record since when a mirror fails.  Only a round that runs to its end ends that, because each new try clears the
+    problem in the report.
+    """
+    if command.step is MirrorStep.FINISH:
+        _end_failure(state, command.name)
+    elif command.step is MirrorStep.REPORT and command.report:
+        if not command.report.problem:
+            _end_failure(state, command.name)
+        elif state.has_level(MIRROR_ALARM_LEVEL) and not state.has(MIRROR_FAILURES, command.name):
+            state.put(MIRROR_FAILURES, command.name, NumberRecord(state.stamp()))
+
+
+def _end_failure(state: Transaction, name: str) -> None:
+    if state.has(MIRROR_FAILURES, name):
+        state.put(MIRROR_FAILURES, name, None)
 
 
 def stepped(state: Transaction, mirror: Mirror, command: m.MoveMirror) -> Mirror:

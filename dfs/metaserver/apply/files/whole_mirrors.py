@@ -58,7 +58,7 @@ def remove(state: Transaction, command: m.RemoveMirror) -> Mirror:
 
     state.head.whole_mirrors = tuple(each for each in state.head.whole_mirrors if each != name)
     state.put(WHOLE_MIRRORS, name, None)
-    state.put(MIRRORS, name, None)
+    mirrors.forget(state, name)
     return whole
 
 
@@ -112,7 +112,9 @@ def move(state: Transaction, command: m.MoveMirror) -> Mirror:
     if step is MirrorStep.WAIT:  # what one bucket's copy shows holds for all
         return _store(state, evolve(whole, doubted=RESTORED))
     if command.folder == ALL_BUCKETS:
-        return _store(state, _move_whole(state, whole, command))
+        whole = _move_whole(state, whole, command)
+        mirrors.time_failure(state, command)
+        return _store(state, whole)
     if step is not MirrorStep.DOUBT and command.runner != whole.runner:
         raise mirrors.taken_over(whole.name)
     return _move_bucket(state, whole, command)
