@@ -27,7 +27,7 @@ class Mirrors(MirrorRecords):
         target_login: Login | str | None = None,
         once: bool = True,
         take_over: bool = False,
-        interval: float = 10.0,
+        interval: float | None = None,
         limit: int | None = None,
         parallel: int | None = None,
         endpoint_url: str | None = None,
@@ -42,6 +42,7 @@ class Mirrors(MirrorRecords):
         :param source_login: for the cluster that has the mirror: a login, its text, or the path of a file that has it.
         :param target_login: the same for the cluster of the target.
         :param once: without it the call goes on, round after round and through outages, until it is cancelled.
+        :param interval: seconds between two rounds.  By default a busy folder gets one every 30 minutes.
         :param limit: bytes a second.
         :param told: is called for each name that fails.
         """

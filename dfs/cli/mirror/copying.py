@@ -20,7 +20,6 @@ from dfs.client.health.words import without_figures
 from dfs.client.results import Mismatch, RoundResult
 from dfs.client.sync.mirror import check as checking
 from dfs.client.sync.mirror.options import (
-    DEFAULT_INTERVAL,
     MIN_RATE_LIMIT,
     MirrorOptions,
 )
@@ -123,9 +122,8 @@ def _run_flags(parser: Parser) -> None:
     add(
         "--interval",
         type=flags.duration,
-        default=DEFAULT_INTERVAL,
         metavar="TIME",
-        help="between rounds (default: 10s)",
+        help="between rounds (default: a change is copied within 10s, but rounds begin 30min apart)",
     )
     add("--once", action="store_true", help="bring the target up to date, then exit")
     add("--take-over", action="store_true", help="with --once: use a target that is another mirror's, or was promoted")

@@ -105,7 +105,7 @@ def _add_flags(parser: Parser) -> None:
         type=flags.duration,
         default=ALARM_AFTER,
         metavar="TIME",
-        help="raise an alarm when it is further behind than this (default: 15min)",
+        help="raise an alarm when it lags or fails for longer than this (default: 1h)",
     )
 
 

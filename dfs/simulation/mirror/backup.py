@@ -7,7 +7,7 @@ from __future__ import annotations
 from contextlib import nullcontext
 
 from dfs.client.api import Client
-from dfs.client.sync.mirror.options import DEFAULT_INTERVAL, Setup
+from dfs.client.sync.mirror.options import POLL_INTERVAL, Setup
 from dfs.client.sync.mirror.recover import promote, restore
 from dfs.client.sync.mirror.state import STATE, decode
 from dfs.client.sync.options import SCHEME
@@ -53,7 +53,7 @@ class Backup:
         await sites.until(is_destroyed, MIRROR_TIMEOUT, "the mirror sends requests")
         if dice.chance(0.5):
             sites.mirror.host.crash()
-        await sites.sleep(DEFAULT_INTERVAL)
+        await sites.sleep(POLL_INTERVAL)
 
     async def put_source_back(self, dice: Dice) -> None:
         """Roll the source back to a moment before the mirror's last round.  The mirror must wait, and leave the copy as
@@ -68,7 +68,7 @@ class Backup:
         sites.check(not sites.mirror.ends, f"{sites.mirror.ends}")
         sites.contexts[0].note("the source is put back", "")
         sites.source.put_back(image)
-        await sites.sleep(DEFAULT_INTERVAL)
+        await sites.sleep(POLL_INTERVAL)
         await sites.files.folders.make(f"{FOLDER}afterwards/")
 
         async def waits() -> bool:

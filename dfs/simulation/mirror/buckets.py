@@ -15,7 +15,7 @@ from dfs.client.api import Client
 from dfs.client.errors import BadRequest, PermissionDenied
 from dfs.client.sync.bucket_settings import Stored
 from dfs.client.sync.mirror.catalog import path_of
-from dfs.client.sync.mirror.options import DEFAULT_INTERVAL, Setup
+from dfs.client.sync.mirror.options import POLL_INTERVAL, Setup
 from dfs.client.sync.mirror.restore_all import restore_all
 from dfs.client.sync.options import SCHEME
 from dfs.protocol.messages import Right
@@ -32,7 +32,7 @@ from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import World
 
 STEPS = 10
-PAUSES = (0.1, 2.0, DEFAULT_INTERVAL, 1.5 * DEFAULT_INTERVAL)
+PAUSES = (0.1, 2.0, POLL_INTERVAL, 1.5 * POLL_INTERVAL)
 BUCKETS = ("a/", "b/", "c/", "d/")
 """They are few, so that a name is often used again."""
 
@@ -61,7 +61,7 @@ class BucketHunt:
         await sites.enter()
         await self._files.users.change(NAME, ["*:read,list"])
         await self.write(dice)
-        key = BackupKey.parse(await self._files.mirrors.add_all(NAME, user=NAME))
+        key = BackupKey.parse(await self._files.mirrors.add_all(NAME, user=NAME, alarm_after=sites.mirror.alarm_after))
         sites.mirror.start()
 
         for step in range(STEPS):
@@ -71,6 +71,7 @@ class BucketHunt:
         if MAX_RUNS in self._thresholds.values:
             await self._start_daily(Dice(self._world.random("daily starts")))
         await self._catch_up()
+        await sites.check_no_alarm()
         unprotected = (await self._files.mirrors.unprotected()).buckets
         sites.check(not unprotected, f"after calm these have no backup: {unprotected}")
         await self._check_restore(dice, key)
@@ -111,7 +112,7 @@ class BucketHunt:
             del self._contents[name]
         await self._files.folders.remove_emptied(bucket)
         if is_copied:
-            await self.sites.sleep(2.5 * DEFAULT_INTERVAL)
+            await self.sites.sleep(2.5 * POLL_INTERVAL)
             self.sites.operations["bucket held"] += 1
             kept = await paths_of(self.sites.copies, COPY + path_of(bucket))
             self.sites.check(kept, f"the copy of {bucket} was emptied")
@@ -151,7 +152,7 @@ class BucketHunt:
             if dice.chance(write_chance):
                 await self._write_to(busy, dice)
             await self._catch_up()
-            await self.sites.sleep(DEFAULT_INTERVAL)
+            await self.sites.sleep(POLL_INTERVAL)
         for bucket in quiet:
             await self._write_to(bucket, dice)
 

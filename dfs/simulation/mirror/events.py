@@ -11,7 +11,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from dfs.client.errors import BadRequest, PreconditionFailed
-from dfs.client.sync.mirror.options import DEFAULT_INTERVAL
+from dfs.client.sync.mirror.options import POLL_INTERVAL
 from dfs.client.sync.mirror.rounds import MASS_DELETE
 from dfs.simulation.mirror.folder import Folder, paths_of
 from dfs.simulation.mirror.sites import COPY, FOLDER, NAME, Sites
@@ -79,7 +79,7 @@ class Owner:
             return
         await self.add(dice, dice.pick([0, 2, 2, 3]))
         await self.sites.until(self._held, MIRROR_TIMEOUT, "the mirror holds a mass delete back")
-        await self.sites.sleep(dice.pick([0.0, 1.5 * DEFAULT_INTERVAL]))
+        await self.sites.sleep(dice.pick([0.0, 1.5 * POLL_INTERVAL]))
         await self._check_kept(victims, "a mass delete that nobody confirmed")
         if dice.chance(0.2):
             await self.folder.write({path: tree[path] for path in victims})
@@ -97,10 +97,10 @@ class Owner:
             await self._confirm(shown)
         is_at_once = await self._delete_at_once(list(self.folder.tree))
         if is_late:
-            await self.sites.sleep(dice.pick([0.0, 1.5 * DEFAULT_INTERVAL]))
+            await self.sites.sleep(dice.pick([0.0, 1.5 * POLL_INTERVAL]))
             await self._confirm(shown)
         if is_at_once and copied:
-            await self.sites.sleep(2.5 * DEFAULT_INTERVAL)
+            await self.sites.sleep(2.5 * POLL_INTERVAL)
             await self._check_kept(copied, "a mass delete after the one that was confirmed")
 
     async def slow_delete(self, dice: Dice) -> None:

@@ -12,7 +12,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.client.errors import DFSError
-from dfs.client.sync.mirror.options import DEFAULT_INTERVAL
+from dfs.client.sync.mirror.options import POLL_INTERVAL
 from dfs.client.sync.mirror.rounds import MASS_DELETE
 from dfs.runtime.concurrency import gather
 from dfs.runtime.errors import CommandFailed
@@ -31,7 +31,7 @@ from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import World
 
 STEPS = 10
-PAUSES = (0.1, 2.0, DEFAULT_INTERVAL, 1.5 * DEFAULT_INTERVAL)
+PAUSES = (0.1, 2.0, POLL_INTERVAL, 1.5 * POLL_INTERVAL)
 
 
 class Hunt:
@@ -62,13 +62,14 @@ class Hunt:
         await self._ages.prepare()
         await (backup := Backup(owner)).prepare(dice)
         await owner.add(dice, MASS_DELETE * 3 // 2 if (is_large := dice.chance(0.1)) else 4)
-        await sites.files.mirrors.add(NAME, FOLDER, user=NAME)
+        await sites.files.mirrors.add(NAME, FOLDER, user=NAME, alarm_after=sites.mirror.alarm_after)
         sites.mirror.start()
         probes = self._repeat(self._moments.step), self._repeat(self._ages.step)
         await gather(sites.laptop.reactor, [self._steps(is_large), *probes])
         await self._ages.finish()
         await self._moments.finish()
         await owner.catch_up()
+        await sites.check_no_alarm()
         copy = await owner.folder.read(sites.copies, COPY)
         sites.check(copy == owner.folder.tree, "after calm the target is not equal to the source")
         await (backup.put_source_back if dice.chance(0.25) else backup.destroy_source)(dice)

@@ -10,10 +10,12 @@ from typing import Any
 from attrs import evolve
 from twisted.internet.defer import Deferred
 
+from dfs.client.admin.mirrors import ALARM_AFTER
 from dfs.client.api import Client, ClientOptions, connect
-from dfs.client.sync.mirror.options import MirrorOptions, Setup
+from dfs.client.sync.mirror.options import POLL_INTERVAL, MirrorOptions, Setup
 from dfs.client.sync.mirror.whole import MirrorRunner
 from dfs.client.sync.options import SCHEME, TransferOptions
+from dfs.protocol.messages import ProblemKind
 from dfs.protocol.security.logins import Login
 from dfs.runtime.concurrency import pause
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
@@ -28,6 +30,7 @@ NAME = "offsite"
 FOLDER = "photos/"
 COPY = "copy/"
 DAY = 86_400.0
+PERIOD = 2.5 * POLL_INTERVAL  # of a mirror that keeps the default pace
 
 SETTINGS = ClusterSettings(
     chunk_servers=1, tick=0.4, heartbeat_interval=2.0, suspect_after=4.5, dead_after=9.0, probe_interval=30.0,
@@ -77,8 +80,10 @@ def client_of(host: SimulatedHost, cluster: SimulatedCluster, login: Login | Non
 
 
 class MirrorProcess:
-    """A simulated process that runs `dfs mirror run` with its defaults.
+    """A simulated process that runs `dfs mirror run`.
 
+    :ivar interval: its --interval.  With None it keeps the default pace, with periods of half of ``alarm_after``.
+    :ivar alarm_after: what the mirror is to be added with.
     :ivar login: for the source.  It allows only to read and list.
     :ivar ends: why it ended by itself, which it never should.
     """
@@ -87,6 +92,9 @@ class MirrorProcess:
         self.host = world.host("mirror")
         self._source = source
         self._target = target
+        is_paced = world.seed % 3 == 2
+        self.interval = None if is_paced else POLL_INTERVAL
+        self.alarm_after = 2 * PERIOD if is_paced else ALARM_AFTER
         self.login: Login | None = None
         self.ends: list[str] = []
         self._traps: list[tuple[int, Callable[[], object]]] = []
@@ -98,7 +106,8 @@ class MirrorProcess:
         if not self.host.up:
             clients = partial(self._client, self._source, self.login), partial(self._client, self._target, None)
             setup = Setup(self.host.restart(), *clients, transfer=TRANSFER)
-            run = Deferred.fromCoroutine(MirrorRunner(setup, MirrorOptions(NAME, SCHEME + COPY)).run())
+            options = MirrorOptions(NAME, SCHEME + COPY, interval=self.interval)
+            run = Deferred.fromCoroutine(MirrorRunner(setup, options).run())
             self._runs.append(run.addErrback(lambda failure: self.ends.append(f"the mirror ended: {failure}")))
 
     def after_requests(self, count: int, delay: float, act: Callable[[], object]) -> None:
@@ -187,6 +196,15 @@ class Sites:
         if not is_kept:
             self.violations.append(violation)
             self.world.note(f"VIOLATION {violation}")
+
+    async def check_no_alarm(self) -> None:
+        """Check that the alarm of a mirror which has caught up ends, whatever errors it has met."""
+
+        async def is_silent() -> bool:
+            problems = (await self.files.monitor.health(counts=False)).problems
+            return all(each.kind is not ProblemKind.MIRROR for each in problems)
+
+        await self.until(is_silent, 120.0, "the alarm of a mirror that has caught up ends")
 
     # ---- faults
 

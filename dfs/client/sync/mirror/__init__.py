@@ -9,6 +9,7 @@ descent    checks that the source still has all that the copy was given
 census     counts the folder's files, so that a copy that lacks some is noticed
 rounds     one round: what has changed, the copies, then the deletes
 run        round after round, with retries through outages
+pace       how often a round may take a new snapshot
 past       the snapshots or versions of the copy, and the copy as of a time
 check      compares the folder and its copy, and repairs the copy
 recover    promote and restore

@@ -17,6 +17,7 @@ from dfs.client.sync.mirror import exact_settings
 from dfs.client.sync.mirror.catalog import owner_of
 from dfs.client.sync.mirror.locations import FolderLocation, Location
 from dfs.client.sync.mirror.options import MirrorOptions, Setup
+from dfs.client.sync.mirror.pace import Pace
 from dfs.client.sync.mirror.rounds import Round
 from dfs.client.sync.mirror.run import MAX_BACKOFF, MAX_REST, Runner, check_owner, cut_text
 from dfs.client.sync.mirror.state import OWN_FILES, State, StateDamaged
@@ -30,15 +31,20 @@ class BucketRunner(Runner):
 
     :param setup: has the rate limit that all buckets share.
     :param number: that of the process.
+    :param pace: that of the mirror of all buckets.
     :ivar is_gone: the bucket is gone or is left out, and the target has no file of it.
     """
 
-    def __init__(self, setup: Setup, options: MirrorOptions, folder: str, cluster: str, number: int) -> None:
+    def __init__(
+        self, setup: Setup, options: MirrorOptions, folder: str, cluster: str, number: int, pace: Pace
+    ) -> None:
         super().__init__(setup, options)
         self._setup = setup
         self._folder = folder
         self._cluster = cluster
         self._number = number
+        self._pace = pace
+        self._retry_pause = 0.0  # after the last of some failed tries in a row, or 0
         self._former_owners: Collection[str] = ()
         self._settings: dict[str, Any] = {}
         self._rest_until = 0.0
@@ -49,13 +55,26 @@ class BucketRunner(Runner):
         failure."""
         mirror = bucket.mirror
         now = self._reactor.seconds()
-        if now < self._rest_until:
+        if now < self._rest_until or not self._may_begin(mirror):
             return False
         if bucket.has_changed or mirror.report.problem:
             return True
         if mirror.report.held_deletes:
             return mirror.confirmed > 0
         return mirror.round > 0 or now >= self._retry_at
+
+    def is_urgent(self, bucket: MirrorBucket) -> bool:
+        """Whether a round that is due should not wait for the next period.  Each round of the whole mirror adds a
+        version at the target, so a bucket that has failed for long waits.
+        """
+        return self._is_newly_confirmed(bucket.mirror) or 0 < self._retry_pause < self._max_retry_pause()
+
+    def _max_retry_pause(self) -> float:
+        return max(MAX_BACKOFF, self._pace.period / 2)
+
+    def _rest_after_failure(self) -> None:
+        self._retry_pause = min(max(2 * self._retry_pause, 1.0), self._max_retry_pause())
+        self._rest_until = self._reactor.seconds() + self._retry_pause
 
     async def catch_up(
         self, client: BaseClient, location: Location, former_owners: Collection[str]
@@ -70,20 +89,27 @@ class BucketRunner(Runner):
             await self._check_not_a_backup(source, location)
             mirror, _ = await self._find(source)
             is_resumed = mirror.round > 0 and not self._renews
-            results.append((await self._round(source, mirror, location, {}))[1])
+            done, result = await self._round(source, mirror, location, {})
+            results.append(result)
             if is_resumed:
                 mirror, is_behind = await self._find(source)
-                if is_behind:
-                    results.append((await self._round(source, mirror, location, {}))[1])
+                if is_behind and self._pace.allows_snapshot(mirror):
+                    done, result = await self._round(source, mirror, location, {})
+                    results.append(result)
         except (DFSError, CommandFailed, UsageError) as error:
-            self._backoff = min(max(2 * self._backoff, 1.0), MAX_BACKOFF)
-            self._rest_until = self._reactor.seconds() + self._backoff
+            self._rest_after_failure()
             with suppress(DFSError, CommandFailed):  # the source may be what is away
                 mirror, _ = await self._find(source)
                 await self._report(source, mirror, MirrorStep.REPORT, problem=cut_text(str(error)))
             raise
+
+        if done.obstacle is None:
+            self._retry_pause = 0.0
+        else:
+            self._rest_after_failure()
         if self._renews:  # the next round does the same work again
-            self._rest_until = self._reactor.seconds() + min(2 * (self._reactor.seconds() - began), MAX_REST)
+            now = self._reactor.seconds()
+            self._rest_until = max(self._rest_until, now + min(2 * (now - began), MAX_REST))
         return results
 
     async def _check_not_a_backup(self, source: BaseClient, location: Location) -> None:

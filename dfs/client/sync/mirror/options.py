@@ -16,7 +16,7 @@ from dfs.client.sync.route import Budget, RateLimit
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
 
-DEFAULT_INTERVAL = 10.0
+POLL_INTERVAL = 10.0  # seconds between two looks for changes, unless an interval is given
 MIN_RATE_LIMIT = 10_000  # bytes a second
 
 Connect = Callable[[], AbstractAsyncContextManager[BaseClient]]
@@ -54,7 +54,7 @@ class MirrorOptions:
 
     :ivar target: ``dfs:FOLDER`` or ``s3://BUCKET/PREFIX``.
     :ivar limit: bytes a second.
-    :ivar interval: seconds between two rounds.
+    :ivar interval: seconds between two rounds.  With None, pace.py decides.
     :ivar once: end when the target is up to date.
     :ivar take_over: use a target that is another mirror's, or was promoted.
     """
@@ -62,15 +62,20 @@ class MirrorOptions:
     name: str
     target: str
     limit: int | None = None
-    interval: float = DEFAULT_INTERVAL
+    interval: float | None = None
     once: bool = False
     take_over: bool = False
 
     def __attrs_post_init__(self) -> None:
         if self.take_over and not self.once:
             raise UsageError("--take-over works only with --once", "a service must never take over by itself")
-        if not self.interval >= 0 or (self.limit is not None and self.limit < MIN_RATE_LIMIT):
+        if not self.poll_interval >= 0 or (self.limit is not None and self.limit < MIN_RATE_LIMIT):
             raise UsageError("the interval cannot be negative, and the limit is at least 10 kB a second", "")
+
+    @property
+    def poll_interval(self) -> float:
+        """Seconds between two looks for changes."""
+        return POLL_INTERVAL if self.interval is None else self.interval
 
 
 def prefix_of(folder: str) -> str:

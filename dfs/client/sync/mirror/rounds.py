@@ -10,6 +10,7 @@ Each step can be repeated, so a round that was cut short simply runs again.
 - A name that the target refuses or fails on is *owed*: the state remembers it, and the round goes on.  A target that is
   down as a whole does not take that state, so its round does not finish.
 - Mass deletes are held back.  A confirmation covers those up to its stamp, and later ones are counted by themselves.
+  Meanwhile the mirror's position stays, but the state's moves on.  So a round copies only what changed since the last.
 """
 
 from __future__ import annotations
@@ -119,16 +120,17 @@ class Round:
         state = self._state
         changes = await self._changes(0)
         retried = state.owed if self._retries else {}
-        is_in_step = 0 < mirror.position <= state.position <= mirror.round and mirror.doubted <= mirror.position
-        self.is_full = changes is None or not is_in_step
-        for path in changes or ():
+        is_in_step = 0 < mirror.position <= state.position <= mirror.round and mirror.doubted <= state.position
+        uncopied = await self._changes(state.position) if is_in_step and state.is_holding else changes
+        self.is_full = uncopied is None or not is_in_step
+        for path in uncopied or ():
             self.owed.pop(path, None)
 
-        if changes is None or self.is_full:
+        if uncopied is None or self.is_full:
             listing = partial(stored_listing, self._source, self._folder)
             copies = comparison(self._route, listing, self._location.listing, False).changes()
         else:
-            changed = _paths(changes, ChangeKind.PUT)
+            changed = _paths(uncopied, ChangeKind.PUT)
             copies = self._compared(partial(_sorted, changed | retried.keys()), delete=False)
         await self._route.transfer(self._only("copy", copies), self._ended, self._setup.observer.progress)
         await self._route.clean_up(self._setup.observer.warn)

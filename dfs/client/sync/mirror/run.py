@@ -11,11 +11,13 @@ from twisted.internet.defer import Deferred
 
 from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileNotFound, PermissionDenied, PreconditionFailed, Unavailable
+from dfs.client.folders import under
 from dfs.client.results import RoundResult
 from dfs.client.sync.mirror import past
 from dfs.client.sync.mirror.descent import check_descent
 from dfs.client.sync.mirror.locations import FolderLocation, Location, open_location
 from dfs.client.sync.mirror.options import MirrorOptions, Setup
+from dfs.client.sync.mirror.pace import Pace
 from dfs.client.sync.mirror.rounds import Round
 from dfs.client.sync.mirror.settings import settings_of
 from dfs.client.sync.mirror.state import State, source_of
@@ -75,7 +77,10 @@ class Runner:
         setup = evolve(setup, transfer=evolve(setup.transfer, waits_for_line=False))
         self._setup = evolve(setup, limit=RateLimit(self._reactor, options.limit) if options.limit else None)
         self._number = int.from_bytes(setup.runtime.entropy(8)) | 1
+        self._pace = Pace(self._reactor, options)
         self._has_begun = self._renews = False
+        self._confirmed = 0  # the confirmation that the last round has seen
+        self._announced = 0, ""  # the last round for which the state got a position of the source, and that position
         self._cluster = self._target = ""
         self._backoff = self._round_at = self._retry_at = self._retry_after = 0.0
         self._unkept_at = inf  # when a snapshot of the last changes will be due at the latest
@@ -99,7 +104,7 @@ class Runner:
     async def _with_source(self, client: BaseClient) -> RoundResult:
         mirror = (await self._find(client))[0]
         await client.mirrors.move(mirror, self._number, MirrorStep.REPORT)  # may this user run it?
-        self._target = self._target or self._options.target
+        self._target = self._target or under(self._options.target)
         try:
             async with open_location(self._setup, self._options.target) as location:
                 self._cluster, self._target = await check_apart(client, mirror, location, self._observer)
@@ -107,9 +112,15 @@ class Runner:
         except (DFSError, CommandFailed) as error:
             with suppress(DFSError, CommandFailed):  # the source may be what is away
                 mirror, _ = await self._find(client)
-                if mirror.runner == self._number or not self._options.once:
+                if mirror.runner == self._number or not self._options.once or self._is_usual_target(mirror):
                     await self._report(client, mirror, MirrorStep.REPORT, problem=cut_text(error.message))
             raise
+
+    def _is_usual_target(self, mirror: Mirror) -> bool:
+        """Whether the mirror last ran to this target.  A single run to another one may be a typing error, which is no
+        problem of the mirror.
+        """
+        return f"{mirror.report.target} ".startswith(f"{under(self._options.target)} ")
 
     async def _rounds(self, client: BaseClient, location: Location) -> RoundResult:
         # The target's position may be too old to compare.  Its stamps tell then, but only before a round's snapshot.
@@ -120,7 +131,10 @@ class Runner:
             mirror, is_behind = await self._find(client)
             began = self._reactor.seconds()
             settings = await settings_of(client, mirror.folder)
-            if is_behind or settings != self._saved_settings or self._options.once or self._is_due(mirror):
+            has_changed = is_behind or settings != self._saved_settings
+            if (has_changed or self._options.once or self._is_due(mirror)) and self._may_begin(mirror):
+                if has_changed:
+                    self._pace.note_round(mirror)
                 is_resumed = bool(mirror.round) and not self._renews
                 done, result = await self._round(client, mirror, location, settings)
                 if is_resumed and (await self._find(client))[1]:
@@ -131,7 +145,17 @@ class Runner:
                     return result
                 if self._renews:  # the next round does the same work again
                     await pause(self._reactor, min(2 * (self._reactor.seconds() - began), MAX_REST))
-            await pause(self._reactor, self._options.interval)
+            await pause(self._reactor, self._options.poll_interval)
+
+    def _may_begin(self, mirror: Mirror) -> bool:
+        """Whether the pace lets a round begin.  One that has failed is tried again with its snapshot at any time, and a
+        confirmation is carried out at once.
+        """
+        has_failed = mirror.round > 0 and (bool(mirror.report.problem) or not self._renews)
+        return self._pace.allows_snapshot(mirror) or has_failed or self._is_newly_confirmed(mirror)
+
+    def _is_newly_confirmed(self, mirror: Mirror) -> bool:
+        return mirror.report.held_deletes > 0 and mirror.confirmed not in (0, self._confirmed)
 
     def _is_due(self, mirror: Mirror) -> bool:
         """Whether a round is needed although the folder has not changed."""
@@ -175,7 +199,8 @@ class Runner:
         if state is not None and not state.source:  # its stamps are all that can tell, and a new snapshot hides that
             await check_descent(client, mirror.name, state)
 
-        step = MirrorStep.RENEW if self._renews and mirror.round else MirrorStep.BEGIN
+        is_renewed = self._renews and mirror.round and self._pace.allows_snapshot(mirror)
+        step = MirrorStep.RENEW if is_renewed else MirrorStep.BEGIN
         mirror = await self._report(client, mirror, step, problem=mirror.report.problem if self._renews else "")
         self._has_begun = True
         self._renews = False
@@ -218,6 +243,7 @@ class Runner:
             raise
 
         self._renews = renews
+        self._confirmed = mirror.confirmed
         self._saved_settings = settings
         self._round_at = began
         self._backoff = 0.0
@@ -235,7 +261,7 @@ class Runner:
     def _schedule_retry(self, has_refused: bool) -> None:
         """Set when the names that the target has refused are tried again.  The wait doubles with each try."""
         if has_refused:
-            self._retry_after = min(max(2 * self._retry_after, self._options.interval), MAX_REST)
+            self._retry_after = min(max(2 * self._retry_after, self._options.poll_interval), MAX_REST)
         else:
             self._retry_after = 0.0
         self._retry_at = self._reactor.seconds() + self._retry_after
@@ -259,10 +285,12 @@ class Runner:
             new = evolve(new, files=mirror.round_files, source=source, version=state.version if state else "")
             await past.begin(location)
             return await location.save(new)
-        if source != state.source:
+        is_covered = source == state.source or self._announced == (mirror.round, state.source)
+        if not is_covered:
             state = evolve(state, source=source, ended_ms=state.round_end_ms)
             try:
-                return await location.save(state)
+                state = await location.save(state)
+                self._announced = mirror.round, source
             except (PreconditionFailed, Unavailable):
                 raise
             except DFSError:

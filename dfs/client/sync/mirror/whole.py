@@ -9,12 +9,15 @@ The cluster notes which buckets have changed, so a round without changes asks tw
 
 A bucket that fails rests for a while, and one that takes long goes on beside the next rounds.  So neither holds up the
 others, or the saving of the users.  Each step can be repeated.
+
+Within a period (see pace.py), changes wait.  A further round runs only to end what the first one has left over.
 """
 
 from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 
 from attrs import evolve
@@ -60,6 +63,7 @@ class MirrorRunner(Runner):
         self._counts: Counter[str] = Counter()  # of the buckets that have ended since the catalog was saved
         self._crash: Exception | None = None
         self._may_be_away = False
+        self._lacked_slots = False  # the last round could not start all buckets that had work
 
     async def _rounds(self, client: BaseClient, location: Location) -> RoundResult:
         whole, _ = await self._find(client)
@@ -73,11 +77,10 @@ class MirrorRunner(Runner):
                 self._observer.round_ended(result)
                 return result
             while True:
-                await pause(self._reactor, self._options.interval)
+                await pause(self._reactor, self._options.poll_interval)
                 whole, _ = await self._find(client)
                 page = await client.mirrors.buckets(whole.name)
-                is_time = self._reactor.seconds() >= min(self._round_at + MAX_REST, self._unkept_at)
-                if is_time or await self._has_work(client, whole, page):
+                if await self._wants_round(client, whole, page):
                     await self._whole_round(client, whole, location)
         except Exception:
             await cancel_all(self._reactor, self._running.values())
@@ -94,11 +97,27 @@ class MirrorRunner(Runner):
             hint = f"name a whole bucket there, such as {SCHEME}backup"
             raise UsageError(f"{location.title} lies within a bucket, and a copy of all buckets needs its own", hint)
 
+    async def _wants_round(self, client: BaseClient, whole: Mirror, page: MirrorBucketPage) -> bool:
+        if not self._pace.is_in_period:
+            is_time = self._reactor.seconds() >= min(self._round_at + MAX_REST, self._unkept_at)
+            return is_time or await self._has_work(client, whole, page)
+
+        have_all_ended = bool(self._counts) and not self._running
+        has_got_slot = self._lacked_slots and len(self._running) < BUCKETS_AT_ONCE
+        if have_all_ended or has_got_slot or self._crash or whole.doubted == RESTORED:
+            return True
+        return await self._has_bucket(client, whole, page, self._is_urgent)
+
     async def _has_work(self, client: BaseClient, whole: Mirror, page: MirrorBucketPage) -> bool:
         is_open = whole.round > 0 or whole.doubted == RESTORED or not page.is_listed
         if is_open or page.users_changed or self._counts or self._crash:
             return True
-        while not any(map(self._is_wanted, page.buckets)):
+        return await self._has_bucket(client, whole, page, self._is_wanted)
+
+    async def _has_bucket(
+        self, client: BaseClient, whole: Mirror, page: MirrorBucketPage, is_sought: Callable[[MirrorBucket], bool]
+    ) -> bool:
+        while not any(map(is_sought, page.buckets)):
             if page.next is None:
                 return False
             page = await client.mirrors.buckets(whole.name, page.next)
@@ -108,9 +127,12 @@ class MirrorRunner(Runner):
         folder = bucket.mirror.folder
         return folder not in self._running and self._runner_of(folder).is_due(bucket)
 
+    def _is_urgent(self, bucket: MirrorBucket) -> bool:
+        return self._is_wanted(bucket) and self._runner_of(bucket.mirror.folder).is_urgent(bucket)
+
     def _runner_of(self, folder: str) -> BucketRunner:
         known = self._resting.get(folder)
-        return known or BucketRunner(self._setup, self._options, folder, self._cluster, self._number)
+        return known or BucketRunner(self._setup, self._options, folder, self._cluster, self._number, self._pace)
 
     # ---- one round
 
@@ -118,19 +140,23 @@ class MirrorRunner(Runner):
         began = self._reactor.seconds()
         owes_snapshot = began >= self._unkept_at
         self._round_at = began
+        self._lacked_slots = False
         target_run = await location.run_id()
         found = await self._load_top(whole, location)
         state, catalog = await self._own_state(client, whole, location, found)
         page = await client.mirrors.buckets(whole.name)
 
         is_in_step = state is found and state.position >= page.saved and catalog.target_run == target_run
+        has_work = not is_in_step or await self._has_work(client, whole, page)
         if not is_in_step:
             await self._report(client, whole, MirrorStep.DOUBT)
-        elif not (owes_snapshot or self._is_reported_wrongly(whole) or await self._has_work(client, whole, page)):
+        elif not (owes_snapshot or self._is_reported_wrongly(whole) or has_work):
             return self._sums(whole, state.position_ms, False, began)
 
         whole = await self._report(client, whole, MirrorStep.BEGIN, problem="")
         self._has_begun = True
+        if has_work:
+            self._pace.note_round(whole)
         try:
             while not (page := await client.mirrors.buckets(whole.name)).is_listed:
                 whole = await self._report(client, whole, MirrorStep.BEGIN)
@@ -151,8 +177,7 @@ class MirrorRunner(Runner):
         """Whether the cluster's report on the mirror is outdated: it shows another target, or a problem that may have
         ended.
         """
-        is_fresh = self._backoff > 0 or not self._has_begun
-        return whole.report.target != cut_text(self._target) or (is_fresh and bool(whole.report.problem))
+        return whole.report.target != cut_text(self._target) or bool(whole.report.problem)
 
     async def _finish(
         self, client: BaseClient, whole: Mirror, location: Location, state: State, is_in_step: bool
@@ -279,10 +304,11 @@ class MirrorRunner(Runner):
 
             for folder in wanted:
                 if not await self._wait_for_fewer(location, BUCKETS_AT_ONCE, SLOT_TIMEOUT):
+                    self._lacked_slots = True
                     return state
                 self._start(client, location.below(path_of(folder)), folder, catalog)
             if page.next is None:
-                await self._wait_for_fewer(location, 1, self._options.interval)
+                await self._wait_for_fewer(location, 1, self._options.poll_interval)
                 return state
             page = await client.mirrors.buckets(state.name, page.next)
 

@@ -24,6 +24,11 @@ class HuntTests(SynchronousTestCase):
             checked.update(result.operations)
         self.assertLessEqual({"restore of all", "bucket held"}, checked)
 
+    def test_default_pace(self):
+        """The promises also hold for the mirror of one bucket that has no --interval."""
+        (result,) = Run(2, focus="mirror", is_real=True).results()
+        self.assertEqual(result.violations, ())
+
     def test_repeatable(self):
         """A seed gives the same trace again, although processes were killed in the middle of their coroutines."""
         run = Run(6, keep=frozenset(range(3)), focus="mirror")

@@ -596,6 +596,17 @@ class GuardTests(MirrorCase):
         self.assertRaises(PreconditionFailed, self.mirror, "confirm m --count 4")
         self.assertEqual(self.round(1)["held_deletes"], 7)
 
+    def test_held_beyond_the_feed(self):
+        """A round compares only what has changed since the last one, and the deletes can still be confirmed."""
+        self.hold_junk()
+        self.patch(feed, "FEED_ROWS", 1)
+        self.world.run(6.0)
+        self.put("new")
+        self.assertEqual(itemgetter("files", "held_deletes", "compared_all")(self.renewed_round(1)), (1, 4, False))
+        self.mirror("confirm m --count 4")
+        self.round()
+        self.assert_mirrored()
+
     def test_ordinary_delete_after_confirmation(self):
         """One later delete is not held, but it counts towards the next mass delete."""
         self.hold_junk()
