@@ -38,7 +38,7 @@ class AgedClusterTests(ServeCase):
         self.dir = disks[0]
         self.serve_as_found(1, disks)
         self.until(lambda: len(self.seats()) == 3, "three members")
-        self.until(lambda: not self.kinds_of_problems() & {"forked", "mirror"}, "the end of the fork and of the wait")
+        self.until(lambda: "forked" not in self.kinds_of_problems(), "the end of the fork")
 
         (old_folder,) = Path(top).glob("d?/metadata.before-recovery")
         self.dfs("meta", "discard", str(old_folder))
@@ -50,3 +50,4 @@ class AgedClusterTests(ServeCase):
         login = os.path.join(top, "far/disk/admin.login")
         copied = self.dfs("mirror", "run", "far", "dfs:backup", "--once", "--to", login)
         self.assertRegex(copied, r"archive/ as of .*: copied 1 file")
+        self.until(lambda: "mirror" not in self.kinds_of_problems(), "a mirror that neither waits nor is behind")
