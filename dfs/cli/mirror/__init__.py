@@ -2,7 +2,7 @@
 
 actions    the table of the actions
 records    add, list, remove, confirm and exempt
-copying    run and check
+copying    run, check and prune
 restoring  restore and promote
 clusters   opens the clusters or the service that the flags name
 key_file   the file with the backup key

@@ -11,6 +11,7 @@ MIRROR = (
     Action("remove", "Remove a mirror. Its target keeps its files.", records.REMOVE, "rm"),
     Action("run", "Copy the folder to a target, and keep it current.", copying.RUN),
     Action("check", "Read the folder and its copy, and list what differs.", copying.CHECK),
+    Action("prune", "Delete the files at the target that the source lacks.", copying.PRUNE),
     Action("confirm", "Let a mirror carry out the deletes that it holds back.", records.CONFIRM),
     Action("exempt", "Mark a bucket as needing no backup.", records.EXEMPT),
     Action("promote", "Use a copy in this cluster in place of its source.", restoring.PROMOTE),

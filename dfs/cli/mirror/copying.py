@@ -1,4 +1,4 @@
-"""`dfs mirror run` and `dfs mirror check`: the actions that keep a copy current."""
+"""`dfs mirror run`, `check` and `prune`: the actions that keep a copy current."""
 
 from __future__ import annotations
 
@@ -6,19 +6,24 @@ import argparse
 import re
 import sys
 from collections.abc import Sequence
+from functools import partial
 
 from attrs import asdict
 
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.commands.status import folder_title
+from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.mirror.clusters import AGAIN, check_sides, name_flag, parse_place, setup_of, transfer_flags
+from dfs.cli.mirror.records import parse_bucket
 from dfs.cli.output import Bar, count, show_time
 from dfs.cli.sync import Printer
 from dfs.client.errors import DFSError
 from dfs.client.health.words import without_figures
 from dfs.client.results import Mismatch, RoundResult
 from dfs.client.sync.mirror import check as checking
+from dfs.client.sync.mirror import prune as pruning
+from dfs.client.sync.mirror.leftovers import PRUNE_HINT
 from dfs.client.sync.mirror.options import (
     MIN_RATE_LIMIT,
     MirrorOptions,
@@ -93,9 +98,21 @@ async def check(options: argparse.Namespace, settings: Settings, runtime: Runtim
     printer = _Differences(options.json, bar)
     setup = setup_of(options, settings, runtime, printer)
     result = await checking.check(setup, options.name, options.target, options.repair)
+    if result.extra:
+        printer.warn(f"the target has {count(result.extra, 'name')} that the source lacks", PRUNE_HINT)
     sums = asdict(result)
     printer.say(", ".join(f"{number} {kind}" for kind, number in sums.items() if number or kind == "same"), **sums)
     return int(not result.is_equal)
+
+
+async def prune(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
+    printer = _Differences(options.json, bar)
+    setup = setup_of(options, settings, runtime, printer)
+    ask = partial(confirm, options, runtime)
+    done = await pruning.prune(setup, options.name, options.target, ask, options.bucket, options.force)
+    text = f"deleted {count(done.deleted, 'file')} at the target"
+    printer.say(text + (f"; it still has {done.left} that the source lacks" if done.left else ""), **asdict(done))
+    return int(done.left > 0)
 
 
 def _rate(text: str) -> int:
@@ -137,6 +154,13 @@ def _check_flags(parser: Parser) -> None:
     parser.set_defaults(checksum=True)
 
 
+def _prune_flags(parser: Parser) -> None:
+    _target_flags(parser)
+    parser.add_argument("--bucket", type=parse_bucket, help="of a mirror of all buckets: only in this one")
+    parser.add_argument("-f", "--force", action="store_true", help="also where that is most of a bucket's copy")
+    yes_flag(parser)
+
+
 def _check_clusters(options: argparse.Namespace) -> None:
     check_sides(options, "--from FILE or --to FILE")
     if options.action == "run":
@@ -154,3 +178,4 @@ def parse_run(words: Sequence[str]) -> argparse.Namespace:
 
 RUN = Command(run, _run_flags, _check_clusters, progress="mirror", if_interrupted=AGAIN, needs_cluster=False)
 CHECK = Command(check, _check_flags, _check_clusters, progress="check")
+PRUNE = Command(prune, _prune_flags, _check_clusters, progress="prune", if_interrupted=AGAIN)

@@ -88,7 +88,7 @@ async def confirm(client: Client, options: argparse.Namespace) -> int:
     return shared.report(options, f"the mirror {options.name} carries out {what}", name=options.name, deletes=held)
 
 
-def _bucket(text: str) -> str:
+def parse_bucket(text: str) -> str:
     """Parse a bucket's name for argparse.  ``/`` becomes "", for the files outside buckets."""
     return "" if text == "/" else shared.top(text)
 
@@ -123,13 +123,13 @@ def check_scope(options: argparse.Namespace, example: str) -> None:
 
 
 def _exempt_flags(parser: Parser) -> None:
-    parser.add_argument("bucket", type=_bucket, help="a bucket, or / for the files outside buckets")
+    parser.add_argument("bucket", type=parse_bucket, help="a bucket, or / for the files outside buckets")
     parser.add_argument("--off", action="store_true", help="take the mark away")
 
 
 def _confirm_flags(parser: Parser) -> None:
     name_flag(parser)
-    parser.add_argument("--bucket", type=_bucket, help="of a mirror of all buckets: only in this one")
+    parser.add_argument("--bucket", type=parse_bucket, help="of a mirror of all buckets: only in this one")
     parser.add_argument("--count", type=flags.at_least_one, metavar="N", help="only if it holds back just so many")
     parser.add_argument("--always", action="store_true", help="never hold deletes back again, as for a spool folder")
 

@@ -16,6 +16,7 @@ from dfs.client.errors import BadRequest, PermissionDenied
 from dfs.client.sync.bucket_settings import Stored
 from dfs.client.sync.mirror.catalog import path_of
 from dfs.client.sync.mirror.options import POLL_INTERVAL, Setup
+from dfs.client.sync.mirror.prune import prune
 from dfs.client.sync.mirror.restore_all import restore_all
 from dfs.client.sync.options import SCHEME
 from dfs.protocol.messages import Right
@@ -71,6 +72,8 @@ class BucketHunt:
         if MAX_RUNS in self._thresholds.values:
             await self._start_daily(Dice(self._world.random("daily starts")))
         await self._catch_up()
+        if (again := Dice(self._world.random("added again"))).chance(0.6):
+            await self._add_again(again, key)
         await sites.check_no_alarm()
         unprotected = (await self._files.mirrors.unprotected()).buckets
         sites.check(not unprotected, f"after calm these have no backup: {unprotected}")
@@ -155,6 +158,32 @@ class BucketHunt:
             await self.sites.sleep(POLL_INTERVAL)
         for bucket in quiet:
             await self._write_to(bucket, dice)
+
+    async def _add_again(self, dice: Dice, key: BackupKey) -> None:
+        """Delete files while the mirror is removed, add it again, and prune its copy.  The restore must not bring
+        them.
+        """
+        sites = self.sites
+        self._world.note("the mirror is added again")
+        self.events["added again"] += 1
+        sites.mirror.host.kill()
+        await self._files.mirrors.remove(NAME)
+        for name in dice.shuffled(self._contents)[: 1 + dice.below(4)]:
+            await self._files.delete(name)
+            del self._contents[name]
+        await self._files.mirrors.add_all(NAME, key=key.line(), user=NAME, alarm_after=sites.mirror.alarm_after)
+        sites.mirror.start()
+        await self._catch_up()
+
+        async def agree(question: str) -> None:
+            self._world.note(question)
+
+        runtime = sites.laptop.runtime
+        setup = Setup(runtime, lambda: nullcontext(self._files), lambda: nullcontext(sites.copies), transfer=TRANSFER)
+        done = await prune(setup, NAME, SCHEME + COPY, agree, force=True)
+        sites.operations["pruned"] += done.deleted
+        sites.check(not done.left, f"prune has left {done.left} files")
+        await self._catch_up()
 
     # ---- checks
 

@@ -12,6 +12,8 @@ run        round after round, with retries through outages
 pace       how often a round may take a new snapshot
 past       the snapshots or versions of the copy, and the copy as of a time
 check      compares the folder and its copy, and repairs the copy
+leftovers  the names of a copy that the source lacks, and whose deletion no round has seen
+prune      deletes those, once the owner has seen them
 recover    promote and restore
 settings   a folder's settings, as the state keeps them
 marker     a folder's own mode, owner and time, as the state keeps them

@@ -5,7 +5,8 @@ Each step can be repeated, so a round that was cut short simply runs again.
 - The feed tells which names have changed.  Everything is compared only in the first round, after a gap in the feed,
   and when the target is not where the mirror left it, or was recovered.
 - A name is deleted only if the source has a record that it was: a row of the feed, or a difference of two snapshots.
-  That a listing lacks it is never enough.  Nor is a record from before the target's first round.
+  That a listing lacks it is never enough.  A record from before the target's first round counts only for the very file
+  that an earlier mirror has copied (leftovers.py).
 - Deletes come last, and not at all while a file is missing for a reason that may pass, such as a full target.
 - A name that the target refuses or fails on is *owed*: the state remembers it, and the round goes on.  A target that is
   down as a whole does not take that state, so its round does not finish.
@@ -34,10 +35,12 @@ from dfs.client.errors import (
     Unavailable,
 )
 from dfs.client.folders import is_marker
+from dfs.client.health.words import count
 from dfs.client.many import Ended
 from dfs.client.results import RoundResult
 from dfs.client.sync.compare import BATCH_NAMES, Change, Entry, Listing, Step, stored_listing
 from dfs.client.sync.mirror import census
+from dfs.client.sync.mirror.leftovers import PRUNE_HINT, find_leftovers, was_deleted
 from dfs.client.sync.mirror.locations import Location, comparison, stored_entry
 from dfs.client.sync.mirror.marker import saved_marker
 from dfs.client.sync.mirror.options import Setup
@@ -146,6 +149,8 @@ class Round:
             self.owed = retried | self.owed
         else:
             await self._delete(partial(_sorted, set(retried)))
+            if state.is_inherited and not mirror.position:
+                await self._delete_leftovers()
         if self.obstacle is not None:
             self.held = 0  # a count that is reported is that of a round which ran to its end
 
@@ -275,6 +280,26 @@ class Round:
         async for batch in _batches(changes, self._setup.transfer.at_once):
             await gather(self._setup.runtime.reactor, map(remove, batch))
 
+    async def _delete_leftovers(self) -> None:
+        """Delete the leftovers of an earlier mirror that the source is known to have deleted, and warn of the others.
+        None is deleted if they are most of the former copy, or if the source was put back.
+        """
+        found = await find_leftovers(self._route, self._source, self._folder, self._location)
+        kept = found.shared - self.counts["files"]  # new files do not make up for lost ones
+        if found.files <= kept and not self._mirror.is_confirmed_anew:
+
+            async def if_deleted(path: str) -> Entry | None:
+                entry = found.entries[path]
+                return entry if await was_deleted(self._route, self._client, self._folder, path, entry) else None
+
+            deleted = {path async for path, _ in self._looked_up(partial(_sorted, set(found.entries)), if_deleted)}
+            await self._delete(partial(_sorted, deleted))
+            for path in deleted:
+                found.discard(path)
+        if found.files:
+            message = f"{self._location.title} has {count(found.files, 'file')} that the source lacks"
+            self._setup.observer.warn(message, PRUNE_HINT)
+
     # ---- the guard against a source that was emptied
 
     async def _guard(self, vanished: Paths) -> Paths | None:
@@ -284,11 +309,11 @@ class Round:
         if self._mirror.confirmed:
             self._later = await self._changes(self._mirror.confirmed)
         if self._later is None:
-            count = 0
+            files = 0
             async for path in vanished():
-                count += census.is_file(path)
-            if count and (await self._has_shrunk(vanished) or await self._is_emptied(vanished)):
-                self.held = count
+                files += census.is_file(path)
+            if files and (await self._has_shrunk(vanished) or await self._is_emptied(vanished)):
+                self.held = files
             return None if self.held else vanished
 
         deleted, put = (_paths(self._later, kind) for kind in (ChangeKind.DELETED, ChangeKind.PUT))

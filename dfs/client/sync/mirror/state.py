@@ -24,7 +24,10 @@ OWN_FILES = (STATE, FENCE)
 FORMAT = 1
 DELETE = -1  # in place of a size in ``owed``
 
-_ADDED = {"census": "", "census_at": 0, "missing": -1, "own_epoch": -1, "source": "", "ended_ms": 0, "marker": {}}
+_ADDED = {
+    "census": "", "census_at": 0, "missing": -1, "own_epoch": -1, "source": "", "ended_ms": 0, "marker": {},
+    "is_inherited": False,
+}  # fmt: skip
 """The fields that older versions did not write."""
 
 
@@ -52,6 +55,7 @@ class State:
     :ivar ended_ms: 0 if the end of a round saved this.  Else its beginning did, and the last one ended at this time of
         the target.
     :ivar marker: the folder's own mode, owner and time.  See marker.py.
+    :ivar is_inherited: an earlier mirror has written here, so the copy may have leftovers.  See leftovers.py.
     :ivar saved_ms: when the file that this was read from was written.  It is not stored.
     :ivar version: the file id or ETag of the file that this was read from.  It is not stored, and a save is refused if
         the file has changed since.  With "" a save replaces whatever is there.
@@ -79,6 +83,7 @@ class State:
     source: str = ""
     ended_ms: int = 0
     marker: dict[str, Any] = Factory(dict)
+    is_inherited: bool = False
     saved_ms: int = 0
     version: str = ""
 

@@ -26,11 +26,13 @@ from twisted.internet.defer import CancelledError, Deferred
 from dfs.client.base import BaseClient
 from dfs.client.errors import ClusterFull, DFSError, Unavailable
 from dfs.client.folders import under
+from dfs.client.health.words import count
 from dfs.client.results import RoundResult
 from dfs.client.sync.mirror import past
 from dfs.client.sync.mirror.bucket_run import BucketRunner
 from dfs.client.sync.mirror.catalog import Catalog, as_text, owner_of, path_of, title_of
 from dfs.client.sync.mirror.descent import check_descent, lineage_of
+from dfs.client.sync.mirror.leftovers import PRUNE_HINT
 from dfs.client.sync.mirror.locations import Location
 from dfs.client.sync.mirror.options import MirrorOptions, Setup
 from dfs.client.sync.mirror.run import MAX_REST, Runner, check_owner, cut_text
@@ -162,6 +164,7 @@ class MirrorRunner(Runner):
                 whole = await self._report(client, whole, MirrorStep.BEGIN)
             if state is not found:
                 await past.begin(location)
+                await self._warn_of_former_buckets(client, location, catalog)
             catalog = await self._with_users(client, evolve(catalog, target_run=target_run))
             state = await self._copy_buckets(client, location, page, state, catalog, is_saved=state is found)
             counts = await self._finish(client, whole, location, state, is_in_step)
@@ -250,6 +253,16 @@ class MirrorRunner(Runner):
         given = found.source_position
         descends = served is not None and given is not None and supersedes(served, given)
         return new, evolve(catalog, are_users_inherited=catalog.are_users_inherited or not descends)
+
+    async def _warn_of_former_buckets(self, client: BaseClient, location: Location, catalog: Catalog) -> None:
+        """Warn of the buckets in an inherited catalog that the source lacks.  They get no round, so their copies
+        stay."""
+        former = set(catalog.buckets)
+        if former:
+            former -= {usage.folder async for usage in client.folders.usage() if usage.files}
+        if former:
+            message = f"{location.title} has {count(len(former), 'bucket')} that the source lacks"
+            self._observer.warn(message, PRUNE_HINT)
 
     async def _with_users(self, client: BaseClient, catalog: Catalog) -> Catalog:
         """The catalog with the source's present users in it.  A source without users replaces only those that it has

@@ -1,0 +1,147 @@
+"""Deletes the leftovers of a mirror's copy (see leftovers.py), once the owner has seen them.
+
+This is the only delete at a target that goes by a listing.  So it asks first, and it needs ``force`` where a copy would
+lose more than half of its files.  It leaves alone what the next round will delete or hold back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+
+from attrs import frozen
+
+from dfs.client.base import BaseClient
+from dfs.client.errors import DFSError, FileNotFound, HistoryGone
+from dfs.client.health.words import count, shell_word
+from dfs.client.results import Mismatch
+from dfs.client.sync.compare import Change
+from dfs.client.sync.mirror.catalog import Catalog, path_of, title_of
+from dfs.client.sync.mirror.descent import check_descent
+from dfs.client.sync.mirror.leftovers import Leftovers, find_leftovers
+from dfs.client.sync.mirror.locations import Location, open_location, stored_entry
+from dfs.client.sync.mirror.options import Setup
+from dfs.client.sync.mirror.run import check_apart, check_owner
+from dfs.client.sync.mirror.state import State
+from dfs.client.sync.mirror.views import SourceView
+from dfs.protocol.messages import Mirror, MirrorStep
+from dfs.protocol.messages.mirrors import RESTORED, waiting
+from dfs.runtime.concurrency import for_each
+from dfs.runtime.errors import CommandFailed
+
+Ask = Callable[[str], Awaitable[None]]
+"""Is awaited with a sentence that says what would be deleted.  It raises to prevent that."""
+
+
+@frozen
+class Pruned:
+    """How many files were ``deleted`` at the target, and how many leftovers are ``left`` there."""
+
+    deleted: int
+    left: int
+
+
+async def prune(
+    setup: Setup, name: str, target: str, ask: Ask, bucket: str | None = None, force: bool = False
+) -> Pruned:
+    """Delete the files at a mirror's target that its source lacks.  The observer is told each of them before ``ask`` is
+    called, which happens once for each bucket.  Raises DFSError, CommandFailed, UsageError.
+
+    :param bucket: only in this one.
+    :param force: also where that is most of a copy.
+    """
+    async with setup.folder_cluster() as client, open_location(setup, target) as top:
+        mirror = (await client.mirrors.find(name)).mirror
+        await client.mirrors.move(mirror, 0, MirrorStep.REPORT)  # may this user run it?
+        state = await _own_state(setup, client, mirror, top)
+        folders = Catalog.of(state, top.title).buckets if mirror.is_whole else [mirror.folder]
+        if bucket is not None and bucket not in folders:
+            raise FileNotFound(f"{top.title} has no copy of {title_of(bucket)}", "check the name")
+
+        deleted = left = 0
+        for folder in folders if bucket is None else [bucket]:
+            source = SourceView.of_bucket(client, folder) if mirror.is_whole else client
+            location = top.below(path_of(folder)) if mirror.is_whole else top
+            done = await _prune_folder(source, name, location, ask, force)
+            deleted += done.deleted
+            left += done.left
+    return Pruned(deleted, left)
+
+
+async def _own_state(setup: Setup, client: BaseClient, mirror: Mirror, top: Location) -> State:
+    """The state at the target.  Raises CommandFailed unless the mirror has copied everything there, and may go on."""
+    if mirror.doubted == RESTORED:
+        raise CommandFailed((refusal := waiting(mirror.name)).message, refusal.hint)
+    cluster, _ = await check_apart(client, mirror, top, setup.observer)
+    if (state := await top.load()) is None:
+        raise FileNotFound(f"no mirror has written to {top.title}", "check the target")
+    check_owner(state, cluster, mirror, top)
+    if not mirror.position or state.added != mirror.added:
+        raise CommandFailed(f"the mirror {mirror.name} has not finished a round yet", "run `dfs mirror run` first")
+    await check_descent(client, mirror.name, state)
+    return state
+
+
+async def _prune_folder(source: BaseClient, name: str, location: Location, ask: Ask, force: bool) -> Pruned:
+    setup = location.setup
+    mirror = (await source.mirrors.find(name)).mirror
+    folder = mirror.folder
+    state = await location.load()
+    if state is None or state.is_promoted:
+        return Pruned(0, 0)
+
+    route = (await location.fenced(state)).route_from(source, folder)
+    found = await find_leftovers(route, source, folder, location)
+    if obstacle := await _discard_pending(source, mirror, found):
+        setup.observer.failed(title_of(folder), obstacle)
+        return Pruned(0, found.files)
+    if not found.entries:
+        return Pruned(0, 0)
+
+    share = f"{found.files} of the {count(found.files + found.shared, 'file')} in {location.title}"
+    if found.files > found.shared and not force:
+        flags = f"--bucket {shell_word(folder or '/')} --force"
+        hint = f"restore them if you miss them; to delete them, add {flags}"
+        setup.observer.failed(title_of(folder), DFSError(f"the source lacks {share}, so they stay", hint))
+        return Pruned(0, found.files)
+
+    for path, entry in found.entries.items():
+        setup.observer.differs(Mismatch("extra", folder + path, entry.size))
+    await ask(f"this deletes {share}, which the source lacks")
+
+    async def paths() -> AsyncIterator[str]:
+        for path in list(found.entries):
+            yield path
+
+    async def delete(path: str) -> None:
+        if await stored_entry(source, folder, path) is None:  # the question may have been open for long
+            await route.remove(Change("delete", path, found.entries[path]))
+        found.discard(path)
+
+    before = found.files
+    try:
+        await for_each(setup.runtime.reactor, paths(), delete, setup.transfer.at_once)
+    finally:
+        # A round may have written one of these names just before.  And a round takes an emptied bucket off the catalog.
+        await source.mirrors.move(mirror, 0, MirrorStep.DOUBT)
+    return Pruned(before - found.files, found.files)
+
+
+async def _discard_pending(source: BaseClient, mirror: Mirror, found: Leftovers) -> DFSError | None:
+    """Take the names that have changed since the last round out of ``found``.  Returns an error if they are not known.
+
+    A mirror of all buckets has no position in a bucket that the source lacks, and nothing is pending there.
+    """
+    unknown = DFSError("the mirror has not caught up here", "let `dfs mirror run` finish a round first")
+    if not found.entries or not mirror.position:
+        return unknown if found.entries and (mirror.round or found.shared) else None
+    after = mirror.position
+    while True:
+        try:
+            page = await source.history.changes(mirror.folder, after)
+        except HistoryGone:
+            return unknown
+        for each in page.changes:
+            found.discard(each.name.removeprefix(mirror.folder))
+        if not page.more:
+            return None
+        after = page.position
