@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import builtins
+from collections.abc import Callable, Sequence
 
 from dfs.client.admin.mirrors import MirrorRecords
 from dfs.client.many import OnFileDone
 from dfs.client.progress import Observer
-from dfs.client.results import CheckResult, MirrorStatus, Mismatch, RestoreResult, RoundResult
+from dfs.client.results import CheckResult, CopyTime, LostResult, MirrorStatus, Mismatch, RestoreResult, RoundResult
 from dfs.protocol.security.logins import Login
 
 __all__ = ["MirrorStatus", "Mirrors"]
@@ -102,6 +103,8 @@ class Mirrors(MirrorRecords):
         login: Login | str | None = None,
         force: bool = False,
         at: str | None = None,
+        rights: Callable[[Sequence[str]], bool] | None = None,
+        old_keys: bool = False,
         parallel: int | None = None,
         endpoint_url: str | None = None,
         profile: str | None = None,
@@ -110,12 +113,16 @@ class Mirrors(MirrorRecords):
     ) -> RestoreResult:
         """Bring the target of a mirror of all buckets into this cluster, as `dfs mirror restore --all` does.  It can
         be repeated.  Look at ``is_complete`` of the result.  Warnings go to Twisted's log.
+        A cluster that has users or buckets of its own gets only files.
 
         :param copy: ``s3://BUCKET/PREFIX``, or ``dfs:FOLDER``.
         :param key: the backup key that :meth:`add_all` returned.  Without it the users do not come back.
         :param login: for the cluster that has the copy, unless that is this one.
         :param force: replace files that differ from the copy.
         :param at: take the copy as it was at this time.
+        :param rights: give such a cluster the users and settings too.  It is called first, with the names of all that
+            would be added, and returns whether to go ahead.
+        :param old_keys: with ``at``, ``key`` and ``rights``, also bring the keys that the newest backup does not have.
         :param told: is called for each file, and for everything that fails.
         :raises PermissionDenied: the backup was made with another key.
         """
@@ -123,4 +130,84 @@ class Mirrors(MirrorRecords):
 
         transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
         recorder = calls.MirrorRecorder(told, None, progress)
-        return await calls.restore_mirror(self._context, copy, key, login, transfer, recorder, force, at)
+        return await calls.restore_mirror(
+            self._context, copy, key, login, transfer, recorder, force, at, rights, old_keys
+        )
+
+    async def restore(
+        self,
+        copy: str,
+        folder: str,
+        *,
+        without_locks: bool = False,
+        login: Login | str | None = None,
+        force: bool = False,
+        at: str | None = None,
+        parallel: int | None = None,
+        endpoint_url: str | None = None,
+        profile: str | None = None,
+        told: OnFileDone | None = None,
+        progress: Observer | None = None,
+    ) -> RestoreResult:
+        """Fetch the copy of one bucket, or one file or folder of it, as `dfs mirror restore` does.  Look at
+        ``is_complete`` of the result.  The other parameters are those of :meth:`restore_all`.
+
+        :param copy: the target of a mirror of one bucket, or ``TARGET/BUCKET``.  A path within it may follow.
+        :param folder: ``dfs:FOLDER``, which gets the files.
+        :param without_locks: go on although the bucket had object lock, and this folder does not lock new files.
+        """
+        from dfs.client.sync import calls
+
+        transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
+        recorder = calls.MirrorRecorder(told, None, progress)
+        return await calls.restore_folder(
+            self._context, copy, folder, login, transfer, recorder, force=force, at=at, without_locks=without_locks
+        )
+
+    async def restore_lost(
+        self,
+        copy: str,
+        folder: str | None = None,
+        *,
+        login: Login | str | None = None,
+        force: bool = False,
+        at: str | None = None,
+        parallel: int | None = None,
+        endpoint_url: str | None = None,
+        profile: str | None = None,
+        told: OnFileDone | None = None,
+        progress: Observer | None = None,
+    ) -> LostResult:
+        """Bring back exactly the files that cannot be read, as `dfs mirror restore --lost` does.  Each is checked
+        against its recorded digest, and keeps its properties and its lock.  Look at ``is_complete`` of the result.
+        The other parameters are those of :meth:`restore_all`.
+
+        :param copy: the target of any mirror.
+        :param folder: ``dfs:FOLDER`` that has the files of one bucket's copy, if they are not in that bucket.
+        :param force: where the copy has another version, take that.
+        """
+        from dfs.client.sync import calls
+
+        transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
+        recorder = calls.MirrorRecorder(told, None, progress)
+        return await calls.restore_lost_files(
+            self._context, copy, login, transfer, recorder, folder=folder, force=force, at=at
+        )
+
+    async def times(
+        self,
+        copy: str,
+        *,
+        every: bool = False,
+        login: Login | str | None = None,
+        endpoint_url: str | None = None,
+        profile: str | None = None,
+    ) -> builtins.list[CopyTime]:
+        """The states of a copy that a restore can take with ``at``, oldest first, as `dfs mirror times` lists them.
+
+        :param every: list all.  By default there is one for each hour of the last day, and one for each day before.
+        """
+        from dfs.client.sync import calls
+
+        transfer = calls.transfer_options(self._context, None, endpoint_url=endpoint_url, profile=profile)
+        return await calls.mirror_times(self._context, copy, login, transfer, every)

@@ -198,11 +198,13 @@ class CheckResult:
 
 @frozen
 class RestoreResult:
-    """A restore of all buckets, from a backup whose last round was at ``time_ms``, or None if none has ended.
+    """A restore, from a backup whose last round was at ``time_ms``, or None if none has ended.
 
     :ivar buckets, users: how many have come back.
     :ivar failed: how many files, buckets, locks and users could not be brought.  Each was named.
     :ivar missing: the backup lacks at least so many files that the mirror had recorded.
+    :ivar has_rights: the users and the public access were restored too.  A cluster in use gets them only if asked.
+    :ivar keys_left_out: how many keys of the backup do not work, because they have ended since.
     """
 
     time_ms: int | None
@@ -210,7 +212,37 @@ class RestoreResult:
     users: int
     failed: int
     missing: int
+    has_rights: bool = False
+    keys_left_out: int = 0
 
     @property
     def is_complete(self) -> bool:
         return self.time_ms is not None and not self.failed and not self.missing
+
+
+@frozen
+class LostResult:
+    """A restore of the files that could not be read.
+
+    :ivar restored: how many can be read again.
+    :ivar failed: how many still cannot.  Each was named.
+    """
+
+    restored: int
+    failed: int
+
+    @property
+    def is_complete(self) -> bool:
+        return not self.failed
+
+
+@frozen
+class CopyTime:
+    """An earlier state of a mirror's copy.
+
+    :ivar at: the value of ``at`` that restores it: a time by the target's clock, or the label of a snapshot.
+    :ivar time_ms: the moment of the source that it holds.
+    """
+
+    at: str
+    time_ms: int

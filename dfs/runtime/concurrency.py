@@ -46,6 +46,17 @@ async def for_each(reactor: Any, items: AsyncIterator[T], work: Callable[[T], Aw
     await gather(reactor, (worker() for _ in range(at_once)))
 
 
+async def batches(items: AsyncIterator[T], size: int) -> AsyncIterator[list[T]]:
+    """Yield the items in lists of ``size``.  The last list is shorter, and may be empty."""
+    batch = []
+    async for item in items:
+        batch.append(item)
+        if len(batch) == size:
+            yield batch
+            batch = []
+    yield batch
+
+
 async def cancel_all(reactor: Any, works: Iterable[Deferred[Any]]) -> None:
     """
     Cancel the Deferreds, and wait until all have ended.  Their failures are dropped, also if this is cancelled itself.

@@ -3,7 +3,7 @@
 actions    the table of the actions
 records    add, list, remove, confirm and exempt
 copying    run, check and prune
-restoring  restore and promote
+restoring  restore, times and promote
 clusters   opens the clusters or the service that the flags name
 key_file   the file with the backup key
 """

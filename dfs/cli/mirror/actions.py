@@ -15,5 +15,6 @@ MIRROR = (
     Action("confirm", "Let a mirror carry out the deletes that it holds back.", records.CONFIRM),
     Action("exempt", "Mark a bucket as needing no backup.", records.EXEMPT),
     Action("promote", "Use a copy in this cluster in place of its source.", restoring.PROMOTE),
-    Action("restore", "Fetch a copy into this cluster: everything, or one bucket.", restoring.RESTORE),
+    Action("restore", "Fetch from a copy: lost files, a folder, a bucket or everything.", restoring.RESTORE),
+    Action("times", "List the earlier times of a copy that a restore can take.", restoring.TIMES_KEPT),
 )

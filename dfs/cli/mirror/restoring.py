@@ -1,20 +1,24 @@
-"""`dfs mirror restore` and `dfs mirror promote`: the actions that bring files back from a copy."""
+"""`dfs mirror restore`, `times` and `promote`: the actions that bring files back from a copy."""
 
 from __future__ import annotations
 
 import argparse
+from collections.abc import Sequence
 from contextlib import nullcontext
+
+from attrs import asdict
 
 from dfs.cli.command import Command, Parser
 from dfs.cli.confirm import confirm as ask_user
 from dfs.cli.confirm import yes_flag
+from dfs.cli.errors import UsageError
 from dfs.cli.files.past import TIMES
 from dfs.cli.history import shared
 from dfs.cli.mirror.clusters import AGAIN, check_sides, parse_folder, parse_place, setup_of, transfer_flags
 from dfs.cli.mirror.key_file import read_key
 from dfs.cli.mirror.records import check_scope
-from dfs.cli.output import Bar, count, printable, show_time
-from dfs.cli.sync import Printer
+from dfs.cli.output import Bar, count, print_json, printable, show_time
+from dfs.cli.sync import Printer, service_flags
 from dfs.client.api import Client
 from dfs.client.sync.mirror import recover
 from dfs.client.sync.mirror.options import (
@@ -22,13 +26,21 @@ from dfs.client.sync.mirror.options import (
     prefix_of,
 )
 from dfs.client.sync.mirror.restore_all import restore_all
+from dfs.client.sync.mirror.restore_lost import restore_lost
+from dfs.client.sync.mirror.times import copy_times
 from dfs.client.sync.options import SCHEME, TransferOptions
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import REPLICATION
 from dfs.runtime.settings import Settings
 
-NEW_KEYS = """The S3 keys of users work as before, and so do those from DFS_ACCESS_KEY or MINIO_ROOT_USER.
-In a new cluster, two kinds of key must be replaced:
+EXAMPLES = """examples:
+  dfs mirror restore s3://backup --lost                                   the files that cannot be read
+  dfs mirror restore s3://backup/photos/2026/a.jpg dfs:found --at 2d      one file or folder, as of a time
+  dfs mirror restore s3://backup/photos dfs:photos                        one bucket
+  dfs mirror restore s3://backup --all --backup-key backup.key            everything"""
+IN_THE_TRASH = "The trash or the history may still keep the damaged files. `dfs fsck` says how to erase them."
+KEYS_WORK = "The S3 keys of users work as before, and so do those from DFS_ACCESS_KEY or MINIO_ROOT_USER."
+NEW_KEYS = """In a new cluster, two kinds of key must be replaced:
   a `login1:` line: `dfs user key NAME` prints a new one
   the key that `dfs login --s3` printed for admin: that command prints the new one"""
 
@@ -57,6 +69,8 @@ async def promote(client: Client, options: argparse.Namespace, settings: Setting
 async def restore(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     printer = Printer(options.json, bar)
     setup = setup_of(options, settings, runtime, printer)
+    if options.lost:
+        return await _restore_lost(options, setup, printer)
     if options.all:
         return await _restore_all(options, setup, printer)
     done = await recover.restore(
@@ -68,17 +82,61 @@ async def restore(options: argparse.Namespace, settings: Settings, runtime: Runt
     return printer.tally.finish(title, missing=done.missing, complete=is_complete) or int(not is_complete)
 
 
+async def _restore_lost(options: argparse.Namespace, setup: Setup, printer: Printer) -> int:
+    done = await restore_lost(setup, options.target, options.folder, options.force, options.at)
+    if not done.restored and not done.failed and not options.json:
+        printer.say("no file is known to be unreadable; `dfs fsck --repair` reads all files, and finds further damage")
+        return 0
+    title = f"restored {done.restored} of {count(done.restored + done.failed, 'unreadable file')}"
+    code = printer.tally.finish(title, complete=done.is_complete)
+    if done.restored and not options.json:
+        print(IN_THE_TRASH)
+    return code
+
+
 async def _restore_all(options: argparse.Namespace, setup: Setup, printer: Printer) -> int:
+    async def approve(names: Sequence[str]) -> None:
+        for name in names:
+            printer.say(f"--rights adds {name}", adds=name)
+        if names:
+            await ask_user(options, setup.runtime, "the restore adds these rights and settings to a cluster in use")
+
     key = read_key(options.backup_key) if options.backup_key else None
-    done = await restore_all(setup, options.target, key, options.force, options.at)
-    title = f"{count(done.buckets, 'bucket')} and {count(done.users, 'user')}"
+    rights = approve if options.rights else None
+    done = await restore_all(setup, options.target, key, options.force, options.at, rights, options.old_keys)
+    title = count(done.buckets, "bucket") + f" and {count(done.users, 'user')}" * done.has_rights
     title += "" if done.time_ms is None else f" as of {show_time(done.time_ms)}"
     title += "" if done.is_complete else ", not complete"
     outcome = {"buckets": done.buckets, "users": done.users, "missing": done.missing, "complete": done.is_complete}
-    code = printer.tally.finish(title, **outcome)
-    if done.is_complete and not options.json:
-        print(NEW_KEYS)
+    code = printer.tally.finish(title, **outcome, rights=done.has_rights, keys_left_out=done.keys_left_out)
+    if done.is_complete and done.has_rights and key and not options.json:
+        left_out = f"{count(done.keys_left_out, 'key')} of the backup did not come back. The other S3 keys work."
+        print(left_out if done.keys_left_out else KEYS_WORK, NEW_KEYS, sep="\n")
     return code or int(not done.is_complete)
+
+
+async def times(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
+    setup = setup_of(options, settings, runtime, Printer(options.json, bar))
+    found = await copy_times(setup, options.target, options.every)
+    if options.json:
+        for each in found:
+            print_json(asdict(each) | {"time": show_time(each.time_ms)})
+    elif found:
+        width = max(len(each.at) for each in found)
+        print(f"{'--at':<{width}}  the files as of")
+        for each in found:
+            print(printable(f"{each.at:<{width}}  {show_time(each.time_ms)}"))
+    else:
+        print("the target keeps no finished round")
+    return 0
+
+
+def _address(text: str) -> str:
+    """Check the address of a copy, or of a file or folder in one, for argparse."""
+    if not text.startswith(SCHEME):
+        return parse_place(text)
+    folder = parse_folder(text)
+    return folder if text.endswith("/") else folder.removesuffix("/")
 
 
 def _promote_flags(parser: Parser) -> None:
@@ -88,22 +146,56 @@ def _promote_flags(parser: Parser) -> None:
 
 
 def _restore_flags(parser: Parser) -> None:
-    parser.add_argument("target", metavar="copy", type=parse_place, help="the target of the former mirror")
-    text = f"the folder of this cluster that gets it, as {SCHEME}FOLDER, unless --all is given"
-    parser.add_argument("folder", nargs="?", type=parse_folder, help=text)
-    parser.add_argument("--all", action="store_true", help="restore all buckets of a mirror that was added with --all")
-    parser.add_argument("--backup-key", metavar="FILE", help="with --all: restore the users and their keys too")
-    parser.add_argument("-f", "--force", action="store_true", help="replace files that differ from the copy")
-    parser.add_argument("--at", metavar="TIME", help=f"take the copy as it was at this time, {TIMES}")
+    parser.epilog = EXAMPLES
+    add = parser.add_argument
+    add("target", metavar="copy", type=_address, help="the target of the mirror, or a bucket, folder or file in it")
+    text = f"the folder of this cluster that gets it, as {SCHEME}FOLDER, unless --all or --lost is given"
+    add("folder", nargs="?", type=parse_folder, help=text)
+    add("--lost", action="store_true", help="restore only the files that cannot be read, and check their digests")
+    add("--all", action="store_true", help="restore all buckets of a mirror that was added with --all")
+    add("--backup-key", metavar="FILE", help="with --all: restore the users and their keys too")
+    text = "with --all: give the users, public access and other settings also to a cluster in use; it names them first"
+    add("--rights", action="store_true", help=text)
+    add("--old-keys", action="store_true", help="with --rights and --at: also the keys that the newest backup lacks")
+    add("-f", "--force", action="store_true", help="replace files that differ from the copy")
+    add("--at", metavar="TIME", help=f"take the copy as it was at this time, {TIMES}")
     text = "restore a folder that had object lock into one that does not lock new files"
-    parser.add_argument("--without-locks", action="store_true", help=text)
+    add("--without-locks", action="store_true", help=text)
+    yes_flag(parser)
     transfer_flags(parser, "the cluster that has the copy")
 
 
 def _check_restore(options: argparse.Namespace) -> None:
-    check_scope(options, f"{SCHEME}photos")
-    check_sides(options, "--from FILE", may_be_one=options.at is not None or options.all)
+    if options.lost:
+        others = {
+            "--backup-key": options.backup_key,
+            "--rights": options.rights,
+            "--without-locks": options.without_locks,
+        }
+        if flag := next(filter(others.get, others), ""):
+            raise UsageError(f"{flag} does not go with --lost", "--lost changes nothing but the bytes of lost files")
+    if not options.lost or (options.all and options.folder):
+        check_scope(options, f"{SCHEME}photos")
+    if options.rights and not options.all:
+        raise UsageError("--rights works only with --all", "the copy of one bucket has no users")
+    if options.old_keys and not (options.at and options.backup_key and options.rights):
+        raise UsageError("--old-keys works only with --at, --backup-key and --rights", "")
+    check_sides(options, "--from FILE", may_be_one=options.at is not None or options.all or options.lost)
+
+
+def _times_flags(parser: Parser) -> None:
+    add = parser.add_argument
+    add("target", metavar="copy", type=_address, help="the target of the mirror, or a bucket in it")
+    add("--every", action="store_true", help="list every round, not one an hour for a day and then one a day")
+    add("--from", dest="source_login", metavar="FILE", help="a file with a login for the cluster that has the copy")
+    parser.set_defaults(replication=None, checksum=False, target_login=None, parallel=None)
+    service_flags(parser)
+
+
+def _check_times(options: argparse.Namespace) -> None:
+    check_sides(options, "--from FILE", may_be_one=True)
 
 
 PROMOTE = Command(promote, _promote_flags)
 RESTORE = Command(restore, _restore_flags, _check_restore, progress="restore", if_interrupted=AGAIN)
+TIMES_KEPT = Command(times, _times_flags, _check_times, needs_cluster=False)

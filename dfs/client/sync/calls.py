@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from typing import Any
 
@@ -18,18 +18,38 @@ from twisted.logger import Logger
 from dfs.client import logins
 from dfs.client.base import BaseClient, ClientOptions, find_meta, make_context
 from dfs.client.context import Context
-from dfs.client.errors import BadRequest, DFSError, FileNotFound, Incomplete, LocalFileError, PermissionDenied
+from dfs.client.errors import (
+    BadRequest,
+    DFSError,
+    FileNotFound,
+    Incomplete,
+    LocalFileError,
+    PermissionDenied,
+    PreconditionFailed,
+)
 from dfs.client.health.words import count
 from dfs.client.many import Ended, OnFileDone
 from dfs.client.names import check_parallel
 from dfs.client.progress import Observer, Progress
-from dfs.client.results import CheckResult, ImportResult, Mismatch, RestoreResult, RoundResult, SyncResult
+from dfs.client.results import (
+    CheckResult,
+    CopyTime,
+    ImportResult,
+    LostResult,
+    Mismatch,
+    RestoreResult,
+    RoundResult,
+    SyncResult,
+)
 from dfs.client.sync import sides
 from dfs.client.sync.importing.options import ImportObserver, ImportOptions
 from dfs.client.sync.importing.run import run_import
 from dfs.client.sync.mirror.check import check
 from dfs.client.sync.mirror.options import Connect, MirrorOptions, Setup, check_logins
+from dfs.client.sync.mirror.recover import restore
 from dfs.client.sync.mirror.restore_all import restore_all
+from dfs.client.sync.mirror.restore_lost import restore_lost
+from dfs.client.sync.mirror.times import copy_times
 from dfs.client.sync.mirror.whole import MirrorRunner
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import SyncOptions, TransferOptions
@@ -59,6 +79,10 @@ class Recorder(SyncObserver):
         self._counts: Counter[str] = Counter()
         self._warnings: list[str] = []
         self._first: Ended | None = None  # failure
+
+    @property
+    def failures(self) -> int:
+        return self._counts["failed"]
 
     def differs(self, found: Mismatch) -> None:
         self._counts["differing"] += 1
@@ -235,6 +259,14 @@ async def check_mirror(
         return await check(setup, name, target, repair)
 
 
+def _reading_setup(
+    context: Context, copy: str, login: Login | str | None, transfer: TransferOptions, recorder: Recorder
+) -> Setup:
+    """The setup of a call that reads a copy.  Without a login, a copy in a cluster lies in the caller's own."""
+    check_logins(copy, transfer, bool(login), True, "login")
+    return Setup(context.runtime, _connect(context, None), _connect(context, login), recorder, transfer)
+
+
 async def restore_mirror(
     context: Context,
     copy: str,
@@ -244,8 +276,49 @@ async def restore_mirror(
     recorder: Recorder,
     force: bool,
     at: str | None,
+    rights: Callable[[Sequence[str]], bool] | None,
+    old_keys: bool,
+) -> RestoreResult:
+    async def approve(names: Sequence[str]) -> None:
+        if rights is not None and not rights(names):
+            raise PreconditionFailed("the rights were not approved, so nothing was restored")
+
+    with _as_dfs_errors():
+        if rights is not None and not callable(rights):
+            raise UsageError("rights is a function that approves them", "`lambda names: True` approves all")
+        setup = _reading_setup(context, copy, login, transfer, recorder)
+        parsed = BackupKey.parse(key) if key else None
+        return await restore_all(setup, copy, parsed, force, at, approve if rights else None, old_keys)
+
+
+async def restore_folder(
+    context: Context,
+    copy: str,
+    folder: str,
+    login: Login | str | None,
+    transfer: TransferOptions,
+    recorder: Recorder,
+    **options: Any,
 ) -> RestoreResult:
     with _as_dfs_errors():
-        check_logins(copy, transfer, bool(login), True, "login")
-        setup = Setup(context.runtime, _connect(context, None), _connect(context, login), recorder, transfer)
-        return await restore_all(setup, copy, BackupKey.parse(key) if key else None, force, at)
+        done = await restore(_reading_setup(context, copy, login, transfer, recorder), copy, folder, **options)
+    return RestoreResult(done.time_ms, 0, 0, recorder.failures, done.missing)
+
+
+async def restore_lost_files(
+    context: Context,
+    copy: str,
+    login: Login | str | None,
+    transfer: TransferOptions,
+    recorder: Recorder,
+    **options: Any,
+) -> LostResult:
+    with _as_dfs_errors():
+        return await restore_lost(_reading_setup(context, copy, login, transfer, recorder), copy, **options)
+
+
+async def mirror_times(
+    context: Context, copy: str, login: Login | str | None, transfer: TransferOptions, every: bool
+) -> list[CopyTime]:
+    with _as_dfs_errors():
+        return await copy_times(_reading_setup(context, copy, login, transfer, MirrorRecorder()), copy, every)

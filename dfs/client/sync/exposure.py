@@ -30,6 +30,17 @@ class Exposure:
             return cls({}, digest)
         return cls({rule.prefix.removeprefix(folder): int(rule.rights) for rule in rules}, digest)
 
+    def below(self, path: str) -> Exposure:
+        """The rights to the keys that begin with ``path``, by the rest of the key."""
+        if not path:
+            return self
+        found: dict[str, int] = {}
+        for beginning, rights in self.rights.items():
+            if beginning.startswith(path) or path.startswith(beginning):
+                rest = beginning[len(path) :]
+                found[rest] = found.get(rest, 0) | rights
+        return Exposure(found)
+
     def is_exceeded_by(self, public: Public, prefix: str) -> bool:
         """Whether strangers might do more with the bucket's files once they lie below ``prefix``.
 

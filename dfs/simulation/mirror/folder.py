@@ -62,6 +62,10 @@ class Folder:
         tree[target] = tree.pop(path)
         await self._change(tree, [self._files.rename(FOLDER + path, FOLDER + target, replace=True)])
 
+    async def bring_back(self, path: str, content: bytes, restore: Coroutine[Any, Any, object]) -> None:
+        """Run a restore that is to give one path this content."""
+        await self._change({**self.tree, path: content}, [restore])
+
     async def _change(self, tree: Tree, calls: Iterable[Coroutine[Any, Any, object]]) -> None:
         after = (await self._files.history.moment(FOLDER, partial=True)).stamp
         count = len(await gather(self._sites.laptop.reactor, calls))

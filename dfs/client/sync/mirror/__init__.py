@@ -14,9 +14,17 @@ past       the snapshots or versions of the copy, and the copy as of a time
 check      compares the folder and its copy, and repairs the copy
 leftovers  the names of a copy that the source lacks, and whose deletion no round has seen
 prune      deletes those, once the owner has seen them
+times      lists the earlier states of the copy
+address    the copy, and the file or folder in it, that the address of a restore names
 recover    promote and restore
 settings   a folder's settings, as the state keeps them
 marker     a folder's own mode, owner and time, as the state keeps them
+
+A file whose bytes the source has *lost*:
+
+lost          recognises it, and proves a copy by its recorded hashes
+last_copies   holds back the changes of a round that would destroy its copy
+restore_lost  brings it back
 
 A *whole* mirror covers all buckets, and the users:
 

@@ -65,6 +65,13 @@ def for_mixed_copy(former: Stored, present: Stored, folder: str) -> dict[str, An
     return narrowed | {NARROWED: bool(now.rules(folder))}
 
 
+def closed(saved: Stored) -> Stored:
+    """These settings without those that open the bucket or tell others of its files.  The denials stay."""
+    public = saved.settings.public
+    private = m.Public(_denials_of(public.policy), block=public.block)
+    return evolve(saved, settings=evolve(saved.settings, public=private), notifications=())
+
+
 async def set_first(client: BaseClient, folder: str, saved: Stored) -> NotApplied:
     """Give a restored bucket the settings that must hold before its first file arrives.  Raises DFSError."""
     own = await Stored.read(client, folder)

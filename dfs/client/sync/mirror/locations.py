@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
@@ -17,6 +18,7 @@ from dfs.client.sync.compare import Entry, FlatComparison, Listing, stored_listi
 from dfs.client.sync.exclude import Excludes
 from dfs.client.sync.identity import UploadTimes
 from dfs.client.sync.mirror.descent import lineage_of
+from dfs.client.sync.mirror.lost import Read
 from dfs.client.sync.mirror.options import Setup, check_location, prefix_of
 from dfs.client.sync.mirror.state import FENCE, OWN_FILES, STATE, State, decode
 from dfs.client.sync.options import S3, SCHEME
@@ -83,6 +85,12 @@ class FolderLocation:
 
     async def lookup(self, path: str) -> Entry | None:
         return await stored_entry(self.client, self.prefix, path)
+
+    @asynccontextmanager
+    async def reading(self, client: BaseClient, path: str, listed: Entry) -> AsyncIterator[Read]:
+        """Open a file of the copy, to read it from its beginning into the cluster of ``client``."""
+        async with await self.client.open(self.prefix + path) as file:
+            yield file.read
 
     async def load(self) -> State | None:
         try:
@@ -190,6 +198,14 @@ class BucketLocation:
             raise
         except DFSError:
             return Entry(-1)  # like no file, so the copy or the delete is tried, and fails for this name alone
+
+    @asynccontextmanager
+    async def reading(self, client: BaseClient, path: str, listed: Entry) -> AsyncIterator[Read]:
+        from dfs.client.sync.s3 import FromBucket
+
+        route = FromBucket(client, self.setup.transfer, self.setup.runtime, "", self.bucket)
+        async with route.download(path, listed) as download:
+            yield partial(self.bucket.service.request, download.read)
 
     async def load(self, version: str = "") -> State | None:
         from dfs.client.sync.bucket import GATEWAY_ID

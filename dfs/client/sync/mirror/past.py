@@ -24,6 +24,7 @@ from dfs.protocol.messages import HistorySettings, Moment, Schedule
 from dfs.protocol.messages.folders import top_folder
 
 HOUR_MS = 3_600_000
+TIMES = "`dfs mirror times` lists the times that it keeps"
 SCHEDULES = (
     Schedule(HOUR_MS // 12, 12, True), Schedule(HOUR_MS, 24, True), Schedule(24 * HOUR_MS, 30, True),
     Schedule(7 * 24 * HOUR_MS, 12, True),
@@ -108,12 +109,12 @@ async def _bucket_as_of(location: BucketLocation, when: str) -> tuple[Location, 
         saved_ms = saved.modified_ns // 10**6
         if saved_ms > until_ms:
             continue
-        state = await _of_a_round(location.load(saved.version))
+        state = await of_a_round(location.load(saved.version))
         if state and not state.ended_ms:
             return evolve(location, bucket=evolve(bucket, until_ms=saved_ms)), state
 
     is_unversioned = await bucket.has_versions() is False
-    hint = "the bucket has no versioning, so it keeps no past" if is_unversioned else "choose another time"
+    hint = "the bucket has no versioning, so it keeps no past" if is_unversioned else TIMES
     raise HistoryGone(f"{location.title} keeps no copy from {show_time(until_ms)}", hint)
 
 
@@ -125,7 +126,7 @@ async def _folder_as_of(location: FolderLocation, when: str) -> tuple[Location, 
     earlier = [Moment(folder, each.stamp, each.wall_ms, True, 0) for each in snapshots]
     for moment in [wanted] * wanted.is_exact + earlier:
         then = evolve(location, client=location.client.at(moment))
-        if (state := await _of_a_round(then.load())) is None:
+        if (state := await of_a_round(then.load())) is None:
             continue
         if ended := await _end_of_round(location, state, moment):
             return evolve(location, client=location.client.at(ended)), state
@@ -134,10 +135,10 @@ async def _folder_as_of(location: FolderLocation, when: str) -> tuple[Location, 
             warn_of_newer(location, newer, "the history is too short")
             return then, state
     message = f"{location.title} keeps no copy from {show_time(wanted.wall_ms)} or before"
-    raise HistoryGone(message, f"`dfs snapshot list {folder}` there shows what it keeps")
+    raise HistoryGone(message, TIMES)
 
 
-async def _of_a_round(loading: Awaitable[State | None]) -> State | None:
+async def of_a_round(loading: Awaitable[State | None]) -> State | None:
     """The loaded state, or None if it is missing, damaged or not that of a finished round."""
     try:
         state = await loading

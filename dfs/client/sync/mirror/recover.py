@@ -12,15 +12,18 @@ from attrs import evolve, frozen
 
 from dfs.client.base import BaseClient
 from dfs.client.errors import FileExists, FileNotFound, HistoryGone, PreconditionFailed
+from dfs.client.folders import under
 from dfs.client.health.words import count
 from dfs.client.history import Difference
 from dfs.client.many import Ended
 from dfs.client.progress import Observer
-from dfs.client.sync.compare import Change, Listing, Step, stored_listing
+from dfs.client.sync.compare import Change, Listing
 from dfs.client.sync.mirror import census, past
-from dfs.client.sync.mirror.locations import FolderLocation, Location, comparison, open_location
+from dfs.client.sync.mirror.address import listing_of, open_copy, placement
+from dfs.client.sync.mirror.locations import FolderLocation, Location, comparison
 from dfs.client.sync.mirror.marker import restore_marker
 from dfs.client.sync.mirror.options import Setup, prefix_of
+from dfs.client.sync.mirror.restore_lost import Repair
 from dfs.client.sync.mirror.run import WATCH_INTERVAL
 from dfs.client.sync.mirror.settings import apply_settings, check_default_lock, check_exposure, had_locks
 from dfs.client.sync.mirror.state import FENCE, OWN_FILES, State
@@ -240,8 +243,8 @@ async def promote(setup: Setup, copy: str, keep_newer: bool = False, ask: Ask | 
 async def restore(
     setup: Setup, copy: str, folder: str, force: bool = False, at: str | None = None, without_locks: bool = False
 ) -> Recovered:
-    """Fetch a copy into ``dfs:FOLDER``.  It can be repeated, and deletes nothing.  What fails for single names is only
-    told to the observer.  Raises DFSError, CommandFailed, UsageError.
+    """Fetch a copy, or one file or folder of it, into ``dfs:FOLDER``.  It can be repeated, and deletes nothing.  What
+    fails for single names is only told to the observer.  Raises DFSError, CommandFailed, UsageError.
 
     :param force: replace files that differ from the copy.
     :param at: take the copy as it was at this time, or in this snapshot.
@@ -249,41 +252,54 @@ async def restore(
     """
     prefix = prefix_of(folder)
     observer = setup.observer
-    async with setup.folder_cluster() as client, open_location(setup, copy) as present:
-        location, then = (present, None) if at is None else await past.as_of(present, at)
-        state = await _state_of(location, then)
-        site = await present.site()
+    async with setup.folder_cluster() as client, open_copy(setup, copy, at) as found:
+        place = placement(found.path, prefix)
+        state = await _state_of(found.location, _limited_to(found.state, found.path))
+        site = await found.present.site()
         if (site.cluster, site.top_folder) == ((await client.status()).cluster_id.hex()[:16], top_folder(prefix)):
             raise UsageError(f"{site.title} lies in the same top folder", "`dfs mirror promote` uses a copy in place")
-        await check_exposure(client, prefix, state.settings)
+        await check_exposure(client, place.prefix, state.settings, place.base, place.only)
         if had_locks(state.settings) and not without_locks:
             await check_default_lock(client, prefix)
             observer.warn(
                 f"the files get the default lock of {top_folder(prefix)}, and not their former locks or holds"
             )
 
-        fetched = await fetch(client, location, prefix, state, force, observer.progress)
-        if not fetched.failures:  # a quota or a rule of expiry could hinder the next try
+        location = found.location.within(place.base)
+        fetched = await fetch(client, location, place.prefix, state, force, observer.progress, place.only)
+        if not fetched.failures and not found.path:  # a quota or a rule of expiry could hinder the next try
             await _put_to_use(client, prefix, state, observer.warn)
-    return _recovered(location, state, fetched.missing)
+    return evolve(_recovered(found.location, state, fetched.missing), folder=state.folder + found.path)
+
+
+def _limited_to(state: State, path: str) -> State:
+    """The state as it concerns one file or folder of the copy.  The counts of files cannot tell what that lacks."""
+    if not path:
+        return state
+    owed = {each: size for each, size in state.owed.items() if each == path or each.startswith(under(path))}
+    return evolve(state, owed=owed, census="", files=0, marker={})
 
 
 async def fetch(
-    client: BaseClient, location: Location, prefix: str, state: State, force: bool, progress: Observer
+    client: BaseClient, location: Location, prefix: str, state: State, force: bool, progress: Observer, only: str = ""
 ) -> Fetched:
-    """Copy into the folder those files of a mirror's copy that it lacks.  This deletes nothing."""
-    observer = location.setup.observer
+    """Copy into the folder those files of a mirror's copy that it lacks or cannot read.  This deletes nothing.
+
+    :param only: the one file or folder to copy.
+    """
+    setup = location.setup
     failures = others = 0
 
     def ended(end: Ended) -> None:
         nonlocal failures
         failures += end.error is not None
-        observer.ended(end)
+        setup.observer.ended(end)
 
-    async def wanted(steps: AsyncIterator[Step]) -> AsyncIterator[Change]:
+    repair = Repair(location, client, prefix, force, ended)
+
+    async def wanted(steps: AsyncIterator[Change]) -> AsyncIterator[Change]:
         nonlocal others
         async for step in steps:
-            assert isinstance(step, Change)
             if step.action == "delete":
                 others += census.is_file(step.path)
             elif step.action == "same":
@@ -298,7 +314,7 @@ async def fetch(
     await restore_marker(client, prefix, state.marker)  # its mode guards the files while they come
     route = location.route_to(client, prefix)
     inventory = Inventory(state)
-    stored = partial(stored_listing, client, prefix)
-    steps = comparison(route, lambda: inventory.count(location.listing()), stored, delete=True).changes()
-    await route.transfer(wanted(steps), ended, progress)
+    stored = partial(listing_of, FolderLocation(setup, client, prefix, ""), only)
+    steps = comparison(route, lambda: inventory.count(listing_of(location, only)), stored, delete=True).changes()
+    await route.transfer(wanted(repair.without_lost(steps)), ended, progress)
     return Fetched(failures, inventory.missing(), others)

@@ -1,16 +1,19 @@
-"""Restores all buckets and users from the target of a mirror into a new cluster.
+"""Restores all buckets from the target of a mirror, and into a new cluster also the users and the public access.
+
+A cluster that has users or buckets of its own is *in use*.  What it lacks of the backup's rights may have been taken
+away on purpose, so it gets only files.  If the rights are asked for, each is named before anything changes.
 
 The order keeps everybody within their former rights, wherever it is interrupted: first the cluster is closed to
 guests; each bucket gets its denials, its files, their locks, and then its public access; the keys of users come last.
 
-Each step looks at what is there, so the command can be repeated.  Once the users are back, the cluster notes that, and
-which buckets still lack settings.  Later runs leave the users and the other settings as an admin has changed them.
+Each step looks at what is there, so the command can be repeated.  The cluster notes that a restore began while it was
+new, that the users are back, and which buckets still lack settings.  From then on it is in use like any other.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 
 from attrs import evolve
@@ -36,7 +39,14 @@ from dfs.client.sync.mirror.locations import Location, open_location
 from dfs.client.sync.mirror.marker import restore_marker
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.recover import fetch
-from dfs.client.sync.mirror.restore_users import UserRestore, without_ended_keys
+from dfs.client.sync.mirror.restore_lost import LOCK_MARGIN_MS
+from dfs.client.sync.mirror.restore_users import (
+    UserRestore,
+    has_users,
+    lacking_keys,
+    lacking_rights,
+    without_ended_keys,
+)
 from dfs.client.sync.mirror.settings import NotApplied, check_exposure
 from dfs.client.sync.mirror.state import State
 from dfs.client.sync.mirror.views import BucketView, may_have_lost_lock, saved_lock
@@ -47,20 +57,36 @@ from dfs.runtime.concurrency import for_each
 from dfs.runtime.errors import CommandFailed, UsageError
 
 BUCKETS_AT_ONCE = 4
-LOCK_MARGIN_MS = 5000  # a retention that ends sooner might have ended when the cluster gets it
 NOTE = "restored "  # and the id of the former cluster: the subject of the note that the users are back
+BEGUN = "restoring "  # and that id: of the note that a restore found this cluster new, and has not finished
 UNFINISHED = "unrestored "  # and that id, and a hash of a bucket's name: of the note that the bucket lacks settings
+WITH_RIGHTS = "yes"  # the value of the last note if the bucket is to get its public access too
+PRIVATE = "private"  # and if not
+
+Approve = Callable[[Sequence[str]], Awaitable[None]]
+"""Is awaited with the name of each right that a restore would add, before anything changes.  It raises to prevent that.
+"""
 
 
 async def restore_all(
-    setup: Setup, copy: str, key: BackupKey | None, force: bool = False, at: str | None = None
+    setup: Setup,
+    copy: str,
+    key: BackupKey | None,
+    force: bool = False,
+    at: str | None = None,
+    rights: Approve | None = None,
+    old_keys: bool = False,
 ) -> RestoreResult:
-    """Fetch all buckets with their settings, and with the key also the users.  It deletes nothing.  A failure of one
-    name, bucket or user is reported only to the observer.  Raises DFSError, CommandFailed, UsageError.
+    """Fetch all buckets.  A new cluster gets their settings too, and with the key the users.  It deletes nothing.  A
+    failure of one name, bucket or user is reported only to the observer.  Raises DFSError, CommandFailed, UsageError.
 
     :param force: replace files that differ from the copy.
     :param at: take the copy as it was at this time, or in this snapshot.
+    :param rights: give the users and the settings also to a cluster that is in use, if this approves.
+    :param old_keys: with ``at``, also bring the keys that the newest backup does not have.
     """
+    if old_keys and (at is None or key is None or rights is None):
+        raise UsageError("--old-keys works only with --at, --backup-key and --rights", "")
     setup = setup.with_shared_budget()
     async with setup.folder_cluster() as client, open_location(setup, copy) as top:
         state = await top.load() if at is None else (await past.as_of(top, at))[1]
@@ -69,7 +95,7 @@ async def restore_all(
         if state.folder != m.ALL_BUCKETS:
             hint = f"restore it with `dfs mirror restore {copy} dfs:FOLDER`"
             raise UsageError(f"{top.title} is the copy of one bucket, {title_of(state.folder)}", hint)
-        return await _Restore(setup, BucketView.of(client), top, state, force, at).run(key)
+        return await _Restore(setup, BucketView.of(client), top, state, force, at).run(key, rights, old_keys)
 
 
 class _Restore:
@@ -86,22 +112,29 @@ class _Restore:
         self._catalog = Catalog.of(state, top.title)
         self._meter = Meter(setup.runtime.reactor.seconds, self._catalog.size, setup.observer.progress)
         self._copy_lies_in: str | None = None  # the bucket of this cluster that holds the copy
-        self._was_configured = self._has_targets = False
-        self._unfinished: set[str] = set()  # the subjects of those notes
-        self._buckets = self._versioned = self._failures = self._missing = 0
+        self._is_new = False  # the cluster was, when the first run began
+        self._gives_rights = self._has_targets = False
+        self._unfinished: dict[str, str] = {}  # those notes, by subject
+        self._buckets = self._versioned = self._failures = self._missing = self._keys_left_out = 0
 
-    async def run(self, key: BackupKey | None) -> RestoreResult:
+    async def run(self, key: BackupKey | None, approve: Approve | None, old_keys: bool) -> RestoreResult:
         client = self._client
-        catalog = self._catalog
         saved = None if key is None else await self._open_users(key)  # a wrong key ends it before anything changes
+        await self._look()
+        self._gives_rights = self._is_new or approve is not None
+        self._has_targets = key is not None or not self._is_new
+        if key and saved and self._gives_rights and self._at is not None and not old_keys:
+            saved = await self._without_ended_keys(saved, key)
+        if approve is not None and not self._is_new:
+            await approve(await self._lacking_rights(saved))
+
         await self._prepare()
-        users = None if saved is None or self._was_configured else UserRestore(client, saved, self._observer)
+        users = UserRestore(client, saved, self._observer) if saved and self._gives_rights else None
         if users is not None:
             await users.bring_targets()
-        self._has_targets = key is not None or self._was_configured
 
         async def folders() -> AsyncIterator[str]:
-            for folder in catalog.buckets:
+            for folder in self._catalog.buckets:
                 yield folder
 
         await for_each(self._setup.runtime.reactor, folders(), self._try_bucket, BUCKETS_AT_ONCE)
@@ -111,54 +144,113 @@ class _Restore:
                 f"{count(self._versioned, 'bucket')} {have} versioning; a backup holds no older versions"
             )
 
-        if users is not None:
-            await users.bring_users()
-            self._failures += users.failures
-            if not users.failures:
-                await client.users.set_import_note(NOTE + self._state.cluster, "done")
-        elif not self._was_configured and (catalog.has_users or catalog.has_keys):
+        if users is not None and saved is not None:
+            await self._bring_users(users, saved)
+        else:
+            await self._end_without_users()
+        return RestoreResult(
+            self._state.position_ms if self._state.position else None,
+            self._buckets,
+            users.users if users else 0,
+            self._failures,
+            self._missing,
+            self._gives_rights,
+            self._keys_left_out,
+        )
+
+    async def _bring_users(self, users: UserRestore, saved: SavedUsers) -> None:
+        await users.bring_users()
+        self._failures += users.failures
+        if users.failures:
+            return
+        if revoked := await lacking_keys(self._client, saved):
+            self._keys_left_out += len(revoked)
+            names = ", ".join(sorted({name for name, _ in revoked}))
+            message = f"a key that was revoked in this cluster stays revoked; that concerns {names}"
+            self._observer.warn(message, "`dfs user key NAME` makes a new one")
+        await self._note_done()
+
+    async def _end_without_users(self) -> None:
+        if not self._gives_rights:
+            message = "this cluster is in use, so it gets only files, and no users, keys or public access"
+            self._observer.warn(message, "--rights names them, and brings them back")
+        elif self._is_new and (self._catalog.has_users or self._catalog.has_keys):
             hint = "run the same command with --backup-key FILE, or add them again with `dfs user add`"
             self._fail("the users and their keys", DFSError("they cannot be read without the backup key", hint))
+        elif not self._failures:
+            await self._client.users.set_import_note(BEGUN + self._state.cluster, "")
 
-        time_ms = self._state.position_ms if self._state.position else None
-        return RestoreResult(time_ms, self._buckets, users.users if users else 0, self._failures, self._missing)
+    async def _note_done(self) -> None:
+        await self._client.users.set_import_note(NOTE + self._state.cluster, "done")
+        await self._client.users.set_import_note(BEGUN + self._state.cluster, "")
 
     def _fail(self, name: str, error: DFSError) -> None:
         self._failures += 1
         self._observer.failed(name, error)
 
-    async def _open_users(self, key: BackupKey) -> SavedUsers:
-        """Decrypt the saved users.  The users of an earlier time get no key that has ended since."""
-        threads = self._setup.runtime.threads
-        saved: SavedUsers = await threads.run(key.open, self._catalog.sealed_users)
-        if self._at is None:
-            return saved
-
-        present = None
-        with suppress(CommandFailed, BadRequest, PermissionDenied):  # then no key is known to be still good
-            if (state := await self._top.load()) is not None:
-                present = await threads.run(key.open, Catalog.of(state, self._top.title).sealed_users)
-        saved, left_out = without_ended_keys(saved, present)
-        if left_out:
-            message = f"leaving out {count(left_out, 'key')} that the newest backup does not have as it was"
-            self._observer.warn(message, "`dfs user key NAME` makes a new one")
+    async def _open_users(self, key: BackupKey, state: State | None = None) -> SavedUsers:
+        """Decrypt the users that are saved in a state, by default in the one that is restored."""
+        catalog = Catalog.of(state, self._top.title) if state else self._catalog
+        saved: SavedUsers = await self._setup.runtime.threads.run(key.open, catalog.sealed_users)
         return saved
 
-    async def _prepare(self) -> None:
+    async def _without_ended_keys(self, saved: SavedUsers, key: BackupKey) -> SavedUsers:
+        """Take each key that has ended since out of the users of an earlier time.  If the newest state is gone or
+        damaged, the last good one tells.
+        """
+        newest = None
+        with suppress(CommandFailed, BadRequest, PermissionDenied, HistoryGone):  # then no key is known to be good
+            state = await past.of_a_round(self._top.load()) or (await past.as_of(self._top, "now"))[1]
+            newest = await self._open_users(key, state)
+        saved, self._keys_left_out = without_ended_keys(saved, newest)
+        if self._keys_left_out:
+            message = f"leaving out {count(self._keys_left_out, 'key')} that the newest backup does not have as it was"
+            self._observer.warn(
+                message, "--rights --old-keys brings them back, and `dfs user key NAME` makes a new one"
+            )
+        return saved
+
+    async def _look(self) -> None:
+        """Find out whether the cluster is new, and what earlier runs have left.  This changes nothing."""
         client = self._client
-        catalog = self._catalog
-        access = await client.users.whoami()
-        if not access.user.admin or access.user.name == m.GUEST.name:
+        user = (await client.users.whoami()).user
+        if not user.admin or user.name == m.GUEST.name:
             raise PermissionDenied("only an admin with a login may restore all buckets", "run `dfs login` as admin")
         site = await self._top.site()
         if site.cluster == (await client.status()).cluster_id.hex()[:16]:
             self._copy_lies_in = site.top_folder
 
-        self._was_configured = self._state.cluster in await client.users.import_notes(NOTE)
-        self._unfinished = {UNFINISHED + each for each in await client.users.import_notes(UNFINISHED)}
-        if self._was_configured:
-            self._observer.warn("the users and settings that an earlier run has restored stay as they are now")
-            return
+        notes = await client.users.import_notes(UNFINISHED)
+        self._unfinished = {UNFINISHED + subject: value for subject, value in notes.items()}
+        if self._state.cluster not in await client.users.import_notes(NOTE):
+            has_begun = self._state.cluster in await client.users.import_notes(BEGUN)
+            self._is_new = has_begun or not (await has_users(client) or await self._has_buckets())
+
+    async def _has_buckets(self) -> bool:
+        async for usage in self._client.folders.usage():
+            if usage.files and usage.folder != self._copy_lies_in:
+                return True
+        return False
+
+    async def _lacking_rights(self, saved: SavedUsers | None) -> list[str]:
+        """Name each right of the backup that the cluster does not give."""
+        found = await lacking_rights(self._client, saved) if saved else []
+        for folder in self._catalog.buckets:
+            with suppress(CommandFailed, BadRequest):  # the bucket then gets no settings, and its restore says why
+                stored = exact_settings.stored_in((await self._copy_of(folder))[1].settings) or Stored()
+                for row in await exact_settings.risky_rows(self._client, folder, stored):
+                    found.append(f"the {row.title} of {title_of(folder)}")
+        return found
+
+    async def _prepare(self) -> None:
+        client = self._client
+        catalog = self._catalog
+        if self._is_new:
+            await client.users.set_import_note(BEGUN + self._state.cluster, "yes")
+        if self._state.cluster in await client.users.import_notes(NOTE):
+            return  # what an admin has opened since stays open
+
+        access = await client.users.whoami()
         if catalog.is_protected and not access.protected:
             await client.users.protect()
         if catalog.is_encrypted and not access.at_rest:
@@ -178,21 +270,21 @@ class _Restore:
             self._fail(title_of(folder), DFSError(error.message, error.hint))
         else:
             return
-        if not self._was_configured:
-            await self._note_unfinished(folder, True)
+        if self._is_new:
+            await self._note_unfinished(folder, WITH_RIGHTS)
 
     def _subject_of(self, folder: str) -> str:
         return f"{UNFINISHED}{self._state.cluster} {hashlib.sha256(ascii(folder).encode()).hexdigest()}"
 
-    async def _note_unfinished(self, folder: str, is_unfinished: bool) -> None:
-        """Store whether a later run must give the bucket its settings."""
+    async def _note_unfinished(self, folder: str, value: str) -> None:
+        """Store which settings a later run must give the bucket: WITH_RIGHTS, PRIVATE, or with "" none."""
         subject = self._subject_of(folder)
-        if is_unfinished and subject not in self._unfinished:
-            await self._client.users.set_import_note(subject, "yes")
-            self._unfinished.add(subject)
-        elif not is_unfinished and subject in self._unfinished:
-            await self._client.users.set_import_note(subject, "")
-            self._unfinished.remove(subject)
+        if value != self._unfinished.get(subject, ""):
+            await self._client.users.set_import_note(subject, value)
+            if value:
+                self._unfinished[subject] = value
+            else:
+                del self._unfinished[subject]
 
     async def _copy_of(self, folder: str) -> tuple[Location, State]:
         """The location and the state of one bucket's copy.  Raises CommandFailed if the target has no usable copy of
@@ -220,9 +312,12 @@ class _Restore:
         saved = exact_settings.stored_in(state.settings) or Stored()
 
         is_new = bool(folder) and not await client.folders.exists(folder)
-        if is_new and self._was_configured:
-            await self._note_unfinished(folder, True)
-        gets_settings = not self._was_configured or self._subject_of(folder) in self._unfinished
+        if is_new and not self._is_new and self._subject_of(folder) not in self._unfinished:
+            await self._note_unfinished(folder, PRIVATE)
+        owed = self._unfinished.get(self._subject_of(folder))
+        gets_settings = self._gives_rights or owed is not None
+        if owed == PRIVATE and not self._gives_rights:
+            saved = self._without_rights(folder, saved)
         await check_exposure(client, folder, state.settings)
         await restore_marker(client, folder, state.marker)
         if is_new:
@@ -248,6 +343,14 @@ class _Restore:
         if gets_settings:
             await self._finish_settings(folder, saved, fetched.others, unlocked)
 
+    def _without_rights(self, folder: str, saved: Stored) -> Stored:
+        """The settings for a bucket that comes back into a cluster in use.  They show its files to nobody."""
+        if saved.settings.public.rules(folder):
+            self._observer.warn(f"{title_of(folder)} comes back private", "open it with `dfs public`")
+        if saved.notifications:
+            self._observer.warn(f"{title_of(folder)} comes back without its event rules", "see `dfs notify events`")
+        return exact_settings.closed(saved)
+
     async def _finish_settings(self, folder: str, saved: Stored, others: int, unlocked: int) -> None:
         """Give a bucket its last settings.  Nothing opens or expires files that are not the backup's, or lack a lock.
         Raises DFSError, also if a setting was left out for that reason."""
@@ -263,7 +366,7 @@ class _Restore:
             raise FileExists(message, "move those files away and restore again, or change the settings yourself")
         if left_out:
             raise DFSError(f"{lacks}, because the lock of {count(unlocked, 'file')} is missing", "restore again")
-        await self._note_unfinished(folder, False)
+        await self._note_unfinished(folder, "")
 
     async def _lock_files(self, folder: str) -> int:
         """Give the files of a bucket their locks.  Returns for how many that failed."""

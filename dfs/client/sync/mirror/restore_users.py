@@ -38,6 +38,54 @@ def without_ended_keys(past: SavedUsers, present: SavedUsers | None) -> tuple[Sa
     return evolve(past, accounts=accounts), left_out
 
 
+async def has_users(client: BaseClient) -> bool:
+    """Whether the cluster has a user besides admin, or a provider through which people sign in."""
+    accounts = await client.users.list()
+    return any(each.user != m.ADMIN for each in accounts) or bool(await client.providers.list())
+
+
+async def lacking_keys(client: BaseClient, saved: SavedUsers) -> list[tuple[str, m.SavedKey]]:
+    """The keys of a backup that the cluster does not have, each with its user's name."""
+    infos = [key for account in await client.users.list() for key in account.keys]
+    numbers = {key.number for key in infos}
+    access_keys = {key.access_key for key in infos if key.access_key}
+    keys = ((account.user.name, key) for account in saved.accounts for key in account.keys)
+    return [
+        (name, key) for name, key in keys if key.info.number not in numbers and key.info.access_key not in access_keys
+    ]
+
+
+async def lacking_rights(client: BaseClient, saved: SavedUsers) -> list[str]:
+    """Name all that a restore of these users would add to the cluster."""
+    policies = {each.name: each for each in await client.users.policies()}
+    users = {each.user.name for each in await client.users.list()} | {m.ADMIN.name}
+    groups = {each.name: each.members for each in await client.users.groups()}
+    providers = {each.name for each in await client.providers.list()}
+    targets = {each.target.name for each in (await client.notify.list()).deliveries}
+
+    found = []
+    for policy in saved.policies:
+        present = policies.get(policy.name)
+        if present != policy and present in (None, BUILT_IN.get(policy.name)):
+            found.append(f"the policy {policy.name}")
+    new_users = (each.user for each in saved.accounts if each.user.name not in users)
+    found += [f"the user {user.name}" + ", an admin" * user.admin for user in new_users]
+    for group in saved.groups:
+        if group.name not in groups:
+            found.append(f"the group {group.name}")
+        members = groups.get(group.name, ())
+        found += [f"{name} as a member of the group {group.name}" for name in group.members if name not in members]
+
+    found += [_key_title(name, key) for name, key in await lacking_keys(client, saved)]
+    found += [f"the provider {each.provider.name}" for each in saved.providers if each.provider.name not in providers]
+    found += [f"the {each.kind} target {each.name}" for each in saved.targets if each.name and each.name not in targets]
+    return found
+
+
+def _key_title(user: str, key: m.SavedKey) -> str:
+    return f"the key {key.info.access_key or access_key_id(key.info.number)} of {user}"
+
+
 class UserRestore:
     """Restores the users, groups, policies, keys and providers of a backup.
 
@@ -145,8 +193,7 @@ class UserRestore:
         if lacks_group and account.keys:
             raise FileExists("a group of this user was not restored", "mend that, and restore again")
         for key in account.keys:
-            name = f"the key {key.info.access_key or access_key_id(key.info.number)} of {account.user.name}"
-            await self._try(name, self._bring_key(account, key))
+            await self._try(_key_title(account.user.name, key), self._bring_key(account, key))
 
     async def _bring_key(self, account: SavedAccount, key: m.SavedKey) -> None:
         self._check_policies((key.info.terms.policy,))

@@ -10,6 +10,7 @@ Each step can be repeated, so a round that was cut short simply runs again.
 - Deletes come last, and not at all while a file is missing for a reason that may pass, such as a full target.
 - A name that the target refuses or fails on is *owed*: the state remembers it, and the round goes on.  A target that is
   down as a whole does not take that state, so its round does not finish.
+- The copy of a file that the source has lost is neither deleted nor replaced without a confirmation (last_copies.py).
 - Mass deletes are held back.  A confirmation covers those up to its stamp, and later ones are counted by themselves.
   Meanwhile the mirror's position stays, but the state's moves on.  So a round copies only what changed since the last.
 """
@@ -19,7 +20,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve
 
@@ -40,6 +41,7 @@ from dfs.client.many import Ended
 from dfs.client.results import RoundResult
 from dfs.client.sync.compare import BATCH_NAMES, Change, Entry, Listing, Step, stored_listing
 from dfs.client.sync.mirror import census
+from dfs.client.sync.mirror.last_copies import LastCopies
 from dfs.client.sync.mirror.leftovers import PRUNE_HINT, find_leftovers, was_deleted
 from dfs.client.sync.mirror.locations import Location, comparison, stored_entry
 from dfs.client.sync.mirror.marker import saved_marker
@@ -47,7 +49,7 @@ from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.state import DELETE, OWN_FILES, State
 from dfs.client.sync.route import RequestFailed
 from dfs.protocol.messages import ChangeKind, Mirror, Moment
-from dfs.runtime.concurrency import gather
+from dfs.runtime.concurrency import batches, gather
 from dfs.runtime.locks import Semaphore, locked
 
 MAX_OWED = 1000
@@ -58,7 +60,6 @@ MASS_DELETE = 100
 
 DAY_MS = 86_400_000
 
-T = TypeVar("T")
 Lookup = Callable[[str], Coroutine[Any, Any, Entry | None]]
 Paths = Callable[[], AsyncIterator[str]]
 """Gives paths in order."""
@@ -86,6 +87,7 @@ class Round:
         self._route = location.route_from(self._source, mirror.folder)
         self._sizes: dict[str, int] = {}  # of the files under way
         self._census = census.Census()
+        self._last_copies = LastCopies(setup, client, self._source, mirror)
         self._marker: dict[str, Any] = {}
         self._later: dict[str, ChangeKind] | None = None  # the changes after a confirmation that counts
         self._lost = 0  # files that those deleted
@@ -135,7 +137,8 @@ class Round:
         else:
             changed = _paths(uncopied, ChangeKind.PUT)
             copies = self._compared(partial(_sorted, changed | retried.keys()), delete=False)
-        await self._route.transfer(self._only("copy", copies), self._ended, self._setup.observer.progress)
+        allowed_copies = self._last_copies.allowed(self._only("copy", copies))
+        await self._route.transfer(allowed_copies, self._ended, self._setup.observer.progress)
         await self._route.clean_up(self._setup.observer.warn)
         if self.obstacle is not None:
             return
@@ -151,6 +154,7 @@ class Round:
             await self._delete(partial(_sorted, set(retried)))
             if state.is_inherited and not mirror.position:
                 await self._delete_leftovers()
+        self.held += self._last_copies.held
         if self.obstacle is not None:
             self.held = 0  # a count that is reported is that of a round which ran to its end
 
@@ -162,8 +166,11 @@ class Round:
         state = evolve(self._state, position=mirror.round, position_ms=mirror.round_ms, owed=self.owed, ended_ms=0)
         if self._marker or not self.held:  # the copy of a removed folder keeps its mode
             state = evolve(state, marker=self._marker)
+        if self._last_copies.holds_a_copy:  # the next round must meet that name again
+            state = evolve(state, position=self._state.position, position_ms=self._state.position_ms)
         if self.held:
-            kept = found | census.decode(state.census) if self._later is None else found
+            has_deleted = self._later is not None or self.held == self._last_copies.held
+            kept = found if has_deleted else found | census.decode(state.census)
             state = evolve(state, census=census.encode(kept), census_at=0)
             return evolve(state, is_holding=True, peak=peak[0], peak_ms=peak[1])
         if self._later is not None:
@@ -219,7 +226,7 @@ class Round:
 
     async def _looked_up(self, paths: Paths, lookup: Lookup) -> Listing:
         turns = Semaphore(2 * self._setup.transfer.at_once)
-        async for batch in _batches(paths(), BATCH_NAMES):
+        async for batch in batches(paths(), BATCH_NAMES):
             found = await gather(self._setup.runtime.reactor, (locked(turns, partial(lookup, path)) for path in batch))
             for path, entry in zip(batch, found, strict=True):
                 if entry is not None:
@@ -276,8 +283,8 @@ class Round:
             except DFSError as error:
                 self._fail(change.path, DELETE, error)
 
-        changes = self._only("delete", self._compared(paths, delete=True))
-        async for batch in _batches(changes, self._setup.transfer.at_once):
+        changes = self._last_copies.allowed(self._only("delete", self._compared(paths, delete=True)))
+        async for batch in batches(changes, self._setup.transfer.at_once):
             await gather(self._setup.runtime.reactor, map(remove, batch))
 
     async def _delete_leftovers(self) -> None:
@@ -386,13 +393,3 @@ async def _without(paths: Paths, spared: set[str]) -> AsyncIterator[str]:
 async def _sorted(paths: set[str]) -> AsyncIterator[str]:
     for path in sorted(paths):
         yield path
-
-
-async def _batches(items: AsyncIterator[T], size: int) -> AsyncIterator[list[T]]:
-    batch = []
-    async for item in items:
-        batch.append(item)
-        if len(batch) == size:
-            yield batch
-            batch = []
-    yield batch

@@ -87,11 +87,19 @@ def _carried(saved: dict[str, Any], folder: str) -> Stored:
     return Stored(settings, saved.get("quota"), tuple(_rule(each, folder) for each in rules))
 
 
-async def check_exposure(client: BaseClient, prefix: str, saved: dict[str, Any]) -> None:
-    """Raises FileExists if strangers might do more with files below ``prefix`` than in the folder that was saved."""
+async def check_exposure(
+    client: BaseClient, prefix: str, saved: dict[str, Any], base: str = "", only: str = ""
+) -> None:
+    """Raises FileExists if strangers might do more with files below ``prefix`` than in the folder that was saved.
+
+    :param base: the files come from below this path of that folder.
+    :param only: just this file or folder of them.
+    """
     folder = top_folder(prefix)
     public = (await client.folders.info(folder)).settings.public
-    if Exposure(**saved.get("exposure", {})).is_exceeded_by(public, prefix):
+    exposure = Exposure(**saved.get("exposure", {}))
+    is_as_before = prefix == folder + base and not exposure.is_exceeded_by(public, folder)
+    if not is_as_before and exposure.below(base + only).is_exceeded_by(public, prefix + only):
         message = f"{prefix} may be more public than the mirrored folder was, so nothing is restored into it"
         raise FileExists(message, f"name another folder, or make it private with `dfs public {folder} --off`")
 

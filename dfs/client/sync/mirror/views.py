@@ -40,7 +40,7 @@ def may_have_lost_lock(info: FileInfo) -> bool:
     return not properties.get(LOCK) and (has_many or length_of(properties) + SPARE_BYTES > MAX_PROPERTIES)
 
 
-def _with_lock_property(info: FileInfo) -> FileInfo:
+def with_lock_property(info: FileInfo) -> FileInfo:
     """A copy of the file's info in which the property LOCK holds its object lock.  A LOCK that the file has itself is
     dropped: it is left from a restore, or a writer has made it up.
     """
@@ -98,9 +98,9 @@ class SourceView(BucketView):
 
     async def list(self, prefix: str = "", limit: int | None = None) -> AsyncIterator[FileInfo]:
         async for info in super().list(prefix, limit):
-            yield _with_lock_property(info)
+            yield with_lock_property(info)
 
     async def open(self, name: str, **options: Any) -> RemoteFile:
         file = await super().open(name, **options)
-        file.info = _with_lock_property(file.info)
+        file.info = with_lock_property(file.info)
         return file

@@ -17,6 +17,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.main import call
 from dfs.cli.mirror import clusters as command
+from dfs.cli.mirror import restoring
 from dfs.cli.output import Bar
 from dfs.cli.parse import parse
 from dfs.client.api import ClientOptions, connect
@@ -455,7 +456,7 @@ class RoundTests(MirrorCase):
         self.round()
         self.put("first")
         self.stop(self.hang_after("first"))
-        self.patch(command, "ask_user", lambda *_: succeed(None))
+        self.patch(restoring, "ask_user", lambda *_: succeed(None))
         waiting, _ = self.hold(command, "ask_user")
         promoting = self.begin("promote dfs:b")
         self.world.run_until(lambda: waiting)

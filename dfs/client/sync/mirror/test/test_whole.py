@@ -489,7 +489,7 @@ class RestoreTests(WholeCase):
         self.do(self.fs.users.set_public("a/", m.Right.READ))
         self.do(table.LIFECYCLE.set(self.fs, "a/", SAMPLES[table.LIFECYCLE]))
         self.round()
-        words = self.restore_words()
+        words = self.restore_words("--rights --yes")
         self.do(self.new.upload(b"private", "a/diary", replication=1))
         self.mirror(words, 4)
         self.assertEqual((self.do(self.new.users.public()), self.do(self.new.folders.expiry("a"))), ([], ()))

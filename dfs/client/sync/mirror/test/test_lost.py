@@ -1,0 +1,193 @@
+"""Files whose bytes the source has lost: a mirror keeps their copies, and a restore brings them back."""
+
+import json
+
+from dfs.cli.errors import UsageError
+from dfs.client.errors import ChunkUnreadable
+from dfs.client.results import LostResult
+from dfs.client.sync.mirror.test.test_rounds import MirrorCase
+from dfs.client.sync.mirror.test.test_whole import WholeCase
+from dfs.client.sync.test.services import AMAZON
+from dfs.client.sync.test.test_services import TARGET, ServiceCase
+from dfs.protocol import messages as m
+from dfs.protocol.values import ETAG, TAG, LockMode, Properties
+from dfs.simulation.mirror.losses import lose
+from dfs.test.marks import slow
+
+LARGE = bytes(range(256)) * 600
+PROPERTIES = Properties(5, 0o640, "image/jpeg").changed({"camera": "x", TAG + "year": "2026", ETAG: "abc-2"})
+
+
+def lose_files(case, *names):
+    for name in names:
+        case.do(lose(case.cluster, case.fs, name))
+
+
+def failures(case):
+    """The messages of the failures that the commands have printed."""
+    documents = map(json.loads, (case.out.getvalue() + case.errors.getvalue()).splitlines())
+    return "\n".join(json.dumps(each) for each in documents if "files" not in each)
+
+
+def described(info):
+    return info.digest, info.properties, info.lock, info.created_ms
+
+
+class RestoreTests(MirrorCase):
+    LOST = "restore dfs:b --lost"
+
+    @slow
+    def test_only_the_lost(self):
+        """The lost files come back as they were.  Deleted and changed ones stay as they are."""
+        self.put("large", content=LARGE, chunk_size=1 << 16, properties=lambda: PROPERTIES)
+        self.put("grown")
+        self.do(self.fs.upload(b" more", "a/grown", append=True, replication=1))
+        self.round()
+        self.delete("gone")
+        self.put("old", content=b"newer")
+        before = self.do(self.fs.stat("a/large"))
+        lose_files(self, "a/large", "a/grown")
+
+        self.assertEqual(self.mirror(self.LOST)["files"], 2)
+        self.assertEqual(self.tree("a/"), {"kept": b"kept", "old": b"newer", "large": LARGE, "grown": b"grown more"})
+        self.assertEqual(described(self.do(self.fs.stat("a/large"))), described(before))
+        self.assertEqual(self.mirror(self.LOST)["files"], 0)
+        self.assertEqual(self.round()["held_deletes"], 0)
+        self.assert_mirrored()
+
+    @slow
+    def test_other_versions(self):
+        """A copy of another version is named and not taken, even if it has the same size.  --force takes it."""
+        self.round()
+        self.put("old", content=b"new")
+        self.put("gone", content=b"longer")
+        self.put("fresh")
+        lose_files(self, "a/old", "a/gone", "a/fresh", "a/kept")
+
+        result = self.mirror(self.LOST, 6)
+        self.assertEqual((result["files"], result["failed"], result["complete"]), (1, 3, False))
+        self.assertRegex(failures(self), "a/old: .* another version: its bytes do not have the recorded digest")
+        self.assertRegex(failures(self), "a/fresh: .* does not have it")
+        self.assertRaises(ChunkUnreadable, self.do, self.fs.read("a/old"))
+
+        self.assertEqual(self.mirror(f"{self.LOST} --force", 6)["failed"], 1)
+        self.assertEqual([self.do(self.fs.read(name)) for name in ("a/old", "a/gone")], [b"old", b"gone"])
+
+    def test_plain_restore(self):
+        """It mends a lost file, and does not count it among those that were there already."""
+        self.round()
+        lose_files(self, "a/old")
+        result = self.mirror("restore dfs:b dfs:a --from admin")
+        self.assertEqual((result["files"], result["skipped"]), (1, 2))
+        self.assertEqual(self.do(self.fs.read("a/old")), b"old")
+
+    def test_python(self):
+        self.round()
+        lose_files(self, "a/old")
+        self.do(self.fs.folders.set_redundancy("a", "1"))
+        self.assertEqual(self.do(self.fs.mirrors.restore_lost("dfs:b")), LostResult(1, 0))
+
+    def test_flags_that_do_not_fit(self):
+        for more in ("--rights", "--without-locks", "--backup-key k", "dfs:a --all"):
+            self.assertRaises(UsageError, self.mirror, f"{self.LOST} {more}")
+
+
+class WholeTests(WholeCase):
+    @slow
+    def test_all_buckets(self):
+        """One command mends all buckets and the files outside them.  A locked file keeps its lock."""
+        self.do(self.fs.versions.enable("a"))
+        self.do(self.fs.versions.set_locking("a", m.Locking()))
+        self.put("locked")
+        retention = m.Retention(LockMode.COMPLIANCE, int(self.host.runtime.wall_time() * 1000) + 10**9)
+        self.do(self.fs.versions.set_lock("a/locked", retention=retention, legal_hold=True))
+        self.put("b/x", "loose", folder="")
+        self.round()
+        files, locked = self.files(self.fs), self.do(self.fs.stat("a/locked"))
+        lose_files(self, "a/locked", "b/x", "loose")
+
+        self.clusters[None] = self.cluster
+        self.assertEqual(self.mirror("restore dfs:backup --lost --from far")["files"], 3)
+        self.assertEqual(self.files(self.fs), files)
+        self.assertEqual(described(self.do(self.fs.stat("a/locked")))[2:], described(locked)[2:])
+        self.assertEqual(self.round()["bytes"], 0)
+
+    def test_held(self):
+        self.round()
+        lose_files(self, "a/old")
+        self.delete("old")
+        self.assertEqual(self.round(1)["held_deletes"], 1)
+        self.mirror("confirm all --count 1")
+        self.assertEqual(self.round()["deleted"], 1)
+
+
+class BucketTests(ServiceCase):
+    @slow
+    def test_from_a_service(self):
+        """A file that was sent in parts comes back with its digest and its properties, and is not sent again."""
+        self.serve(AMAZON)
+        self.put("large", content=LARGE, chunk_size=1 << 16, properties=lambda: PROPERTIES)
+        self.run_once()
+        before = self.do(self.fs.stat("a/large"))
+        lose_files(self, "a/large", "a/old")
+        self.assertEqual(self.mirror(f"restore {TARGET} --lost")["files"], 2)
+        self.assertEqual(self.do(self.fs.read("a/large")), LARGE)
+        self.assertEqual(described(self.do(self.fs.stat("a/large"))), described(before))
+        self.assertEqual(self.run_once()["files"], 0)
+
+
+class HoldTests(MirrorCase):
+    def setUp(self):
+        super().setUp()
+        self.round()
+        lose_files(self, "a/old")
+
+    def assert_held(self):
+        """The copy stays round after round, while other changes go on."""
+        for name in ("one", "two"):
+            self.put(name)
+            self.assertEqual(self.round(1)["held_deletes"], 1)
+        self.assertEqual([self.tree("b/").get(name) for name in ("old", "two")], [b"old", b"two"])
+        self.assertRegex(failures(self), "a/old: it was .* while it could not be read")
+
+    @slow
+    def test_deleted(self):
+        """The other deletes go on, and the copy still counts as complete.  A confirmation releases the held one."""
+        self.delete("old", "gone")
+        self.assert_held()
+        self.assertNotIn("gone", self.tree("b/"))
+        self.mirror("restore dfs:b dfs:c --from admin")
+        self.mirror("confirm m --count 1")
+        self.round()
+        self.assert_mirrored()
+
+    @slow
+    def test_replaced(self):
+        self.put("old", content=b"new")
+        self.assert_held()
+        self.mirror("confirm m --count 1")
+        self.round()
+        self.assert_mirrored()
+
+    @slow
+    def test_renamed(self):
+        self.do(self.fs.rename("a/old", "a/older"))
+        self.assert_held()
+
+    @slow
+    def test_ends_when_the_file_is_back(self):
+        self.delete("old")
+        self.round(1)
+        self.mirror("restore dfs:b/old dfs:a --from admin")
+        self.round()
+        self.assert_mirrored()
+
+    @slow
+    def test_confirmation_covers_no_later_loss(self):
+        self.delete("old")
+        self.round(1)
+        self.mirror("confirm m")
+        lose_files(self, "a/gone")
+        self.delete("gone")
+        self.assertEqual(self.round(1)["held_deletes"], 1)
+        self.assertEqual(set(self.tree("b/")), {"kept", "gone"})

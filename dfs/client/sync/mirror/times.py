@@ -1,0 +1,107 @@
+"""Lists the earlier states of a mirror's copy, as the times that a restore can take.
+
+A busy mirror leaves thousands, and each costs a request to read.  So the list is thinned out first: it has the newest
+few, then one for each hour of the last day, and one for each day before.  Snapshots are always listed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+
+from attrs import evolve
+
+from dfs.client.errors import FileNotFound
+from dfs.client.results import CopyTime
+from dfs.client.sync.mirror.address import open_copy
+from dfs.client.sync.mirror.locations import BucketLocation, FolderLocation
+from dfs.client.sync.mirror.options import Setup
+from dfs.client.sync.mirror.past import HOUR_MS, of_a_round
+from dfs.client.sync.mirror.state import STATE, State, StateDamaged
+from dfs.client.times import show_time
+from dfs.protocol.messages import Moment
+from dfs.protocol.messages.folders import top_folder
+
+DAY_MS = 24 * HOUR_MS
+NEWEST = 10
+"""So many of the newest states are listed however close they are."""
+
+
+class Thinning:
+    """Chooses among times that come newest first.  With ``every`` it takes all."""
+
+    def __init__(self, every: bool) -> None:
+        self._every = every
+        self._newest_ms = self._last_ms = self._taken = 0
+
+    def wants(self, time_ms: int) -> bool:
+        if self._every or self._taken < NEWEST:
+            return True
+        period = HOUR_MS if time_ms > self._newest_ms - DAY_MS else DAY_MS
+        return time_ms // period < self._last_ms // period
+
+    def take(self, time_ms: int) -> None:
+        self._newest_ms = self._newest_ms or time_ms
+        self._last_ms = time_ms
+        self._taken += 1
+
+
+async def copy_times(setup: Setup, copy: str, every: bool = False) -> list[CopyTime]:
+    """The states of a copy that its target keeps, oldest first.  Raises DFSError, CommandFailed, UsageError.
+
+    :param every: do not thin the list out.
+    """
+    async with AsyncExitStack() as stack:
+        try:
+            found = await stack.enter_async_context(open_copy(setup, copy, None))
+        except (FileNotFound, StateDamaged):  # as after an attack, when the past is needed most
+            found = await stack.enter_async_context(open_copy(setup, copy, "now"))
+        location = found.present
+        thinning = Thinning(every)
+        if isinstance(location, BucketLocation):
+            times = [each async for each in _of_bucket(location, thinning)]
+        else:
+            times = [each async for each in _of_folder(location, thinning)]
+    return sorted(times, key=lambda each: (each.time_ms, each.at))
+
+
+def _saved_at(saved_ms: int, state: State) -> CopyTime:
+    return CopyTime(show_time(saved_ms + 999), state.position_ms)  # rounded up, or it would name the state before
+
+
+async def _of_bucket(location: BucketLocation, thinning: Thinning) -> AsyncIterator[CopyTime]:
+    async for saved in location.bucket.versions(STATE):
+        saved_ms = saved.modified_ns // 10**6
+        if thinning.wants(saved_ms):
+            state = await of_a_round(location.load(saved.version))
+            if state and not state.ended_ms:
+                thinning.take(saved_ms)
+                yield _saved_at(saved_ms, state)
+
+
+async def _of_folder(location: FolderLocation, thinning: Thinning) -> AsyncIterator[CopyTime]:
+    """The rounds within the window of history, and the snapshots."""
+    folder = top_folder(location.prefix)
+    history = location.client.history
+    now = await history.moment(folder, partial=True)
+
+    async def state_at(stamp: int) -> State | None:
+        then = location.client.at(Moment(folder, stamp, 0, False, 0))
+        return await of_a_round(evolve(location, client=then).load())
+
+    rounds = [
+        (each.info.last_change_ms, each.until - 1)
+        async for each in history.former(location.prefix + STATE)
+        if each.info.last_change_ms >= now.exact_from_ms
+    ]
+    if present := await state_at(now.stamp):
+        is_in_window = not present.ended_ms and present.saved_ms >= now.exact_from_ms
+        yield _saved_at(present.saved_ms, present) if is_in_window else CopyTime("now", present.position_ms)
+    for saved_ms, stamp in reversed(rounds):
+        if thinning.wants(saved_ms) and (state := await state_at(stamp)) and not state.ended_ms:
+            thinning.take(saved_ms)
+            yield _saved_at(saved_ms, state)
+
+    for snapshot in reversed(await history.snapshots(folder)):
+        if not snapshot.mirror and (state := await state_at(snapshot.stamp)):
+            yield CopyTime(snapshot.label, state.position_ms)
