@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from dfs.cli import flags
@@ -21,7 +21,10 @@ from dfs.client.admin.status import bad_disks
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
 from dfs.client.health import Advice
+from dfs.client.health.advice import restore_lost
 from dfs.protocol.messages.backups import BACKUP_NAME
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.mirrors import ALL_BUCKETS
 from dfs.runtime.units import format_size
 
 PARALLEL = 4
@@ -72,9 +75,28 @@ async def fsck(client: Client, options: argparse.Namespace) -> int:
         backups = {file_id for file_id, finding in unreadable.items() if finding.name == BACKUP_NAME}
         is_all_past = 0 < len(past.keys() | backups) == len(unreadable)
         last = closing(report, options.prefix, options.repair, is_all_past)
-        todo = [*await _erasing(client, past, options), *(_replacing_backups(options) if backups else ())]
+        others = past.keys() | backups
+        present = [finding.name for file_id, finding in unreadable.items() if file_id not in others]
+        todo = await _restoring(client, present, options)
+        todo += await _erasing(client, past, options)
+        todo += _replacing_backups(options) if backups else []
         print(*map(disk_line, disks), last, *shared, *todo, sep="\n")
     return report.exit_code
+
+
+async def _restoring(client: Client, names: Sequence[str], options: argparse.Namespace) -> list[str]:
+    """The lines with the command that restores these files, if a mirror has copied their buckets."""
+    try:
+        mirrors = await client.mirrors.list() if names else []
+    except DFSError as error:
+        print(f"dfs: the mirrors are not known: {error}", file=sys.stderr)
+        return []
+    folders = {ALL_BUCKETS, *map(top_folder, names)}
+    lines = []
+    for todo in restore_lost(each for each in mirrors if each.folder in folders):
+        lines.append(f"next: restore the files that stay lost from the mirror. {todo.reason}")
+        lines += [printable(f"          {line}") for line in todo.lines(cluster_flags(options))]
+    return lines
 
 
 def _replacing_backups(options: argparse.Namespace) -> list[str]:

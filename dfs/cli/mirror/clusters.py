@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import re
 from collections.abc import Callable
 from functools import partial
@@ -50,7 +51,9 @@ def setup_of(
     options: argparse.Namespace, settings: Settings, runtime: Runtime, printer: Printer, own: OwnLogin = None
 ) -> Setup:
     folder, copy = (partial(_client, options, settings, runtime, own, path) for path in _logins(options))
-    return Setup(runtime, folder, copy, printer, transfer_options(options, settings))
+    _, path = _logins(options)
+    transfer = transfer_options(options, settings)
+    return Setup(runtime, folder, copy, printer, transfer, copy_login_file=os.path.abspath(path) if path else "")
 
 
 def _name(text: str) -> str:

@@ -109,8 +109,8 @@ class MirrorRecords:
     async def confirm(
         self, name: str, *, always: bool = False, count: int | None = None, bucket: str | None = None
     ) -> int:
-        """Let a mirror carry out the deletes that it holds back because most of its folder is gone.  Later deletes
-        are not covered.  Returns how many were confirmed.
+        """Let a mirror carry out the deletes that it holds back because most of its folder is gone, or because the
+        source has lost the file.  Later deletes are not covered.  Returns how many were confirmed.
 
         :param always: it never holds deletes back again.  This is for folders that are often emptied.
         :param count: the ``held_deletes`` that you saw.  Raises PreconditionFailed if there are more or fewer by now.

@@ -21,8 +21,11 @@ from dfs.client.health.answer import Advice, Problem
 from dfs.client.health.capacity import fitting, tables_length
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import MAX_NAMED, Disk, Layout, Member, Starter, host_of
+from dfs.client.health.mirror_targets import words_of
 from dfs.client.health.words import count, joined, listed, scheme_name, sentence_of
+from dfs.client.results import MirrorStatus
 from dfs.disk.probe import DiskState
+from dfs.protocol.messages.mirrors import ALL_BUCKETS
 from dfs.protocol.messages.nodes import RepairObstacle
 from dfs.protocol.messages.safety import ProblemKind, nothing_mounted
 from dfs.protocol.messages.space import Remedy, TrashCause
@@ -35,6 +38,7 @@ from dfs.runtime.units import format_size
 MAX_COMMANDS = 5
 MAX_DISKS = 8  # that one piece of advice names
 LARGE_TABLES = 1 << 30  # bytes; about a million small files.  Smaller ones are likely to stay in memory.
+SECOND_LOGIN = "second.login"  # as doc/backups.md calls it
 GROWTH_PAGE = "#/growth"
 COUNTS_AGAIN = "dfs uses the data there again as soon as it is back."
 KEEP_OLD_DISK = "Do not erase the old disk: some files may need it."
@@ -829,3 +833,19 @@ def _better_scheme(facts: Facts) -> list[Advice]:
     else:
         return []
     return [Advice(f"With {better} the files would {gain}.", commands=(("dfs", "redundancy", "/", better.word),))]
+
+
+def restore_lost(mirrors: Iterable[MirrorStatus]) -> tuple[Advice, ...]:
+    """The advice to bring unreadable files back from these mirrors, if one has a copy."""
+    usable = [each for each in mirrors if each.copied_up_to_ms is not None and words_of(each.target)]
+    whole = [each for each in usable if each.folder == ALL_BUCKETS]
+    reason = "This replaces only files that cannot be read, and checks each against its recorded digest."
+    lines = []
+    for mirror in (whole[:1] or usable)[:MAX_COMMANDS]:
+        address, *flags = words_of(mirror.target)
+        if address.startswith("dfs:") and "--from" not in flags:  # the mirror runs at the second site
+            flags = ["--from", SECOND_LOGIN]
+        lines.append(("dfs", "mirror", "restore", address, "--lost", *flags))
+    if any(SECOND_LOGIN in words for words in lines):
+        reason += f" {SECOND_LOGIN} is a file with a login that may read and list the copy at the second site."
+    return (Advice("Restore the files that stay lost from the mirror.", reason, tuple(lines)),) if lines else ()

@@ -321,7 +321,8 @@ class _Finder:
                 effect = joined(effect, f"That affects {format_size(size)}, counting deleted files and older versions.")
             if files and not files.present:
                 effect = joined("No present file is affected.", effect)
-            todo = (advice.FIND_UNREADABLE, advice.DROP_UNREADABLE)
+            mirrors = () if files and not files.present else self._facts.mirrors
+            todo = (advice.FIND_UNREADABLE, *advice.restore_lost(mirrors), advice.DROP_UNREADABLE)
             yield Problem(Kind.UNREADABLE, "", Tone.MISSING, self._loss, effect, todo)
 
     def _stuck(self, is_explained: bool) -> Iterator[Problem]:

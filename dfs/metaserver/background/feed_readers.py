@@ -60,8 +60,9 @@ def _alarm(found: MirrorLag, failing_ms: int) -> str:
     if held := mirror.report.held_deletes:
         what = "a bucket" if mirror.is_whole else "its folder"
         return (
-            f"the mirror {name} holds deletes back, because most of {what} is gone; bring the files back with "
-            f"`dfs undo`, or run `dfs mirror confirm {name} --count {held}` to delete them at the target too"
+            f"the mirror {name} holds deletes back, because most of {what} is gone, or because a file that cannot be "
+            "read was deleted or replaced; bring the files back with `dfs undo` or `dfs mirror restore`, "
+            f"or run `dfs mirror confirm {name} --count {held}` to delete them at the target too"
         )
 
     limit = format_duration(mirror.alarm_ms / 1000)

@@ -8,6 +8,7 @@
     ages       checks that nothing ends before its age, and that all ends
     folder     the mirrored folder: its changes, and every state that it had
     events     what the folder's users do, and what the guard must hold back
+    losses     the source loses a file: its copy must stay, and must mend it
     backup     destroys the source or puts it back, and checks what the target gives back
     buckets    a mirror of all buckets, which come and go, and its restore
     hunt       draws the events of a seed

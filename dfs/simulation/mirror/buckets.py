@@ -26,6 +26,7 @@ from dfs.runtime.timeout import wait_at_most
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.mirror.events import MIRROR_TIMEOUT
 from dfs.simulation.mirror.folder import paths_of
+from dfs.simulation.mirror.losses import check_restore_of_lost, lose
 from dfs.simulation.mirror.sites import COPY, NAME, TRANSFER, Sites, client_of
 from dfs.simulation.thresholds.draw import REAL, Thresholds
 from dfs.simulation.thresholds.table import MAX_RUNS
@@ -77,6 +78,7 @@ class BucketHunt:
         await sites.check_no_alarm()
         unprotected = (await self._files.mirrors.unprotected()).buckets
         sites.check(not unprotected, f"after calm these have no backup: {unprotected}")
+        await self._lose_a_file(Dice(self._world.random("loss")))
         await self._check_restore(dice, key)
 
     async def _step(self, step: int, dice: Dice) -> None:
@@ -184,6 +186,14 @@ class BucketHunt:
         sites.operations["pruned"] += done.deleted
         sites.check(not done.left, f"prune has left {done.left} files")
         await self._catch_up()
+
+    async def _lose_a_file(self, dice: Dice) -> None:
+        """Lose the bytes of a mirrored file, and bring them back into the working cluster."""
+        if (names := [name for name, content in self._contents.items() if content]) and dice.chance(0.5):
+            name = dice.pick(names)
+            await lose(self.sites.source, self._files, name)
+            await check_restore_of_lost(self.sites, name, self._contents[name])
+            await self._catch_up()
 
     # ---- checks
 

@@ -22,6 +22,7 @@ from dfs.simulation.mirror.backup import Backup
 from dfs.simulation.mirror.buckets import BucketHunt
 from dfs.simulation.mirror.clocks import WrongClocks
 from dfs.simulation.mirror.events import EVENTS, Event, Owner
+from dfs.simulation.mirror.losses import lose_a_file
 from dfs.simulation.mirror.moments import Moments
 from dfs.simulation.mirror.sites import COPY, FOLDER, NAME, Sites
 from dfs.simulation.thresholds.draw import REAL, draw_thresholds
@@ -72,6 +73,8 @@ class Hunt:
         await sites.check_no_alarm()
         copy = await owner.folder.read(sites.copies, COPY)
         sites.check(copy == owner.folder.tree, "after calm the target is not equal to the source")
+        if (loss := Dice(self._world.random("loss"))).chance(0.5):
+            await lose_a_file(owner, loss)
         await (backup.put_source_back if dice.chance(0.25) else backup.destroy_source)(dice)
         await backup.check_snapshots()
         await backup.check_promotion()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 
@@ -9,6 +10,7 @@ from attrs import evolve, frozen
 
 from dfs.client.base import BaseClient
 from dfs.client.folders import under
+from dfs.client.health.mirror_targets import with_flags
 from dfs.client.names import check_name
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import BUCKET, S3, SCHEME, TransferOptions
@@ -31,6 +33,7 @@ class Setup:
     :ivar copy_cluster: the cluster of the copy, unless that lies in a bucket.
     :ivar limit: is set by the runner.
     :ivar budget: is set where several buckets are copied at once.
+    :ivar copy_login_file: the path of the login for ``copy_cluster``, if it came from a file.
     """
 
     runtime: Runtime
@@ -40,6 +43,13 @@ class Setup:
     transfer: TransferOptions = TransferOptions()
     limit: RateLimit | None = None
     budget: Budget | None = None
+    copy_login_file: str = ""
+
+    def reported(self, title: str) -> str:
+        """A target's title as the mirror reports it: with the flags by which a restore reaches it."""
+        endpoint = re.sub("(?<=//)[^/]*@", "", self.transfer.endpoint_url or "")  # without a password
+        flags = {"--profile": self.transfer.profile, "--endpoint-url": endpoint, "--from": self.copy_login_file}
+        return with_flags(title, flags)
 
     def route_budget(self) -> Budget:
         return self.budget or Budget(self.transfer)

@@ -224,7 +224,7 @@ class _Restore:
         self._unfinished = {UNFINISHED + subject: value for subject, value in notes.items()}
         if self._state.cluster not in await client.users.import_notes(NOTE):
             has_begun = self._state.cluster in await client.users.import_notes(BEGUN)
-            self._is_new = has_begun or not (await has_users(client) or await self._has_buckets())
+            self._is_new = has_begun or not (await has_users(client, self._copy_lies_in) or await self._has_buckets())
 
     async def _has_buckets(self) -> bool:
         async for usage in self._client.folders.usage():

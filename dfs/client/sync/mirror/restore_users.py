@@ -38,10 +38,21 @@ def without_ended_keys(past: SavedUsers, present: SavedUsers | None) -> tuple[Sa
     return evolve(past, accounts=accounts), left_out
 
 
-async def has_users(client: BaseClient) -> bool:
-    """Whether the cluster has a user besides admin, or a provider through which people sign in."""
-    accounts = await client.users.list()
-    return any(each.user != m.ADMIN for each in accounts) or bool(await client.providers.list())
+async def has_users(client: BaseClient, copy_folder: str | None) -> bool:
+    """Whether the cluster has a user besides admin, or a provider through which people sign in.
+
+    :param copy_folder: the bucket of this cluster that holds the backup.  Its logins do not count.
+    """
+
+    def serves_the_copy(account: m.Account) -> bool:
+        user = account.user
+        has_more = user.admin or user.gateway or account.terms.policies or account.groups
+        if copy_folder is None or has_more or not user.rules:
+            return False
+        return all(rule.prefix.startswith(copy_folder) for rule in user.rules)
+
+    others = [each for each in await client.users.list() if each.user != m.ADMIN and not serves_the_copy(each)]
+    return bool(others or await client.providers.list())
 
 
 async def lacking_keys(client: BaseClient, saved: SavedUsers) -> list[tuple[str, m.SavedKey]]:

@@ -101,6 +101,11 @@ class Round:
     def is_finished(self) -> bool:
         return self.obstacle is None and not self.held
 
+    @property
+    def is_mass_delete(self) -> bool:
+        """Whether more is held back than the changes of lost files."""
+        return self.held > self._last_copies.held
+
     def result(self, seconds: float) -> RoundResult:
         counts = self.counts
         return RoundResult(
@@ -169,7 +174,7 @@ class Round:
         if self._last_copies.holds_a_copy:  # the next round must meet that name again
             state = evolve(state, position=self._state.position, position_ms=self._state.position_ms)
         if self.held:
-            has_deleted = self._later is not None or self.held == self._last_copies.held
+            has_deleted = self._later is not None or not self.is_mass_delete
             kept = found if has_deleted else found | census.decode(state.census)
             state = evolve(state, census=census.encode(kept), census_at=0)
             return evolve(state, is_holding=True, peak=peak[0], peak_ms=peak[1])

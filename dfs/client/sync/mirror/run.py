@@ -50,7 +50,7 @@ async def check_apart(
         if mirror.is_whole or site.top_folder == mirror.folder:
             raise UsageError(f"{site.title} lies in the mirrored folder itself", "name the other cluster or service")
         observer.warn(f"{site.title} is in the same cluster as {mirror.folder}, so it is no backup")
-    return cluster, site.title
+    return cluster, location.setup.reported(site.title)
 
 
 def check_owner(state: State, cluster: str, mirror: Mirror, location: Location) -> None:
@@ -104,7 +104,7 @@ class Runner:
     async def _with_source(self, client: BaseClient) -> RoundResult:
         mirror = (await self._find(client))[0]
         await client.mirrors.move(mirror, self._number, MirrorStep.REPORT)  # may this user run it?
-        self._target = self._target or under(self._options.target)
+        self._target = self._target or self._setup.reported(under(self._options.target))
         try:
             async with open_location(self._setup, self._options.target) as location:
                 self._cluster, self._target = await check_apart(client, mirror, location, self._observer)
@@ -250,7 +250,9 @@ class Runner:
         if retries:
             self._schedule_retry(has_refused=bool(work.owed))
         if work.held:
-            held = DFSError(f"most of {mirror.folder or '/'} is gone, so the deletes are held back")
+            reason = "a file that cannot be read was deleted or replaced"
+            reason = f"most of {mirror.folder or '/'} is gone" if work.is_mass_delete else reason
+            held = DFSError(f"{reason}, so the deletes are held back")
             hint = f"if you mean them, run `{self._confirmation(mirror)} --count {work.held}`"
             self._observer.problem(held, hint)
 

@@ -359,7 +359,7 @@ function mirrorLines(bucket, mirror) {
       note("The target keeps no history, so a file that is overwritten here is lost there too."),
     refused > 0 && h("p.error", {}, `The target refuses ${count(refused, "name")}.`),
     held_deletes > 0 && h("p.row", {},
-      h("span.error", {}, `Most of the bucket is gone, so it holds back ${count(held_deletes, "delete")}.`),
+      h("span.error", {}, `It holds back ${count(held_deletes, "delete")}: most of the bucket is gone, or a damaged file.`),
       act("Delete there too", "confirm-deletes", `Delete ${count(held_deletes, "file")} at the target?`)));
 }
 

@@ -1,10 +1,16 @@
 """Files whose bytes the source has lost: a mirror keeps their copies, and a restore brings them back."""
 
 import json
+import os
 
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.cli.commands.fsck import fsck
 from dfs.cli.errors import UsageError
+from dfs.cli.parse import parse
 from dfs.client.errors import ChunkUnreadable
-from dfs.client.results import LostResult
+from dfs.client.health.advice import restore_lost
+from dfs.client.results import LostResult, MirrorStatus
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
 from dfs.client.sync.mirror.test.test_whole import WholeCase
 from dfs.client.sync.test.services import AMAZON
@@ -121,7 +127,40 @@ class WholeTests(WholeCase):
         self.assertEqual(self.round()["deleted"], 1)
 
 
+class AdviceTests(SynchronousTestCase):
+    def test_commands(self):
+        """The command has the flags that the mirror runs with, and no other word of its report."""
+        cases = {
+            "s3://b/ at h:1 (with --profile 'my own')": "s3://b/ --lost --profile 'my own'",
+            "s3://b/ (with --endpoint-url http://h:1)": "s3://b/ --lost --endpoint-url http://h:1",
+            "s3://b/x at y/ at h": "'s3://b/x at y/' --lost",
+            "dfs:b/ at h:1 (with --from /etc/far.login)": "dfs:b/ --lost --from /etc/far.login",
+            "dfs:b/ at h:1": "dfs:b/ --lost --from second.login",
+            "s3://b/ at h (with --force --all)": "s3://b/ --lost",
+        }
+        for target, words in cases.items():
+            (advice,) = restore_lost([MirrorStatus("m", "*", "", target, "current", 0, 900, 1, 0, 0, "", None)])
+            self.assertEqual(advice.lines(), [f"dfs mirror restore {words}"])
+        self.assertEqual(
+            restore_lost([MirrorStatus("m", "*", "", "", "first round", 0, 900, None, 0, 0, "", None)]), ()
+        )
+
+
 class BucketTests(ServiceCase):
+    @slow
+    def test_as_printed(self):
+        """Status and fsck print one command, and it works in a shell that knows nothing of the service."""
+        self.serve(AMAZON)
+        self.mirror(f"run m {TARGET} --once --endpoint-url {os.environ.pop('AWS_ENDPOINT_URL')}")
+        lose_files(self, "a/old")
+        self.world.run(70)
+        problems = self.do(self.fs.monitor.health()).problems
+        (line,) = (line for each in problems for todo in each.advice for line in todo.lines() if "--lost" in line)
+        self.assertEqual(self.do(fsck(self.fs, parse(["fsck"]))), 6)
+        self.assertIn(f" {line}\n", self.out.getvalue())
+        self.mirror(line.removeprefix("dfs mirror "))
+        self.assertEqual(self.do(self.fs.read("a/old")), b"old")
+
     @slow
     def test_from_a_service(self):
         """A file that was sent in parts comes back with its digest and its properties, and is not sent again."""

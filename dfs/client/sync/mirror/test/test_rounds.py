@@ -457,7 +457,7 @@ class RoundTests(MirrorCase):
         self.put("first")
         self.stop(self.hang_after("first"))
         self.patch(restoring, "ask_user", lambda *_: succeed(None))
-        waiting, _ = self.hold(command, "ask_user")
+        waiting, _ = self.hold(restoring, "ask_user")
         promoting = self.begin("promote dfs:b")
         self.world.run_until(lambda: waiting)
         self.round()

@@ -93,6 +93,20 @@ class RightsTests(WholeCase):
 
 class NewClusterTests(WholeCase):
     @slow
+    def test_second_site(self):
+        """The bucket with the backup, and a login for it, do not make a cluster one in use.  Another user does."""
+        self.round()
+        words = f"restore dfs:backup --all --backup-key {self.key_file}"
+        self.do(self.far.users.add("rescue", ["backup/:read,list"]))
+        self.assertTrue(self.mirror(words)["rights"])
+        self.assertTrue(self.works(self.reader, self.far))
+
+        words = self.restore_words()
+        self.do(self.new.users.add("own", ["backup/:read,list"]))
+        self.assertFalse(self.mirror(words)["rights"])
+        self.assertFalse(self.works(self.reader))
+
+    @slow
     def test_in_use_after_its_restore(self):
         """A bucket that was removed after the restore does not come back public."""
         self.do(self.fs.users.set_public("a/", m.Right.READ))
