@@ -6,13 +6,17 @@ from pathlib import Path
 
 from botocore.exceptions import ClientError
 
+from dfs.client.sync.test.line import Line
+from dfs.client.sync.test.proxy import Proxy
 from dfs.client.sync.test.services import ALL_LIMITS, AMAZON, StandIn
 from dfs.gateway.test.clients import boto_client
+from dfs.test.functional.client_view import all_seen, differences, fill_home, objects_seen
 from dfs.test.functional.test_minio import NO_MINIO, GuideCase
 from dfs.test.functional.test_released import released_command
 from dfs.test.functional.test_sync_s3 import aws_environment, bucket_contents
 
 RELEASE_0_5_0 = "368154ca"
+RELEASE_0_6_0 = "119efbed"
 HOOK = "http://127.0.0.1:9/events"  # nothing matches its rule, so it is never called
 
 
@@ -32,20 +36,23 @@ class StandInCase(GuideCase):
 
 class FireDrillTests(StandInCase):
     def test_fire_drill(self):
-        """One cluster feeds a second cluster, the stand-in, and MinIO if that is installed.  Each gives it back."""
+        """One cluster feeds a second cluster, the stand-in, and MinIO if that is installed.  Each mends it while it
+        works, and gives it back after a fire, as clients saw it.  The line to the services is bad all the time."""
         _, back_up, restore, take_over, first_site, second_site, restore_far = self.blocks("backups.md")[:7]
-        services = {"cloud": self.service.url}
-        if not NO_MINIO:
-            self.start_minio().create_bucket(Bucket="backup")
-            services["minio"] = self.url
+        services = self.start_services()
         self.start_cluster()
-        self.fill(self.start_cluster())
+        admin = self.start_cluster()
         second, first = self.machines
-        self.assertIn("backup  missing for photos/", self.dfs("status"))
+        self.fill(admin)
+        self.assertIn("backup  missing for ", self.dfs("status"))
 
-        for name, url in services.items():
-            self.make_profile(url)
+        for name, service in services.items():
+            self.make_profile(service.url)
             self.type(back_up.replace("cloud", name))
+        self.add_odd_names(admin)
+        for name, service in services.items():
+            self.make_profile(service.url)
+            self.type(back_up.replace("cloud", name).partition("\n")[2])
         self.type(first_site)
         self.assertNotRegex(self.dfs("status"), "missing for|theft")
         self.dir = second
@@ -55,17 +62,54 @@ class FireDrillTests(StandInCase):
             self.assertNotIn(b"chosen-secret", each.body)
 
         self.dir = first
+        self.seen = all_seen(self, admin)
+        self.assertEqual(self.seen["home/site/index.html"]["content-type"], "text/html")
+        self.assertIn("x-amz-checksum-sha256", self.seen["home/s3/described"])
+        for service in services.values():
+            self.make_profile(service.url)
+            self.mend_and_check(admin, restore)
+        self.mend_and_check(admin, restore_far)
+
         self.lose_cluster()
-        for name, url in services.items():
-            self.make_profile(url)
+        for name, service in services.items():
+            self.make_profile(service.url)
             self.restore_and_check(restore)
-            if name == "cloud":
-                self.assertRegex(self.type(take_over)[0], "all buckets as of .*: copied 0 files")
+            self.assertRegex(self.type(take_over.replace("cloud", name))[0], "all buckets as of .*: copied 0 files")
             self.lose_cluster()
+            self.assertTrue(service.line.breaks and service.line.failed)
         self.restore_and_check(restore_far)
 
+    def start_services(self):
+        """The targets that speak S3, by the name of their mirror."""
+        services = {"cloud": self.service}
+        if not NO_MINIO:
+            self.start_minio().create_bucket(Bucket="backup", ObjectLockEnabledForBucket=True)
+            services["minio"] = Proxy(self.url)
+            self.addCleanup(services["minio"].stop)
+        for seed, service in enumerate(services.values()):
+            service.line = Line(seed, failures=0.03, break_after=8 << 20, outage=1.0)
+        self.environment.pop("AWS_MAX_ATTEMPTS", None)
+        return services
+
+    def add_odd_names(self, admin):
+        """Names that MinIO would hide or refuse."""
+        self.dfs("rm", "home/taxes")
+        for key in ("taxes/2026.pdf", "site/private", "odd//name", "n" * 300, "line\tbreak"):
+            admin.put_object(Bucket="home", Key=key, Body=key.encode())
+
+    def mend_and_check(self, admin, block):
+        """The working cluster gets deleted files back, and keeps a new one."""
+        for key in ("put.html", "s3/described", "site/start", "site/private/", "taxes/2026.pdf", "odd//name"):
+            admin.delete_object(Bucket="home", Key=key)
+        admin.put_object(Bucket="photos", Key="new", Body=b"new")
+        self.type(block)
+        self.assertEqual(admin.get_object(Bucket="photos", Key="new")["Body"].read(), b"new")
+        admin.delete_object(Bucket="photos", Key="new")
+        self.assertEqual(differences(self.seen, all_seen(self, admin)), {})
+
     def fill(self, admin):
-        """Versions, locks, users and event rules."""
+        """Files from every way in, versions, locks, users and event rules."""
+        fill_home(self, admin)
         admin.create_bucket(Bucket="photos")
         admin.put_bucket_versioning(Bucket="photos", VersioningConfiguration={"Status": "Enabled"})
         for body in (b"first", b"second" * 50_000):
@@ -92,7 +136,8 @@ class FireDrillTests(StandInCase):
 
     def restore_and_check(self, block):
         admin = self.start_cluster()
-        self.assertIn("2 buckets and 2 users" if "--from" in block else "2 buckets and 1 user", self.type(block)[0])
+        self.assertIn("3 buckets and 2 users" if "--from" in block else "3 buckets and 1 user", self.type(block)[0])
+        self.assertEqual(differences(self.seen, all_seen(self, admin)), {})
         url = admin.meta.endpoint_url
         for keys in (self.app, ("chosen", "chosen-secret")):
             self.assertEqual(bucket_contents(boto_client(url, keys), "photos"), self.photos)
@@ -130,3 +175,47 @@ class ReleasedMirrorTests(StandInCase):
         with released_command(self, RELEASE_0_5_0):
             self.assertIn("upgrade dfs", self.dfs("mirror", "run", "all", "s3://backup/all", "--once", code=1))
         self.assertNotIn("all/.dfs-mirror.json", self.service.objects())
+
+    def test_all_buckets_of_0_6_0(self):
+        """A mirror that the command of 0.6.0 has run copies nothing again, to a service or to a cluster.  Its backups
+        give back all but what they have not recorded."""
+        self.service.profile = AMAZON
+        self.start_cluster()
+        admin = self.start_cluster()
+        second, first = self.machines
+        fill_home(self, admin)
+        self.dir = second
+        Path(self.folder, "far.login").write_text(self.dfs("user", "add", "site", "--allow", "backup/:all"))
+        Path(self.folder, "far.login").chmod(0o600)
+        self.dir = first
+        targets = {"cloud": ("s3://backup",), "far": ("dfs:backup", "--to", "far.login")}
+        for name, target in targets.items():
+            self.dfs("mirror", "add", name, "--all", "--backup-key", "backup.key")
+            with released_command(self, RELEASE_0_6_0):
+                self.dfs("mirror", "run", name, *target, "--once")
+        source = objects_seen(admin)
+
+        for name, target in targets.items():
+            restored = self.start_cluster()
+            address = [word.replace("--to", "--from") for word in target]
+            self.dfs("mirror", "restore", *address, "--all", "--backup-key", "backup.key")
+            found = differences(source, objects_seen(restored))
+            self.assertEqual({each for each in found if not self.is_unrecorded(name, *each)}, set(), found)
+            self.lose_cluster()
+
+        self.dir = first
+        admin.put_object(Bucket="home", Key="new", Body=b"new")
+        for name, target in targets.items():
+            self.assertRegex(self.dfs("mirror", "run", name, *target, "--once"), "all buckets as of .*: copied 1 file\\b")
+            checked = self.document("mirror", "check", name, *target, "--quick")  # as a round that compares all does
+            self.assertEqual(checked["same"], len(source))  # the new file in place of the bucket
+
+    def is_unrecorded(self, mirror, name, field):
+        """Whether doc/backups.md says that a backup of 0.6.0 does not give this value back."""
+        came_by_s3 = name.startswith("home/s3/")
+        if field in ("made", "last-modified", "listed") and not came_by_s3:
+            return True
+        is_large_or_composed = name in ("home/s3/parts", "home/mine/log.txt")
+        if field in ("etag", "listed") and is_large_or_composed:
+            return mirror == "cloud" or not came_by_s3
+        return mirror == "cloud" and field.startswith("x-amz-checksum-")
