@@ -31,7 +31,7 @@ from dfs.client.s3_metadata import GUESS_TYPE, KEPT, META, etag_of, properties_o
 from dfs.client.sync.compare import Entry
 from dfs.client.sync.identity import Identity, if_it_fits, likely_upload_ms
 from dfs.protocol.messages import FileInfo
-from dfs.protocol.values import CHECKSUM, ETAG, S3_TIME, TAG, Properties, check_properties
+from dfs.protocol.values import CHECKSUM, ETAG, LINK, S3_TIME, TAG, Properties, check_properties
 
 RECEIPT = "dfs.receipt"
 REPAIRED = "dfs.repaired"
@@ -216,7 +216,7 @@ def _identity_fields(identity: Identity) -> dict[str, str]:
 def recorded_identity(headers: Mapping[str, str]) -> Identity:
     """The identity of the file that an object was copied from, as far as it is known.
 
-    The records of 0.6.0 have none.  But S3 gives a file no mode, and guesses a type only for files from elsewhere.
+    The records of 0.6.0 have none.  But S3 makes no links, gives no mode, and guesses no type for its own objects.
     """
     record = _sound_record(headers)
     if "etag" in record:
@@ -225,7 +225,7 @@ def recorded_identity(headers: Mapping[str, str]) -> Identity:
 
     mode = _number(record.get("mode", ""))
     was_guessed = headers.get("content-type", metadata.DEFAULT_TYPE) != metadata.DEFAULT_TYPE
-    guesses_type = record.get("type") == "" and (was_guessed or bool(mode))
+    guesses_type = record.get("type") == "" and (was_guessed or bool(mode) or OWN + LINK in record)
     return Identity(guesses_type=guesses_type, uploaded_ms=likely_upload_ms(mode, _number(record.get("time", ""))))
 
 

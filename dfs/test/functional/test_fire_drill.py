@@ -206,7 +206,9 @@ class ReleasedMirrorTests(StandInCase):
         self.dir = first
         admin.put_object(Bucket="home", Key="new", Body=b"new")
         for name, target in targets.items():
-            self.assertRegex(self.dfs("mirror", "run", name, *target, "--once"), "all buckets as of .*: copied 1 file\\b")
+            self.assertRegex(
+                self.dfs("mirror", "run", name, *target, "--once"), "all buckets as of .*: copied 1 file\\b"
+            )
             checked = self.document("mirror", "check", name, *target, "--quick")  # as a round that compares all does
             self.assertEqual(checked["same"], len(source))  # the new file in place of the bucket
 
@@ -215,7 +217,7 @@ class ReleasedMirrorTests(StandInCase):
         came_by_s3 = name.startswith("home/s3/")
         if field in ("made", "last-modified", "listed") and not came_by_s3:
             return True
-        is_large_or_composed = name in ("home/s3/parts", "home/mine/log.txt")
-        if field in ("etag", "listed") and is_large_or_composed:
-            return mirror == "cloud" or not came_by_s3
+        new_etags = ["home/mine/log.txt"] + ["home/s3/parts", "home/taxes"] * (mirror == "cloud")
+        if field in ("etag", "listed") and name in new_etags:
+            return True
         return mirror == "cloud" and field.startswith("x-amz-checksum-")
