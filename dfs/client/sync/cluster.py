@@ -14,6 +14,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileNotFound, Unavailable
 from dfs.client.remote_file import RemoteFile
+from dfs.client.s3_metadata import properties_of
 from dfs.client.sync import objects
 from dfs.client.sync.compare import Change, Entry
 from dfs.client.sync.identity import UploadTimes
@@ -53,7 +54,10 @@ class ToCluster(FlatRoute):
     async def is_same(self, path: str, one: Entry, other: Entry) -> bool:
         assert one.info is not None
         assert other.info is not None
-        if _described(one.info) != _described(other.info):
+        copy = other.info
+        if self.upload_times is not None:  # it is a restore
+            copy = objects.with_saved_lock(copy, properties_of(one.info).get(objects.LOCK))
+        if _described(one.info) != _described(copy):
             return False
         if not self.options.checksum:
             return objects.has_bytes_of(other.info, one.info)

@@ -37,6 +37,9 @@ RECEIPT = "dfs.receipt"
 REPAIRED = "dfs.repaired"
 """On a file that a check has repaired in a mirror's copy, so that a promotion does not take that back."""
 
+LOCK = "dfs.lock"
+"""The property in which a copy has the lock of its file: the mode, the end in ms, and 1 for a legal hold."""
+
 UPLOADED = "dfs.uploaded"
 """On a mirror's copy in another cluster: the time of upload of its file, in ms."""
 
@@ -126,6 +129,15 @@ def is_copy_of_file(headers: Mapping[str, str], info: FileInfo) -> bool:
     record = _sound_record(headers)
     sums = etag_of(info), properties_of(info).get(CHECKSUM)  # the same bytes may have been uploaded in another way
     return "etag" not in record or (record["etag"], record.get("checksum", "")) == sums
+
+
+def with_saved_lock(info: FileInfo, saved: str) -> FileInfo:
+    """A file's info with the property LOCK of its copy.  For a restore, another lock does not make it another file."""
+    return evolve(info, properties=properties_of(info).changed({LOCK: saved or None}))
+
+
+def recorded_lock(headers: Mapping[str, str]) -> str:
+    return _sound_record(headers).get(OWN + LOCK, "")
 
 
 def for_other_cluster(info: FileInfo) -> Properties:

@@ -15,11 +15,9 @@ from dfs.client.errors import BadRequest
 from dfs.client.folders import Folder
 from dfs.client.remote_file import RemoteFile
 from dfs.client.s3_metadata import properties_of
+from dfs.client.sync.objects import LOCK
 from dfs.protocol.messages import FileInfo, MirrorLag
 from dfs.protocol.values import MAX_OWN, MAX_PROPERTIES, Lock, LockMode, check_properties, length_of
-
-LOCK = "dfs.lock"
-"""The property in which a copy has the lock of its file: the mode, the end in ms, and 1 for a legal hold."""
 
 SPARE_BYTES = 256  # for LOCK, and for the checksum and the ETag, which a copy may lack
 SPARE_PROPERTIES = 2

@@ -75,6 +75,16 @@ class IdentityTests(ServiceCase):
         self.assert_comes_back("dfs:b", "--from admin")
         self.mirror("check m dfs:b --from reader --quick")
 
+    def test_locked_file_is_the_same(self):
+        """A restore does not take a file for another one because the copy has saved its lock."""
+        self.put("locked", properties=Properties(5, 0o644).changed({objects.LOCK: "0 0 1"}))
+        self.serve(AMAZON)
+        self.round()
+        self.run_once()
+        self.do(self.fs.set_properties("a/locked", Properties(5, 0o644)))
+        self.mirror(f"restore {TARGET} dfs:a")
+        self.mirror("restore dfs:b dfs:a --from admin")
+
     def test_promoted(self):
         """A promoted folder gets the mode and the owner of its source."""
         self.do(self.fs.folders.make("b"))
