@@ -13,7 +13,7 @@ from dfs.client.base import BaseClient
 from dfs.client.errors import FileExists, FileNotFound, Forbidden, PreconditionFailed
 from dfs.client.folders import is_marker
 from dfs.client.s3_metadata import properties_of
-from dfs.client.sync.identity import Identity, UploadTimes
+from dfs.client.sync.identity import UploadTimes
 from dfs.client.sync.objects import essence
 from dfs.protocol.values import Properties
 
@@ -31,8 +31,8 @@ async def saved_marker(client: BaseClient, folder: str) -> dict[str, Any]:
     properties = properties_of(info)
     content_type, mode, own = essence(properties)
     time_ns = properties.modified_ns or info.created_ms * 10**6
-    uploaded_ms = Identity.of(info).uploaded_ms
-    return {"time": time_ns, "mode": mode, "type": content_type, "own": dict(own), "uploaded": uploaded_ms}
+    made_ms = info.created_ms  # S3 shows it as the bucket's time of creation
+    return {"time": time_ns, "mode": mode, "type": content_type, "own": dict(own), "uploaded": made_ms}
 
 
 def properties_in(saved: dict[str, Any]) -> Properties:
