@@ -94,7 +94,7 @@ async def _restoring(client: Client, names: Sequence[str], options: argparse.Nam
     folders = {ALL_BUCKETS, *map(top_folder, names)}
     lines = []
     for todo in restore_lost(each for each in mirrors if each.folder in folders):
-        lines.append(f"next: restore the files that stay lost from the mirror. {todo.reason}")
+        lines.append(f"next: restore the files that stay lost from the mirror\n      {todo.reason}")
         lines += [printable(f"          {line}") for line in todo.lines(cluster_flags(options))]
     return lines
 
