@@ -39,7 +39,7 @@ class Endpoint:
         return [*lines, f"export AWS_CA_BUNDLE={quote(self.bundle)}"] if self.bundle and not platform() else lines
 
 
-def _is_here(gateway: dict[str, Any]) -> bool:
+def is_here(gateway: dict[str, Any]) -> bool:
     """Whether a gateway runs on this machine.  A gateway of `dfs serve` is named after its machine's address."""
     with suppress(ValueError, OSError):
         host = ip_address(gateway["name"].rpartition(":")[0])
@@ -54,7 +54,7 @@ def best_url(status: dict[str, Any]) -> str:
     if there is none.
     """
     alive = [each for each in status["gateways"] if each["state"] == "alive"]
-    here = [each["local_url"] for each in alive if each["local_url"] and _is_here(each)]
+    here = [each["local_url"] for each in alive if each["local_url"] and is_here(each)]
     urls = here or sorted((each["url"] for each in alive), key=lambda url: "//127." in url)
     return str(urls[0]) if urls else ""
 
