@@ -27,6 +27,7 @@ from dfs.gateway.spread.first import First
 from dfs.gateway.spread.further import Further
 from dfs.gateway.sso.directory import Directory
 from dfs.gateway.sso.sts import MAX_BODY, Sts, is_for_sts
+from dfs.runtime.address import Address
 from dfs.runtime.concurrency import pause, when
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.ledger import Ledger
@@ -135,6 +136,8 @@ class Gateway(Service):
             self._listen("http", config.listen, http.factory(None))
         if config.https:
             self._listen("https", config.https, http.factory(self._tls))
+            bound = self.ports[-1].getHost()
+            self._console.https = Address(bound.host, bound.port)
         if config.console:
             self._listen("http", config.console, http.factory(None))
 

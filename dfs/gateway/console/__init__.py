@@ -3,6 +3,7 @@
 routes     the handler of each address; errors become messages
 cluster/   the pages about the cluster: Safety, Growth and Notifications
 files      folders, uploads, downloads, shared links
+search     finds files and folders by a part of their name
 details    one file: metadata, copies or shards, lock, versions
 archive    folders and selections as a streamed ZIP
 past       moments, what differs from now, restoring
@@ -12,6 +13,7 @@ access     users, keys, quotas
 manual     the manual as web pages, without a login
 metrics    counts the gateway's requests and reports them to the leader
 call       one request of a user, as a handler sees it
+https      pure: where the sign-in page sends a browser that came by plain HTTP
 sign_on    single sign-on, and temporary keys
 sessions   who is signed in
 tokens     pure: signed text for tickets, sessions and links

@@ -42,7 +42,8 @@ def media_type(name: str) -> str:
     return MEDIA.get(name.rpartition(".")[2].lower(), "")
 
 
-def _entry(info: FileInfo) -> Document:
+def entry_of(info: FileInfo) -> Document:
+    """A file as a row of a list."""
     return {"name": info.name, "version": str(info.file_id), "size": info.size, "at": info.created_ms}
 
 
@@ -67,7 +68,7 @@ async def list_folder(call: Call) -> Document:
     if entries and not folder and not call.request.query.get("moment"):
         sizes = await _bucket_sizes(call.fs)
         entries = [each | {"size": sizes[each["name"]]} if each["name"] in sizes else each for each in entries]
-    entries += map(_entry, page.files)
+    entries += map(entry_of, page.files)
     after = max((each["name"] for each in entries), default="") if page.token else ""
     return {"entries": [each for each in entries if is_deep or each["name"] != folder], "after": after}
 

@@ -20,9 +20,10 @@ from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
 from dfs.client.errors import DFSError, FileExists, HistoryGone, Unavailable
 from dfs.client.health import Health, ProblemKind
 from dfs.codec.text import pasted
-from dfs.gateway.console import access, archive, details, files, past, settings, sign_on, trash
+from dfs.gateway.console import access, archive, details, files, past, search, settings, sign_on, trash
 from dfs.gateway.console.call import Call, Document, argument, endpoint, message_of, read_json, within
 from dfs.gateway.console.cluster import growth, health, notifications
+from dfs.gateway.console.https import way_to_https
 from dfs.gateway.console.manual import Manual
 from dfs.gateway.console.sessions import Sessions, Signer, header_token
 from dfs.gateway.console.tokens import Token
@@ -33,6 +34,8 @@ from dfs.gateway.services import Services
 from dfs.gateway.sso.directory import Directory
 from dfs.protocol.messages import Right, is_provider_name
 from dfs.protocol.rights.evaluation import Principal
+from dfs.runtime.address import Address
+from dfs.runtime.container import has_private_network
 from dfs.runtime.errors import SettingError
 
 PAGES = "/_console/"
@@ -63,6 +66,7 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST remove-notification": notifications.remove,
     "POST test-notifications": notifications.send_test,
     "GET files": files.list_folder,
+    "GET find": search.find,
     "GET details": details.details,
     "GET versions": details.versions,
     "GET zip-size": archive.measure,
@@ -164,7 +168,14 @@ async def _without_session(request: Request) -> object:
 
 
 class Console:
+    """Answers the requests for the console.
+
+    :ivar https: where the gateway serves HTTPS, once it listens.
+    """
+
     def __init__(self, services: Services, directory: Directory) -> None:
+        self.https: Address | None = None
+        self._is_container = has_private_network()
         self._services = services
         self._sign_on = sign_on.SignOn(services, directory)
         self._sessions = Sessions(services)
@@ -212,6 +223,9 @@ class Console:
     async def _api(self, request: Request, route: str) -> Response:
         if route == "POST login":
             return await self._login(request)
+        if route == "GET https":
+            external_url = self._services.config.external_url
+            return _json(way_to_https(self.https, external_url, request.origin, self._is_container))
         if route in self._sign_on.calls:
             return _json(await self._sign_on.calls[route](await _without_session(request)))
         session, signer = await self._sessions.by_cookie(request)

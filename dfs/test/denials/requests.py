@@ -240,6 +240,7 @@ SAME_EFFECT = {
         lambda u, s: u.fs.history.former(s.gone.name),
         lambda u, s: u.fs.folders.usage(s.plain),
         lambda u, s: u.console("GET files", folder=s.plain, deep="", after=""),
+        lambda u, s: u.console("GET find", folder=s.plain, text="a"),
         lambda u, s: u.mount.list(s.plain),
         lambda u, s: u.fs.users.set_public(s.plain, Right.LIST),
         *_FEED,

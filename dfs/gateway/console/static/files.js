@@ -3,7 +3,7 @@
 import { download, list, newFolder, remove, rename, share } from "./actions.js";
 import { get, post } from "./api.js";
 import { detailsPane } from "./details.js";
-import { bucketOf, folderLink, isFolder, parentOf, settingsLink, timeLink } from "./links.js";
+import { bucketOf, folderLink, isFolder, parentOf, searchLink, settingsLink, timeLink } from "./links.js";
 import { Listing } from "./listing.js";
 import { chooseMoment, pastBar, previewRestore, sinceTag, sinceThen } from "./past.js";
 import { makePublic, publicLines, publicRules, publicTag } from "./public.js";
@@ -17,13 +17,16 @@ export async function filesPage(root, signal, path, query) {
   page.attach(root, (kind, listener) => addEventListener(kind, listener, { signal }));
 }
 
-/** The base of the pages of the present and the past: the path, the search, the table and the pane of one file. */
-class Folder {
+/** The base of the pages of the present, the past and a search: the path, the table and the pane of one file. */
+export class Folder {
   token = "";  // of the moment that is shown
   rules = [];  // what is public
   opened = null;  // the name of the file whose details are shown
-  search = h("input",
-    { type: "search", placeholder: "Find here", "aria-label": "Find here", oninput: () => this.draw() });
+  search = h("input", {
+    type: "search", placeholder: "Find by name", "aria-label": "Find by name", enterkeyhint: "search",
+    oninput: () => this.filter(),
+    onkeydown: (event) => event.key === "Enter" && !event.isComposing && this.searchBelow(),
+  });
   notes = h("div.stack.tight");
   selection = h("div.row.selection");
   base = (entry) => entry.name.slice(this.folder.length);
@@ -80,15 +83,25 @@ class Folder {
       (depth === parts.length ? named(part) : [h("a", { href: this.link(upTo(depth)) }, named(part)), " / "]));
   }
 
+  /** Typing narrows the list on the screen at once. */
+  filter() {
+    this.draw();
+  }
+
+  searchBelow() {
+    const text = this.search.value.trim();
+    if (text) location.hash = searchLink(this.folder, text, this.when);
+  }
+
   draw() {
     const wanted = this.search.value.toLowerCase();
     if (this.opened) this.listing.chosen = new Set(this.entries.filter(({ name }) => name === this.opened));
     this.listing.show(this.entries.filter((entry) => this.base(entry).toLowerCase().includes(wanted)),
-      wanted ? blank("No such name here.", "The search looks at the names in this list only.") : this.empty());
+      wanted ? blank("No such name here.", "Press Enter to search all folders below this one.") : this.empty());
   }
 
-  opener(entry) {
-    const name = shortened(this.base(entry));
+  opener(entry, label = this.base(entry)) {
+    const name = shortened(label);
     if (isFolder(entry)) return h("a.open", { href: this.link(entry.name) }, name);
     return h("button.bare.open", { onclick: () => {
       this.opened = entry.name;
@@ -115,6 +128,7 @@ class Folder {
     const parent = parentOf(this.folder), all = () => download(parent, [this.folder.slice(parent.length)], this.token);
     return [
       h("span.soft", {}, count(this.listing.entries.length, "entry", "entries"), this.after && " so far"),
+      this.search.value.trim() && button("Search all folders below", () => this.searchBelow(), "bare"),
       this.after && button("Load more", (event) => this.loadMore(event), "bare"),
       h("div.row.tools", {},
         this.folder && this.entries.length && button("Download as ZIP", all, "bare"), this.tools()),

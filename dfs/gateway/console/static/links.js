@@ -10,5 +10,7 @@ export const parentOf = (name) => name.replace(/[^/]*\/?$/, "");
 export const folderLink = (folder, when) =>
   `#/files/${encoded(folder)}${when ? `?at=${encodeURIComponent(when)}` : ""}`;
 export const timeLink = (folder, ms) => folderLink(folder, new Date(ms).toISOString());
+export const searchLink = (folder, text, when) =>
+  `#/search/${encoded(folder)}?${new URLSearchParams(when ? { text, at: when } : { text })}`;
 export const settingsLink = (bucket) => `#/settings/${encoded(bucket)}`;
 export const publicAddress = (endpoint, name) => `${endpoint}/${encoded(name)}`;

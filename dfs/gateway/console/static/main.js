@@ -10,15 +10,18 @@ import { helpPage } from "./help.js";
 import { keysPage } from "./keys.js";
 import { notificationsPage } from "./notifications.js";
 import { safetyPage } from "./safety.js";
+import { searchPage } from "./search.js";
 import { settingsPage } from "./settings.js";
+import { signInPage } from "./signin.js";
 import { logo } from "./signs.js";
-import { providerAnswer, providerButtons } from "./sso.js";
-import { $, blank, button, copyable, field, fill, form, h, prose, toast } from "./ui.js";
+import { providerAnswer } from "./sso.js";
+import { $, blank, button, fill, h, toast } from "./ui.js";
 
 const PAGES = new Map([
   ["", ["Safety", safetyPage]],
   ["files", ["Files", filesPage]],
   ["settings", ["Settings", settingsPage, "files"]],  // it has no link of its own, and lies within Files
+  ["search", ["Search", searchPage, "files"]],
   ["deleted", ["Deleted", deletedPage]],
   ["growth", ["Growth", growthPage]],
   ["access", ["Access", accessPage]],
@@ -68,22 +71,10 @@ function enter(answer) {
   route();
 }
 
-function signInPage(problem) {
+function askToSignIn(problem) {
   fill($("mark"), logo(), "dfs");
   fill($("footer"), manualLink());
-  fill($("main"), h("div.stack.narrow", {},
-    h("h1", {}, "Sign in"),
-    h("p.error", {}, problem && prose(problem)),
-    providerButtons(),
-    h("p", {}, "This command opens the page signed in:"),
-    copyable("dfs console"),
-    form([
-      h("p", {}, "Or use the key that you were given."),
-      field("Access key", { name: "key", autocomplete: "username" }),
-      field("Secret key, or only your login line",
-        { name: "secret", type: "password", required: true, autocomplete: "current-password" }),
-      !isSecureContext && h("p.error", {}, "This connection is not encrypted. Start the gateway with --https."),
-    ], "Sign in", async (values) => enter(await post("login", values)))));
+  fill($("main"), signInPage(problem, enter));
 }
 
 addEventListener("hashchange", route);
@@ -97,4 +88,4 @@ for (const kind of ["dragover", "drop"]) addEventListener(kind, (event) => event
 const ticket = location.hash.match(/^#login=(.*)/)?.[1], proof = ticket ? { ticket } : providerAnswer();
 if (proof) history.replaceState(null, "", "#/");
 (proof ? post("login", proof) : get("session"))
-  .then(enter, (error) => signInPage((proof || error.status !== 401) && error.message));
+  .then(enter, (error) => askToSignIn((proof || error.status !== 401) && error.message));

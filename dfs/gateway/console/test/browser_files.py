@@ -154,7 +154,7 @@ class FilesTests(BrowserCase):
         self.sees("main", "1,101 entries")
         self.page.get_by_title("199.txt").scroll_into_view_if_needed()
         self.sees("table", "399.txt")
-        self.page.get_by_label("Find here").fill("PICT")
+        self.page.get_by_label("Find by name").fill("PICT")
         self.page.get_by_title("picture.png").click()
         expect(self.page.locator(".pane img")).to_have_js_property("naturalWidth", 1200)
 

@@ -47,10 +47,17 @@ class BrowserCase(ServeCase):
         return served
 
     def open_console(self, url):
-        self.url, self.sites = url, [url, "data:"]
+        self.url = url
+        self.open_browser(url)
+        self.page.goto(self.document("console")["url"])
+        self.sees("#user", "admin")
+
+    def open_browser(self, *sites, reachable="127.*"):
+        """Start the browser with an empty tab.  It finds only the addresses that match ``reachable``."""
+        self.sites = [*sites, "data:"]
         playwright = sync_playwright().start()
         self.addCleanup(playwright.stop)
-        names = f"--host-resolver-rules=MAP *.{WEBSITES} {self.address(1)}, MAP * ~NOTFOUND, EXCLUDE 127.*"
+        names = f"--host-resolver-rules=MAP *.{WEBSITES} {self.address(1)}, MAP * ~NOTFOUND, EXCLUDE {reachable}"
         browser = playwright.chromium.launch(executable_path=CHROMIUM, args=[*FLAGS, names])
         self.addCleanup(browser.close)
         expect.set_options(timeout=1000 * WAIT_TIMEOUT)
@@ -60,8 +67,6 @@ class BrowserCase(ServeCase):
         page.on("console", lambda line: "Content Security" in line.text and problems.append(line.text))
         page.on("request", lambda each: each.url.startswith(tuple(self.sites)) or problems.append(each.url))
         self.addCleanup(self.look, "last")
-        page.goto(self.document("console")["url"])
-        self.sees("#user", "admin")
 
     def sign_in_as(self, name, *rules):
         """Make a user without admin rights, with rules as `--allow` takes them, and sign in as that user."""
