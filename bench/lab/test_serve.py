@@ -57,7 +57,7 @@ class StoryTests(LabCase):
         self.assertIn("Files have 3 copies", served.out)
         self.until(lambda: self.live_copies(f"traffic/{traffic.stored[0]}") == [3], "three copies", 120)
         self.until(self.is_whole, "three copies of everything", 120)
-        self.until(lambda: "keeps running after the loss of any one disk" in self.dfs("status"), "the promise")
+        self.until(lambda: "keeps running after the loss of any one disk" in self.dfs("status", "-v"), "the promise")
 
         dying, seats = disks[1], self.seats()
         self.assertTrue((dying.path / "metadata").is_dir())

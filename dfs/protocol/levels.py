@@ -67,6 +67,7 @@ AGE_LEVEL = LEVEL_9  # a state that is too old to compare is no fork; the tables
 SPARING_LEVEL = LEVEL_9  # after a fork, the trash keeps what the other branch may have restored
 MIRROR_ALARM_LEVEL = LEVEL_9  # a mirror's errors are timed, its default alarm is an hour, and advice on space names it
 FAILED_START_LEVEL = LEVEL_9  # ReportDisks names the servers that cannot start
+DISK_STATS_LEVEL = LEVEL_9  # a chunk server reports its disk's errors, damaged replicas and last scrub
 
 LEVEL = LEVEL_9
 """This program's feature level: no ``Since`` in its messages is higher."""

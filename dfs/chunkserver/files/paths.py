@@ -10,6 +10,7 @@
     DATA/founding, founding.copy                     which cluster of the key it belongs to
     DATA/position                                    how far the metadata had come (dfs.chunkserver.store.fork_evidence)
     DATA/scrub                                       how far the scrub has come
+    DATA/stats                                       the disk's errors and last scrub (dfs.chunkserver.store.stats)
     DATA/probe                                       written and read back to test the disk (see dfs.disk.probe)
     DATA/sync-failed.<boot>                          left by a failed sync; a start refuses until the next reboot
     DATA/chunks/a/b/<chunk id hex>.<generation>.chunk    a replica; a, b: first two hex digits of the chunk id
@@ -83,6 +84,10 @@ class Layout:
     def scrub(self) -> str:
         """The path of the file with the scrub's position."""
         return f"{self.root}/scrub"
+
+    @property
+    def stats(self) -> str:
+        return f"{self.root}/stats"
 
     @property
     def position(self) -> str:

@@ -10,6 +10,7 @@
       group_sync     group commit: one sync for many replicas
       gathering      delays healed replicas, so that they share a sync
       damage         rechecks a replica after a failed read, then quarantines it
+      stats          the disk's errors, damaged replicas and last scrub, kept across restarts
       copies         the facts by which one of two copies of a replica may go
       index          the replicas that are held, in memory
       numbers        the change numbers of adds and removes

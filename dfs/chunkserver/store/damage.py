@@ -38,6 +38,7 @@ from dfs.chunkserver.store.locks import RefLocks
 from dfs.chunkserver.store.numbers import Numbers
 from dfs.chunkserver.store.packed import PackedReplicas
 from dfs.chunkserver.store.saved import SavedIndex
+from dfs.chunkserver.store.stats import StatsKeeper
 from dfs.disk.probe import describe
 from dfs.protocol.errors import DFSError, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import DamageKind
@@ -180,6 +181,7 @@ class DamageCheck:
         packed: PackedReplicas,
         files: UnreadableFiles,
         saved: SavedIndex,
+        stats: StatsKeeper,
     ) -> None:
         self.unreadable = 0
         self.corrupt = self._replacements = 0
@@ -191,6 +193,7 @@ class DamageCheck:
         self._packed = packed
         self._files = files
         self._saved = saved
+        self._stats = stats
 
     @property
     def trouble(self) -> str:
@@ -265,6 +268,7 @@ class DamageCheck:
                 damage = evolve(damage, rescued=await self._packed.rescue(ref, location, held.length))
             with self._saved.changing(location.segment if location else ref):
                 await self._take_off(ref, damage)
+        self._stats.count_damaged()
         self.on_damage(damage)
         return None
 

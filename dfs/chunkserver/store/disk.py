@@ -20,11 +20,11 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from dfs.chunkserver.errors import dfs_error
+from dfs.chunkserver.errors import Unreadable, dfs_error
 from dfs.chunkserver.files.free_space import FreeSpace
 from dfs.chunkserver.files.paths import Layout
 from dfs.disk import failed_sync
-from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
+from dfs.disk.errors import MEDIA_ERRORS, DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, Space
 from dfs.disk.probe import SOUND, SPIN_DOWN_INTERVAL, Condition, DiskState, DiskWatch, describe
 from dfs.disk.watermarks import WatermarksOf
@@ -43,6 +43,7 @@ class StoreDisk:
     :ivar files: the file system; its calls block.
     :ivar watch: probes the disk while the server runs.
     :ivar on_failure: called with the reason when a call shows that the disk takes no more writes.
+    :ivar on_error: called for each call that failed with an I/O error.
     :ivar on_full: called when a write did not fit.
     :ivar on_short: called each time that the disk is measured, and its file system is below the quarantine's watermark.
     :ivar reclaimable: returns the bytes that compaction could free.
@@ -56,6 +57,7 @@ class StoreDisk:
         self.watch: DiskWatch | None = None
         self._failed_sync = self._read_only = ""
         self.on_failure: Callable[[str], None] = lambda reason: None
+        self.on_error: Callable[[], None] = lambda: None
         self.on_full: Callable[[], None] = lambda: None
         self.on_short: list[Callable[[], None]] = []
         self.reclaimable: Callable[[], int] = int
@@ -105,6 +107,8 @@ class StoreDisk:
             self.on_full()
         if self._idle and not self._calls:
             self._runtime.reactor.callLater(0, self._notify_idle)
+        if isinstance(error, Unreadable):
+            self.on_error()
         if isinstance(error, NotFound):
             raise ReplicaNotFound(f"{self.node} does not hold this replica", nodes=(self.node,)) from error
         if isinstance(error, DiskError):
@@ -161,6 +165,8 @@ class StoreDisk:
         if self.failure != before:
             _log.critical("no more writes on this disk: {reason}: {error}", reason=self.failure, error=error)
             self.on_failure(self.failure)
+        if error.errno in MEDIA_ERRORS:
+            self.on_error()
         return dfs_error(error, self.node)
 
     @property

@@ -273,6 +273,7 @@ class Scrubber:
         self.state = state = evolve(self._count(), after=upto)
         if upto == LAST:
             _log.info("scrub: pass {number} is done, {bytes} bytes verified", number=state.number, bytes=state.done)
+            self._store.stats.scrub_ended()
             self._estimate()
             await self._save()
         else:

@@ -2,7 +2,7 @@
 
 - Clusters: :mod:`~dfs.cli.commands.status`, ``metrics``, ``fsck``, ``explain``, ``whatif``, ``node``, ``meta``,
   ``rebalance`` (and events), ``rebuild``, ``top``, ``console``, ``notify``; ``exposure`` has the status of folders,
-  and ``erasing`` the advice of `fsck` for deleted files.
+  ``disk_stats`` that of the disks' errors, and ``erasing`` the advice of `fsck` for deleted files.
 - People: :mod:`~dfs.cli.commands.user` (and protect), ``rights`` (groups, and `user why`), ``login``, ``sso``,
   ``audit``, ``public``, ``cors``; ``endpoint`` chooses their gateway.
 - Machines: :mod:`~dfs.cli.commands.init`, ``install``, ``store``, ``disk_key``.

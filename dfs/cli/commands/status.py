@@ -9,6 +9,7 @@ from typing import Any
 from attrs import asdict, evolve
 
 from dfs.cli.command import Command, Parser
+from dfs.cli.commands.disk_stats import disks_document, stats_lines
 from dfs.cli.commands.exposure import exposure, exposure_lines
 from dfs.cli.commands.meta import backup_document
 from dfs.cli.connect import folder_login, is_served_disk
@@ -326,10 +327,14 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = (), 
     is_advice_late = bool(health.problems) or health.verdict.tone is Tone.WELL
     advice = advice_lines(health, cluster)
     lines = summary_lines(health, cluster)
+    if is_verbose and health.verdict.stop:
+        lines.append(printable(health.verdict.stop))
     if not is_advice_late:
         lines += advice
     if health.layout.disks:
         lines += ["", _disk_table(health.layout, is_verbose)]
+    if is_verbose:
+        lines += stats_lines(health)
 
     lines += ["", _files_line(health)]
     if line := stored(health, document):
@@ -362,6 +367,7 @@ def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, An
     return {
         "headline": verdict.headline,
         "detail": verdict.detail,
+        "stop": verdict.stop,
         "can_read": health.can_read,
         "can_upload": health.can_upload,
         "survives": health.survives and asdict(health.survives) | {"counted_ago": health.counted_ago},
@@ -369,6 +375,7 @@ def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, An
         "space": health.space and {holder: getattr(health.space, holder) for holder in HOLDERS},
         "metadata_backup": health.backups and backup_document(health.backups),
         "no_backup": health.unprotected and unprotected_document(health.unprotected),
+        "disks": disks_document(health),
         "versions": health.layout.versions,
         "problems": [
             {"kind": each.kind, "subject": each.subject, "summary": each.summary, "effect": each.effect}
@@ -433,7 +440,7 @@ def _flags(parser: Parser) -> None:
         "--check", action="store_true", help="for cron: print only the problems, and exit with 1 if there are any"
     )
     parser.add_argument(
-        "-v", "--verbose", action="store_true", help="also show the servers, the disks' models, access and encryption"
+        "-v", "--verbose", action="store_true", help="also show the disks' models and errors, the servers, and access"
     )
 
 

@@ -23,7 +23,7 @@ from dfs.client.api import Client
 from dfs.client.health import Health
 from dfs.client.health.capacity import uploads_with
 from dfs.client.health.layout import Disk, Layout, Member, Starter
-from dfs.client.health.survival import is_pair, metadata_after, metadata_fate
+from dfs.client.health.survival import is_pair, metadata_after, metadata_fate, stop
 from dfs.protocol.messages import ChunkServerInfo, SurveyedNode
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import NodeState
@@ -46,7 +46,7 @@ async def whatif(client: Client, options: argparse.Namespace, settings: Settings
     health = await client.monitor.health(counts=False)
     layout = health.layout
     if options.survey:
-        return await _survey(client, options, servers, layout)
+        return await _survey(client, options, servers, health)
 
     loses, what = _losing(options, layout)
     lost = [server for server in servers if loses(server)]
@@ -86,7 +86,15 @@ async def whatif(client: Client, options: argparse.Namespace, settings: Settings
         print_json(document)
     else:
         print(show(document, bool(options.drain), layout))
+        if not options.drain:
+            _print_stop(health)
     return 0
+
+
+def _print_stop(health: Health) -> None:
+    """Print which losses would stop dfs until it is recovered, if any would."""
+    if sentences := stop(health.survives, health.layout):
+        print(f"\n{printable(sentences)}")
 
 
 async def _rate(client: Client, given: int | None) -> tuple[int, str]:
@@ -200,8 +208,9 @@ def show(document: dict[str, Any], drain: bool, layout: Layout) -> str:
 
 
 async def _survey(
-    client: Client, options: argparse.Namespace, servers: Sequence[ChunkServerInfo], layout: Layout
+    client: Client, options: argparse.Namespace, servers: Sequence[ChunkServerInfo], health: Health
 ) -> int:
+    layout = health.layout
     fold = AllLosses()
     failed = failed_servers(servers)
     async for part in client.survey():
@@ -231,6 +240,7 @@ async def _survey(
         print(f"{document['already_lost']} chunks cannot be read now: see dfs fsck")
     for disk in document["disks"]:
         print(disk_line(disk))
+    _print_stop(health)
     return 0
 
 

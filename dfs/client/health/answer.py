@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from attrs import frozen
 
-from dfs.client.health.layout import Layout
+from dfs.client.health.layout import Disk, Layout
 from dfs.client.health.words import joined
 from dfs.client.results import MirrorStatus
 from dfs.protocol.messages import Backups, Census, ProblemKind, Redundancy, SpaceUse, TrashState, Unprotected
@@ -95,6 +95,8 @@ class Verdict:
 
     :ivar problem: the one that the headline is about, if any.
     :ivar safety: how the files stand, as far as ``problem`` does not say it.  Empty without a problem.
+    :ivar stop: which losses would stop dfs until its owner recovers it.  While nothing is missing, ``detail`` leaves
+        this out.
     """
 
     tone: Tone
@@ -102,6 +104,7 @@ class Verdict:
     detail: str = ""
     problem: Problem | None = None
     safety: str = ""
+    stop: str = ""
 
     def beside(self, problem: Problem) -> str:
         """The text on how safe the files are that goes after ``problem``, without repeating it."""
@@ -213,6 +216,16 @@ class Health:
     def is_read_only(self) -> bool:
         """Whether this is a past state, served by `dfs serve --read-only`."""
         return any(problem.kind is ProblemKind.READ_ONLY for problem in self.problems)
+
+    def repaired(self, disk: Disk) -> int | None:
+        """How many damaged copies and shards of this disk were repaired, or None while that is not known.
+
+        The leader does not record why it makes a copy.  So all count as repaired once no chunk lacks a copy or shard.
+        """
+        if disk.stats is None:
+            return None
+        is_whole = self.is_complete and self.healing is not None and not self.healing.chunks
+        return disk.stats.damaged if is_whole or not disk.stats.damaged else None
 
     @property
     def counted_ago(self) -> float:

@@ -17,6 +17,7 @@ from dfs.client.health.words import in_order, listed
 from dfs.disk.probe import DiskState
 from dfs.disk.watermarks import Fullness
 from dfs.protocol.messages import ChunkServerInfo, DiskInfo, DiskLabel, MemberInfo, MetaMember, Status, drive_of
+from dfs.protocol.messages.health import DiskStats
 from dfs.protocol.values import NodeState
 from dfs.runtime.container import POD
 from dfs.runtime.local_cluster import disk_of, disk_path, is_metadata_disk, machine_of
@@ -53,6 +54,8 @@ class Disk:
     :ivar size: of its file system, with what other programs store there; 0 if it is not known.
     :ivar machine: the name that its `dfs serve` has reported for its machine, or "".
     :ivar version: of its server, or "" if it is not known.
+    :ivar stats: its errors, its damaged copies and its last scrub.  None if its server is older than 0.7.0, or has been
+        away since the metadata server started.
     """
 
     name: str
@@ -75,6 +78,7 @@ class Disk:
     size: int = 0
     is_rotational: bool = False
     version: str = ""
+    stats: DiskStats | None = None
 
     @property
     def host(self) -> str:
@@ -452,4 +456,5 @@ def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) ->
         machine=label.machine if label else "",
         is_nearly_full=server.fullness >= Fullness.NEARLY_FULL,
         version=server.version,
+        stats=server.stats,
     )

@@ -224,20 +224,29 @@ def _pause(found: Survival, layout: Layout) -> str:
     if smooth == total:
         return f"dfs keeps running after {further(smooth, layout)}."
     recovery = advice.recovery(layout)
-    stop = f"dfs may stop and need {recovery}"
+    may_stop = f"dfs may stop and need {recovery}"
     if is_pair(layout):
         pause = f"After one {'more ' * layout.has_lost_disks}lost disk, dfs pauses briefly and goes on"
         return f"{pause}. If that disk is lost while the machine is off, dfs needs {recovery}."
     if not smooth.disks:
-        return f"After one {'more ' * layout.has_lost_disks}lost disk, {stop}."
-    return f"dfs keeps running after {further(smooth, layout)}. After a greater loss, {stop}."
+        return f"After one {'more ' * layout.has_lost_disks}lost disk, {may_stop}."
+    return f"dfs keeps running after {further(smooth, layout)}. After a greater loss, {may_stop}."
 
 
-def limits(found: Survival, layout: Layout) -> str:
-    """The caveats after a headline about ``found.total``: a whole machine, the metadata, and pauses of the service."""
+def stop(found: Survival | None, layout: Layout) -> str:
+    """Say which of the survivable losses would stop dfs until it is recovered, or return "" if none would."""
+    return "" if found is None or found.without_pause == found.total else _pause(found, layout)
+
+
+def limits(found: Survival, layout: Layout, tells_stop: bool) -> str:
+    """The caveats after a headline about ``found.total``: a whole machine, the metadata, and pauses of the service.
+
+    :param tells_stop: include the sentences of :func:`stop`, which name the command for an emergency.
+    """
     machine = ""
     if found.total.disks and not found.total.machines and len(layout.machines) > 1:
         what = "The list of the files" if found.files.machines else "Some files"
         machine = f"{what} would not survive the loss of a whole machine."
     names = "" if found.names.disks >= found.files.disks else _names_only(layout)
-    return joined(names or machine, _pause(found, layout))
+    pause = _pause(found, layout) if tells_stop or not stop(found, layout) else ""
+    return joined(names or machine, pause)

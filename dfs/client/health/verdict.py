@@ -9,7 +9,7 @@ from dfs.client.health import advice
 from dfs.client.health.answer import Advice, Health, Problem, Survival, Tone, Verdict
 from dfs.client.health.facts import Facts
 from dfs.client.health.problems import CHECKING
-from dfs.client.health.survival import awaited, further, limits
+from dfs.client.health.survival import awaited, further, limits, stop
 from dfs.client.health.words import count, joined, repair_need, rounded
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import ProblemKind as Kind
@@ -57,7 +57,9 @@ def verdict(facts: Facts, health: Health) -> Verdict:
         return Verdict(Tone.MISSING, headline, joined(counts, _progress(facts), readable, *doubt[:1]))
     if doubt:
         return Verdict(Tone.DOUBT, doubt[0], joined(readable, *doubt[1:]))
-    return Verdict(Tone.DOUBT if health.problems else Tone.WELL, *_protection(facts, health.survives))
+    headline, detail = _protection(facts, health.survives, tells_stop=False)
+    tone = Tone.DOUBT if health.problems else Tone.WELL
+    return Verdict(tone, headline, detail, stop=stop(health.survives, facts.layout))
 
 
 def _without_leader(problem: Problem) -> Verdict:
@@ -76,7 +78,7 @@ def _led_by(problem: Problem, facts: Facts, health: Health, shortage: str, reada
     headline, effect = _split(problem)
 
     is_whole = not shortage and health.survives is not None and health.can_read
-    safety: tuple[str, ...] = _protection(facts, health.survives) if is_whole else ()
+    safety: tuple[str, ...] = _protection(facts, health.survives, tells_stop=True) if is_whole else ()
     if problem.kind in (Kind.FULL, Kind.TOO_FEW_DISKS) or awaited(facts):  # no promise that nothing stops
         safety = (readable, *safety[:1], _age(facts) if safety else "")
 
@@ -182,7 +184,7 @@ def _doubt(facts: Facts) -> tuple[str, ...]:
 # ---- what the files survive
 
 
-def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
+def _protection(facts: Facts, survives: Survival | None, tells_stop: bool) -> tuple[str, str]:
     """The headline and detail that say which losses the files survive.
 
     Files may have other schemes than their folders, so only the census counts.
@@ -199,7 +201,7 @@ def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
         if not survives.total.disks:
             promise = "New files would not survive a lost disk."
         headline = "So far there are only folders or empty files." if facts.files else "Nothing is stored yet."
-        return headline, joined(promise, limits(survives, layout))
+        return headline, joined(promise, limits(survives, layout, tells_stop))
 
     if len(layout.drives) == 1:
         shared = f"The {layout.drives.total()} chunk servers share it." if layout.drives.total() > 1 else ""
@@ -212,9 +214,9 @@ def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
         headline = f"{'The' if is_all else f'{size} of'} files would not survive a lost disk."
         return headline, joined(age, why, _conversion(facts))
     if not survives.names.disks:
-        return "The list of the files is on one disk only.", joined(age, limits(survives, layout))
+        return "The list of the files is on one disk only.", joined(age, limits(survives, layout, tells_stop))
     headline = f"Every file survives {further(survives.total, layout)}."
-    return headline, joined(age, limits(survives, layout), _conversion(facts))
+    return headline, joined(age, limits(survives, layout, tells_stop), _conversion(facts))
 
 
 def _age(facts: Facts) -> str:

@@ -100,7 +100,7 @@ class Roster:
         self.tables = 0
         self._entries: dict[int, ChunkServerEntry] = {}
         self._machines: dict[str, set[int]] = {}  # host -> its nodes that are not dead
-        self._versions: dict[int, str] = {}
+        self._reports: dict[int, ReportHealth] = {}  # the latest of each node
         self.changed: set[int] = set()
         self.bad_paths: dict[int, dict[int, int]] = {}
         self.slow: set[int] = set()
@@ -147,7 +147,7 @@ class Roster:
         self.changed.add(number)
         self._leave_machine(number)
         self._entries.pop(number, None)
-        self._versions.pop(number, None)
+        self._reports.pop(number, None)
         self.bad_paths.pop(number, None)
 
     def keep(self, numbers: Collection[int]) -> None:
@@ -242,12 +242,12 @@ class Roster:
                 node: path.rate for path in report.bad_paths if (node := self.find(path.node)) is not None
             }
 
-    def note_version(self, report: ReportHealth) -> None:
-        """Remember the software version that a node reports.  This includes nodes that are not in the roster yet,
-        because an idle node does not repeat its report.
+    def keep_report(self, report: ReportHealth) -> None:
+        """Keep a node's report for the version and the disk's counts in it.  This includes nodes that are not in the
+        roster yet, because an idle node does not repeat its report.
         """
-        if report.node in self._entries or len(self._versions) < MAX_CHUNK_SERVERS:
-            self._versions[report.node] = report.version
+        if report.node in self._entries or len(self._reports) < MAX_CHUNK_SERVERS:
+            self._reports[report.node] = report
 
     def promise(self, numbers: tuple[int, ...], length: int, is_stream: bool = True) -> None:
         """Count a planned transfer of ``length`` bytes against these nodes, until their next heartbeat.
@@ -385,6 +385,7 @@ class Roster:
     def info(self, number: int, state: NodeState) -> ChunkServerInfo:
         """A node's entry in the status."""
         entry = self._entries[number]
+        report = self._reports.get(number)
         return ChunkServerInfo(
             name=entry.record.name,
             address=entry.record.address,
@@ -400,5 +401,6 @@ class Roster:
             disk=entry.disk,
             fullness=self.fullness(entry),
             total=entry.total,
-            version=self._versions.get(number, ""),
+            version=report.version if report else "",
+            stats=report.stats if report else None,
         )

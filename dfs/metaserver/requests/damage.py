@@ -105,7 +105,7 @@ class DamageRequests:
         alarms = self._services.alarms
         roster.check_speaker(peer, report.node, report.incarnation)
         roster.health(report)
-        roster.note_version(report)
+        roster.keep_report(report)
         name = peer.name  # a member that has just joined may not know its number yet
         if message := disk_alarm(name, report, self._services.config.dead_after):
             alarms.set(m.ProblemKind.DISK, name, message, server=report.node)

@@ -8,7 +8,7 @@ from typing import Annotated
 from dfs.codec.fields import U16, U32, U64, AtMost, Blob, Bytes16, Since, Text
 from dfs.codec.record import record
 from dfs.disk.probe import Condition, DiskState, Probe
-from dfs.protocol.levels import LEVEL_4, LEVEL_5, LEVEL_6
+from dfs.protocol.levels import DISK_STATS_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6
 from dfs.protocol.limits import ECHO_LENGTH, MAX_COMMITS, MAX_NODES, MAX_RANGES, MessageText
 from dfs.protocol.values import FileId, Generation, NodeName, NodeNumber, Position, Sha256
 
@@ -86,6 +86,22 @@ def disk_info(probe: Probe, condition: Condition, encrypted: bool = False, key: 
 
 
 @record
+class DiskStats:
+    """What has happened to a chunk server's disk.  Times are milliseconds since 1970, by the clock of its machine.
+
+    :ivar since_ms: when the counts began.
+    :ivar errors: reads, writes and syncs that failed with an I/O error.  One bad sector may fail several reads.
+    :ivar damaged: copies and shards that were found corrupt, unreadable or missing.
+    :ivar scrub_ended_ms: when the last scrub ended, or None if none has since ``since_ms``.
+    """
+
+    since_ms: U64
+    errors: U64 = 0
+    damaged: U64 = 0
+    scrub_ended_ms: U64 | None = None
+
+
+@record
 class RequireEncryption:
     """Admit only chunk servers with encrypted disks from now on, or any again.  Refused while one is not encrypted."""
 
@@ -112,6 +128,7 @@ class ReportHealth:
     bad_paths: Annotated[tuple[BadPath, ...], AtMost(MAX_NODES), Since(LEVEL_4)] = ()
     disk: Annotated[DiskInfo | None, Since(LEVEL_5)] = None
     version: Annotated[ProgramVersion, Since(LEVEL_6)] = ""
+    stats: Annotated[DiskStats | None, Since(DISK_STATS_LEVEL)] = None
 
 
 @record

@@ -8,9 +8,9 @@ from typing import Annotated
 from dfs.codec.fields import U16, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
 from dfs.disk.watermarks import Fullness
-from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_7, OUTAGE_LEVEL
+from dfs.protocol.levels import DISK_STATS_LEVEL, LEVEL_5, LEVEL_6, LEVEL_7, OUTAGE_LEVEL
 from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, MessageText
-from dfs.protocol.messages.health import DiskInfo, ProgramVersion
+from dfs.protocol.messages.health import DiskInfo, DiskStats, ProgramVersion
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
 from dfs.protocol.messages.outages import MAX_OUTAGES, ServeOutage
 from dfs.protocol.messages.safety import Alarm, DiskLabel
@@ -181,6 +181,7 @@ class ChunkServerInfo:
     fullness: Annotated[Fullness, Since(LEVEL_6)] = Fullness.ROOMY
     total: Annotated[U64, Since(LEVEL_6)] = 0
     version: Annotated[ProgramVersion, Since(LEVEL_6)] = ""
+    stats: Annotated[DiskStats | None, Since(DISK_STATS_LEVEL)] = None
 
 
 @record

@@ -66,7 +66,9 @@ async def rot_through_restarts(env: Environment) -> None:
 
 
 async def unreadable_sector(env: Environment) -> None:
-    """One replica has an unreadable sector.  It is quarantined and replaced, and its node goes on serving."""
+    """One replica has an unreadable sector.  It is quarantined and replaced, and its node goes on serving.  The
+    status still tells of it after a power cut.
+    """
     bad = (await _stored(env))[0]
     node = env.cluster.chunks["chunk-1"]
     node.host.disk.inject("pread", bad.path, DiskError, count=None, area=bad.area)
@@ -74,6 +76,20 @@ async def unreadable_sector(env: Environment) -> None:
     await env.until(lambda: damaged.unreadable == 1, 120.0, "the sector is found")
     check(not damaged.trouble, "one sector is not the disk")
     await env.until(lambda: not env.durability.replica_problem(full=True), 60.0, "three good replicas again")
+
+    counted = _store(env).stats.current
+    for server in (node, *env.cluster.meta.values()):
+        server.crash()
+        server.start()
+    await env.cluster.wait_ready()
+    await env.sleep(60.0)
+    health = await env.client.files.monitor.health()
+    disk = next(each for each in health.layout.disks if each.name == "chunk-1")
+    check(disk.stats is not None and disk.stats.since_ms == counted.since_ms, "the counts outlast a power cut")
+    assert disk.stats is not None
+    check(disk.stats.errors >= counted.errors > 0, f"the errors are counted: {disk.stats}")
+    check(health.repaired(disk) == disk.stats.damaged >= 1, f"the damage is repaired: {disk.stats}")
+    check(disk.stats.scrub_ended_ms is not None, "the end of the scrub is known")
 
 
 async def vanished_file(env: Environment) -> None:

@@ -25,6 +25,7 @@ from dfs.client.health.test.clusters import COPIES, ONE, served
 from dfs.client.outage_file import OutageFile
 from dfs.protocol.errors import Disconnected
 from dfs.protocol.messages import Alarm, GetStatus, ServeLine, ServeOutage, Status
+from dfs.protocol.messages.health import DiskStats
 from dfs.protocol.messages.space import TrashCause, TrashCut, TrashState
 from dfs.runtime.errors import NameNotFound
 from dfs.runtime.local_cluster import DISK_FILE
@@ -49,6 +50,30 @@ class TextTests(SynchronousTestCase):
             self.assertEqual(
                 stored(assess(served(*states, hosts="aaa")), {"redundancy": found}), f"as 3 copies; {said}"
             )
+
+    def test_emergency_command(self) -> None:
+        """A healthy status names `dfs serve --recover` only with -v."""
+        health = assess(served(hosts="aaa", files=[COPIES]))
+        self.assertNotIn("--recover", show(health, BLANK))
+        self.assertIn("After a greater loss, dfs may stop and need", show(health, BLANK, is_verbose=True))
+
+    def test_disk_stats(self) -> None:
+        """-v and --json have each disk's counts.  Damage is called repaired only while no copy is missing."""
+        facts = served(hosts="aaa", files=[COPIES])
+        stats = (DiskStats(0, 4, 2, 86_400_000), DiskStats(0), None)
+        disks = tuple(evolve(disk, stats=each) for disk, each in zip(facts.layout.disks, stats, strict=True))
+        facts = evolve(facts, layout=evolve(facts.layout, disks=disks))
+        health = assess(facts)
+
+        self.assertNotIn("scrub", show(health, BLANK))
+        rows = r" 4 +2, repaired +19.* 1970-01-0.*\n.* 0 +0 +19.* not yet\n.* - +- +- +-\n"
+        self.assertRegex(show(health, BLANK, is_verbose=True), rows)
+        documents = command.health_document(health)["disks"]
+        found = [(each["errors"], each["repaired"], each["scrub_ended"]) for each in documents]
+        self.assertEqual(found, [(4, 2, "1970-01-02T00:00:00Z"), (0, 0, None), (None, None, None)])
+
+        healing = assess(evolve(facts, healing=evolve(facts.healing, chunks=1)))
+        self.assertEqual([healing.repaired(disk) for disk in disks], [None, 0, None])
 
     def test_healthy_is_short(self) -> None:
         """Disks are named and sorted by mount point.  Servers and access are left to -v, and to trouble."""

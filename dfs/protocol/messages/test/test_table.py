@@ -19,7 +19,7 @@ from dfs.protocol.limits import MAX_COMMITS, MAX_NODES
 from dfs.protocol.lineage import Lineage
 from dfs.protocol.messages import CommitChunks, GetFile, GetStatus, Lease, Operation, ReplaceChunk
 from dfs.protocol.messages import table as wire
-from dfs.protocol.messages.health import ReportHealth
+from dfs.protocol.messages.health import DiskStats, ReportHealth
 from dfs.protocol.messages.metrics import UploadLoad
 from dfs.protocol.messages.safety import FailedStart
 from dfs.protocol.messages.table import TABLE
@@ -61,6 +61,12 @@ class GoldenTests(SynchronousTestCase):
         report = ReportHealth(0, bytes(16), "", 0, 0, 0, 0, 0, version="0.4.0")
         older = wire.encode(wire.for_level(report, 5))
         self.assertEqual(wire.encode(report).removeprefix(older).hex(), "0000000005302e342e30")
+
+    def test_disk_stats_of_level_9(self) -> None:
+        """A disk's counts follow the fields of level 8, and older servers do not get them."""
+        report = ReportHealth(0, bytes(16), "", 0, 0, 0, 0, 0, version="0.7.0", stats=DiskStats(1, 2, 3))
+        older = wire.encode(wire.request_for_level(report, 8))
+        self.assertEqual(wire.encode(report).removeprefix(older).hex(), f"01{1:016x}{2:016x}{3:016x}00")
 
     def test_gateways_of_level_8(self) -> None:
         """What gateways say of proxies and uploads follows the fields of level 7, and older servers get none."""
