@@ -705,11 +705,13 @@ class Bucket:
         """Fetch a small object whole.  Its time has whole seconds, or is 0.  Raises FileNotFound."""
         at = self.at(path, version)
 
-        def read() -> tuple[bytes, Any]:
+        # No tuple: a listing waits for this, and Python 3.11's anext() with a default takes one for several arguments.
+        def read() -> Any:
             answer = self.service.client.get_object(**at)
-            return bytes(answer["Body"].read()), answer
+            return answer | {"Body": bytes(answer["Body"].read())}
 
-        content, found = await self.service.request(read)
+        found = await self.service.request(read)
+        content: bytes = found["Body"]
         self.service.note_age(at, found)
         time_ns = _time_ms(found) * 10**6 if found.get("LastModified") else 0
         headers = found["ResponseMetadata"]["HTTPHeaders"]

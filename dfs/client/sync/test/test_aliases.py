@@ -2,11 +2,14 @@
 
 import re
 from datetime import UTC, datetime
+from functools import partial
 from random import Random
+from types import SimpleNamespace
 
+from twisted.internet.task import deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.sync import aliases
+from dfs.client.sync import aliases, sides
 from dfs.client.sync.test import services
 from dfs.client.sync.test.services import ALL_LIMITS, AMAZON, MINIO, Stored
 from dfs.client.sync.test.test_services import PART, TARGET, ServiceCase
@@ -186,6 +189,15 @@ class MirrorTests(ServiceCase):
         self.service.tamper = lambda request, answer: failure if request.method == "HEAD" else answer
         self.assertNotEqual(self.attempt(f"run m {TARGET} --once"), 0)
         self.assertNotIn("p/star*", self.service.objects())
+
+    def test_label_that_takes_time(self):
+        """A listing waits for a label, whose answer comes later as that of a real thread does."""
+        self.serve(AMAZON)
+        self.put(LONG + "1")
+        threads = SimpleNamespace(run=partial(deferLater, self.host.runtime.reactor, 0), stop=lambda: None)
+        self.patch(sides, "PoolThreads", lambda reactor, size: threads)
+        self.run_once()
+        self.assert_restores()
 
     def test_damaged_label(self):
         """The file counts as missing, and comes back under no other name."""
