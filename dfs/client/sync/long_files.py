@@ -29,7 +29,7 @@ class Paused(Exception):
 class LongFiles:
     """The long files of one transfer.
 
-    :ivar count: how many of them are not copied yet.
+    :ivar paths: of those that have not ended yet.
     :ivar begun: the paths of those that are under way.
     :ivar are_alone: all other files of the transfer have ended.
     :ivar is_paused: no further file or part is to be begun.
@@ -44,12 +44,12 @@ class LongFiles:
         self._room = Semaphore(MAX_WAITING)
         self._asking: set[Deferred[Any]] = set()  # for a turn
         self.begun: set[str] = set()
-        self.count = 0
+        self.paths: set[str] = set()
         self.are_alone = self.is_paused = False
 
     async def add(self, change: Change) -> None:
         await self._room.acquire()
-        self.count += 1
+        self.paths.add(change.path)
         self._queue.put(change)
 
     def close(self) -> None:
@@ -81,7 +81,7 @@ class LongFiles:
                 finally:
                     self.begun.remove(change.path)
                     turns.release()
-                self.count -= 1
+                self.paths.remove(change.path)
             self._queue.put(None)  # for the next worker
 
         await gather(reactor, (work() for _ in range(at_once)))

@@ -10,6 +10,7 @@ census     counts the folder's files, so that a copy that lacks some is noticed
 rounds     one round: what has changed, the copies, then the deletes
 run        round after round, with retries through outages
 pace       how often a round may take a new snapshot
+giving_way when a round stops between two parts of its long files, so that newer small ones pass
 past       the snapshots or versions of the copy, and the copy as of a time
 check      compares the folder and its copy, and repairs the copy
 leftovers  the names of a copy that the source lacks, and whose deletion no round has seen

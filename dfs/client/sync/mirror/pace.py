@@ -18,6 +18,13 @@ MAX_PERIOD = 1800.0
 """Seconds.  That gives 48 rounds a day, and 96 versions of the state."""
 
 
+def period_of(mirror: Mirror) -> float:
+    """The seconds of a period.  That is at most half the lag that raises an alarm, which leaves the other half for the
+    copying.
+    """
+    return min(MAX_PERIOD, mirror.alarm_ms / 2000)
+
+
 class Pace:
     """The periods of one mirror.  All buckets of a mirror of all buckets share them.
 
@@ -36,11 +43,9 @@ class Pace:
         return self._clock.seconds() < self._ends_at
 
     def note_round(self, mirror: Mirror) -> None:
-        """Begin a period for a round that has changes to copy, unless one is running.  It lasts at most half the
-        lag that raises an alarm, which leaves the other half for the copying.
-        """
+        """Begin a period for a round that has changes to copy, unless one is running."""
         if self._is_on and not self.is_in_period:
-            self.period = min(MAX_PERIOD, mirror.alarm_ms / 2000)
+            self.period = period_of(mirror)
             self._last_stamp = max(mirror.position, mirror.round)
             self._ends_at = self._clock.seconds() + self.period
 

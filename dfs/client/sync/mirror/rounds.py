@@ -85,6 +85,7 @@ class Round:
         self._retries = retries
         self._source = client.at(self._moment(mirror.round))
         self._route = location.route_from(self._source, mirror.folder)
+        self.long_files = self._route.long_files
         self._sizes: dict[str, int] = {}  # of the files under way
         self._census = census.Census()
         self._last_copies = LastCopies(setup, client, self._source, mirror)
@@ -105,6 +106,11 @@ class Round:
     def is_mass_delete(self) -> bool:
         """Whether more is held back than the changes of lost files."""
         return self.held > self._last_copies.held
+
+    @property
+    def has_given_way(self) -> bool:
+        """Whether the round has left long files to the next try (see giving_way.py)."""
+        return bool(self.long_files.paths)
 
     def result(self, seconds: float) -> RoundResult:
         counts = self.counts
@@ -144,6 +150,8 @@ class Round:
             copies = self._compared(partial(_sorted, changed | retried.keys()), delete=False)
         allowed_copies = self._last_copies.allowed(self._only("copy", copies))
         await self._route.transfer(allowed_copies, self._ended, self._setup.observer.progress)
+        if self.has_given_way:
+            return
         await self._route.clean_up(self._setup.observer.warn)
         if self.obstacle is not None:
             return

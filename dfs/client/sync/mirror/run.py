@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from contextlib import suppress
 from math import inf
 from typing import Any
@@ -15,9 +16,10 @@ from dfs.client.folders import under
 from dfs.client.results import RoundResult
 from dfs.client.sync.mirror import past
 from dfs.client.sync.mirror.descent import check_descent
+from dfs.client.sync.mirror.giving_way import GivingWay
 from dfs.client.sync.mirror.locations import FolderLocation, Location, open_location
 from dfs.client.sync.mirror.options import MirrorOptions, Setup
-from dfs.client.sync.mirror.pace import Pace
+from dfs.client.sync.mirror.pace import Pace, period_of
 from dfs.client.sync.mirror.rounds import Round
 from dfs.client.sync.mirror.settings import settings_of
 from dfs.client.sync.mirror.state import State, source_of
@@ -84,6 +86,7 @@ class Runner:
         self._cluster = self._target = ""
         self._backoff = self._round_at = self._retry_at = self._retry_after = 0.0
         self._unkept_at = inf  # when a snapshot of the last changes will be due at the latest
+        self._gave_way_at = -inf
         self._saved_settings: dict[str, Any] | None = None
 
     async def run(self) -> RoundResult:
@@ -193,6 +196,17 @@ class Runner:
         self, client: BaseClient, mirror: Mirror, location: Location, settings: dict[str, Any]
     ) -> tuple[Round, RoundResult]:
         """Run one round: take a snapshot, copy it, save the state at the target, and report to the cluster."""
+        counts: Counter[str] = Counter()
+        while (ended := await self._try_round(client, mirror, location, settings, counts)) is None:
+            self._gave_way_at = self._reactor.seconds()
+            self._renews = True
+            mirror, _ = await self._find(client)
+        return ended
+
+    async def _try_round(
+        self, client: BaseClient, mirror: Mirror, location: Location, settings: dict[str, Any], counts: Counter[str]
+    ) -> tuple[Round, RoundResult] | None:
+        """Run a round with one snapshot, and add to its ``counts``.  Returns None if it has given way."""
         run_id = await location.run_id()
         state = await self._load(mirror, location)
         began = self._reactor.seconds()
@@ -211,7 +225,10 @@ class Runner:
             epoch = await location.epoch()
             state = evolve(state, position=state.position if state.is_of(epoch) else 0, own_epoch=epoch)
             work = Round(self._setup, client, mirror, await location.fenced(state), state, retries)
+            work.counts = counts
             await self._watched(work, client, mirror, location)
+            if work.has_given_way:
+                return None
             if await location.run_id() != run_id:  # the target may have been put back, and have lost what was copied
                 return await self._round(client, mirror, location, settings)
 
@@ -321,6 +338,7 @@ class Runner:
     async def _watched(self, work: Round, client: BaseClient, mirror: Mirror, location: Location) -> None:
         """Run the round, unless the mirror is removed or taken over, the target promoted or the source put back."""
         ended: Deferred[None] = Deferred()
+        giving_way = GivingWay(self._reactor, client, mirror, work.long_files)
 
         async def copy() -> None:
             await work.run()
@@ -334,8 +352,16 @@ class Runner:
                 with suppress(DFSError):  # the round finds an outage by itself
                     await self._find(client)
                     await check_descent(client, mirror.name, await self._load(mirror, location))
+                    if await giving_way.is_due(self._options.poll_interval) and self._may_give_way(mirror):
+                        work.long_files.pause()
 
         await gather(self._reactor, (copy(), watch()))
+
+    def _may_give_way(self, mirror: Mirror) -> bool:
+        """Whether the pace allows a new snapshot within a round.  Each adds a version of the state at the target."""
+        period = period_of(mirror) if self._options.interval is None else 0.0
+        is_spaced = self._reactor.seconds() >= self._gave_way_at + period
+        return is_spaced and self._pace.allows_snapshot(mirror) and not self._options.once
 
     async def _report(self, client: BaseClient, mirror: Mirror, step: MirrorStep, **changes: Any) -> Mirror:
         report: MirrorReport = evolve(mirror.report, target=cut_text(self._target), **changes)

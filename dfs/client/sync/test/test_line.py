@@ -11,6 +11,7 @@ from twisted.internet.defer import CancelledError
 from dfs.client.errors import DFSError
 from dfs.client.sync import cluster, route, s3, sender
 from dfs.client.sync.bucket import is_note
+from dfs.client.sync.mirror import giving_way
 from dfs.client.sync.mirror.state import STATE
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import LONG_AT_ONCE, SyncOptions, TransferOptions
@@ -38,7 +39,7 @@ class LineCase(ServiceCase):
     def setUp(self):
         super().setUp()
         self.patch(sender, "PART_SIZE", PART)
-        for module in (route, s3, cluster):
+        for module in (route, s3, cluster, giving_way):
             self.patch(module, "LONG_FILE", PART)
         for module in (s3, cluster):
             self.patch(module, "READ_LENGTH", PART)
@@ -362,3 +363,57 @@ class OrderTests(LineCase):
         self.assertEqual(most, LONG_AT_ONCE)
         stored = self.service.objects()
         self.assertLess(sum(each.time < stored["p/note"].time for key, each in stored.items() if "film" in key), 3)
+
+    def start(self, words):
+        """Start a mirror that needs about half a minute for film."""
+        running = self.begin(f"{words} --limit 20k")
+        self.addCleanup(self.world.run, 1.0)
+        self.addCleanup(running.addErrback(lambda failure: failure.trap(CancelledError)).cancel)
+        self.world.run(2.0)
+
+    def stored(self, path):
+        return next((each for each in self.service.buckets["backup"].get(f"p/{path}", ())), None)
+
+    @slow
+    def test_later_change(self):
+        """A small file that is written during a long one passes it, and no part is sent twice."""
+        self.start(f"run m {TARGET} --interval 1")
+        self.put("note")
+        self.world.run_until(lambda: self.stored("film"), 120)
+        self.assertLess(self.stored("note").time, self.stored("film").time - 10)
+        self.assertEqual(self.parts_sent(), Counter(range(1, PARTS + 1)))
+        self.world.run(10.0)
+        self.assertEqual(self.status().state, "current")
+        self.assert_nothing_left()
+
+    @slow
+    def test_replaced_long_file(self):
+        """A long file arrives although it is replaced all the time, beside small changes."""
+        self.start(f"run m {TARGET} --interval 1")
+        for seed in range(2, 8):
+            self.put("film", content=content(seed))
+            self.put(f"note-{seed}")
+            self.world.run(7.0)
+        self.assertEqual(self.stored("film").body, content(1))
+
+    @slow
+    def test_second_cluster(self):
+        """On the way to another cluster too, a small file passes a long one, which is not read again."""
+        read = route.FlatRoute.read
+        offsets = Counter()
+
+        def counted(self, file, offset, length):
+            offsets[offset] += file.size > PART
+            return read(self, file, offset, length)
+
+        self.patch(route.FlatRoute, "read", counted)
+        self.patch(cluster, "READ_AHEAD_BYTES", 0)
+        self.put("film", content=content(1, 2 * PARTS), chunk_size=PART)
+        self.start("run m dfs:b --from reader --interval 1")
+        self.world.run(15.0)
+        self.put("note")
+        self.world.run(20.0)
+        self.assertEqual(self.tree("b/").keys() & {"note", "film"}, {"note"})
+        self.world.run(70.0)
+        self.assertEqual(self.tree("b/"), self.tree("a/"))
+        self.assertEqual(offsets[0], 1)
