@@ -16,6 +16,7 @@ from contextlib import closing, contextmanager, suppress
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 from functools import partial
+from io import BytesIO
 from typing import Any, TypeVar
 from urllib.parse import quote, urlencode
 
@@ -726,10 +727,13 @@ class Bucket:
         call = getattr(self.service.client, operation)
 
         def send() -> str:
-            digest = b64encode(md5 or md5_of(body)).decode()
-            return str(required(call(**at, Body=body, ContentMD5=digest, **parameters), "ETag"))
+            stream.seek(0)
+            digest = b64encode(md5 or md5_of(stream.getvalue())).decode()
+            return str(required(call(**at, Body=stream, ContentMD5=digest, **parameters), "ETag"))
 
-        return await (self.service.request(send) if operation == "upload_part" else self.service.write(at, send))
+        # The error of a failed attempt refers to the body until the garbage collector comes.  Closing frees it at once.
+        with BytesIO(body) as stream:
+            return await (self.service.request(send) if operation == "upload_part" else self.service.write(at, send))
 
     async def change(self, operation: str, path: str, **parameters: Any) -> None:
         """Delete an object, or complete its upload."""
