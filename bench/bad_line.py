@@ -45,7 +45,7 @@ def measure(side: Dfs, size_mib: int, break_mib: int, outage: float) -> None:
     with open(path := f"{side.path(folder)}/film", "wb") as file:
         random = Random(size_mib)
         file.writelines(random.randbytes(MIB) for _ in range(size_mib))
-    stored = side.command("put", path, f"{folder}/film")
+    stored = side.command("put", path, "--name", f"{folder}/film")
     os.unlink(path)
     side.command("mirror", "add", folder, folder)
 
