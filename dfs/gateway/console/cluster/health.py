@@ -21,7 +21,7 @@ from dfs.client.health.advice import needs_owner
 from dfs.client.health.survival import metadata_fate, metadata_sentence
 from dfs.client.health.words import count, joined, scheme_name
 from dfs.gateway.console.call import Call, Document, argument, within
-from dfs.gateway.console.cluster import picture
+from dfs.gateway.console.cluster import disks, picture
 from dfs.gateway.console.cluster.events import lately
 from dfs.gateway.console.sessions import Signer
 from dfs.gateway.http import HttpError
@@ -173,6 +173,7 @@ class SafetyPage:
             "at": int(1000 * self._services.runtime.wall_time()),
             "lines": lines,
             "machines": picture.machines(health),
+            "disks": disks.rows(health),
             "shares_disks": layout.noun != "disk",
             "routes": [asdict(route) for route in overview.routes],
             "metadata": metadata_sentence(layout),

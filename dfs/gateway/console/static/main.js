@@ -3,6 +3,7 @@
 import { accessPage } from "./access.js";
 import { get, post, session } from "./api.js";
 import { deletedPage } from "./deleted.js";
+import { disksPage } from "./disks.js";
 import { filesPage } from "./files.js";
 import { growthPage } from "./growth.js";
 import { watchHealth } from "./health.js";
@@ -23,6 +24,7 @@ const PAGES = new Map([
   ["settings", ["Settings", settingsPage, "files"]],  // it has no link of its own, and lies within Files
   ["search", ["Search", searchPage, "files"]],
   ["deleted", ["Deleted", deletedPage]],
+  ["disks", ["Disks", disksPage]],
   ["growth", ["Growth", growthPage]],
   ["access", ["Access", accessPage]],
   ["keys", ["Keys", keysPage, "keys"]],  // its link stands beside the user's name

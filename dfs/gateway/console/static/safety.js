@@ -1,10 +1,10 @@
 // The first page: one sentence, one picture, and what to do. The words come from dfs.client.health.
 
 import { session } from "./api.js";
-import { drawArcs, machines } from "./disks.js";
 import { followHealth, health } from "./health.js";
 import { lines } from "./lines.js";
 import { settingsLink } from "./links.js";
+import { drawArcs, machines } from "./machines.js";
 import { sign } from "./signs.js";
 import { copyable, count, date, facts, h, named, prose, size, update } from "./ui.js";
 import { WhatIf } from "./whatif.js";

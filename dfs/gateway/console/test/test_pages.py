@@ -7,12 +7,13 @@ from dfs.client.health import Capacity
 from dfs.client.health.assessment import assess
 from dfs.client.health.capacity import growth_rate
 from dfs.client.health.test.clusters import CODED, COPIES, SHARDS, SINGLE, THREE, TWO, facts, served
-from dfs.gateway.console.cluster import picture
+from dfs.gateway.console.cluster import disks, picture
 from dfs.gateway.console.cluster.growth import disk_steps, forecast
 from dfs.gateway.console.cluster.health import verdict_document
 from dfs.gateway.console.tokens import Token
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import Alarm, SpaceSample
+from dfs.protocol.messages.health import DiskStats
 from dfs.protocol.redundancy import Scheme
 
 
@@ -77,6 +78,27 @@ class PictureTests(SynchronousTestCase):
         given = facts("read-only", "alive", "alive", "full", hosts="aaaa")
         (machine,) = picture.machines(assess(given))
         self.assertEqual([disk["total"] for disk in machine["disks"]], [None, 175, 175, 75])
+
+
+class DisksTests(SynchronousTestCase):
+    def rows(self, given, **changes):
+        """The rows, after these changes to the first disk."""
+        health = assess(given)
+        first, *others = health.layout.disks
+        return disks.rows(evolve(health, layout=evolve(health.layout, disks=(evolve(first, **changes), *others))))
+
+    def test_healthy(self):
+        """A row has the disk's model and counts.  A disk that has reported no counts has none, and not zeros."""
+        stats = DiskStats(since_ms=5, errors=4, damaged=2, scrub_ended_ms=9)
+        first, second, *_ = self.rows(served(), model="WD120", serial="5QG", stats=stats)
+        self.assertEqual((first["title"], first["hardware"], first["trouble"]), ("/mnt/1", "WD120, serial 5QG", ""))
+        self.assertEqual(first["stats"], {"since": 5, "errors": 4, "damaged": 2, "repaired": 2, "scrub_ended": 9})
+        self.assertEqual((first["space"]["used"], first["space"]["free"], second["stats"]), (75, 100, None))
+
+    def test_lost(self):
+        """A lost disk has no space, and while copies are missing no damage is called repaired."""
+        first, *_ = self.rows(served("dead", chunks=9), stats=DiskStats(5, damaged=2))
+        self.assertEqual((first["is_alarming"], first["space"], first["stats"]["repaired"]), (True, None, None))
 
 
 class GrowthTests(SynchronousTestCase):

@@ -1,0 +1,49 @@
+"""The rows of the Disks page: each disk's model, space, errors, damaged copies and last scrub.  Pure.
+
+They are the facts of `dfs status -v`.  What is not known is None, and never 0.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from dfs.client.health import Health
+from dfs.client.health.layout import Disk
+from dfs.gateway.console.cluster import picture
+
+
+def rows(health: Health) -> list[dict[str, Any]]:
+    """The JSON for each disk, machine by machine."""
+    disks = {disk.name: disk for disk in health.layout.disks}
+    return [
+        _row(health, disks[drawn["name"]], drawn) for machine in picture.machines(health) for drawn in machine["disks"]
+    ]
+
+
+def _row(health: Health, disk: Disk, drawn: dict[str, Any]) -> dict[str, Any]:
+    """:param drawn: the disk in the picture of the Safety page.  Both pages give it the same name and state."""
+    has_space = drawn["total"] is not None and not disk.is_lost
+    return {
+        "name": disk.name,
+        "title": drawn["title"],
+        "machine": health.layout.machine_name(disk.host),
+        "hardware": disk.hardware,
+        "trouble": drawn["trouble"],
+        "is_alarming": disk.is_lost or drawn["has_alarm"],
+        "reason": disk.reason,
+        "space": {"used": disk.used, "free": disk.free, "is_tight": disk.is_nearly_full} if has_space else None,
+        "stats": _stats(health, disk),
+    }
+
+
+def _stats(health: Health, disk: Disk) -> dict[str, Any] | None:
+    stats = disk.stats
+    if stats is None:
+        return None
+    return {
+        "since": stats.since_ms,
+        "errors": stats.errors,
+        "damaged": stats.damaged,
+        "repaired": health.repaired(disk),
+        "scrub_ended": stats.scrub_ended_ms,
+    }
