@@ -14,7 +14,7 @@ from random import Random
 
 from bench.sides.serve import Dfs
 from dfs.client.sync.test.line import Line
-from dfs.client.sync.test.services import AMAZON, StandIn
+from dfs.client.sync.test.services import AMAZON, Answer, Request, StandIn
 from dfs.test.functional.test_sync_s3 import aws_environment
 from dfs.test.harness import require
 from dfs.test.harness.processes import pause
@@ -39,7 +39,12 @@ def run(side: Dfs, *words: str) -> tuple[float, float]:
 def measure(side: Dfs, size_mib: int, break_mib: int, outage: float) -> None:
     """Print the rows for a file of this size."""
     service = StandIn(AMAZON)
-    service.tamper = lambda request, answer: service.seen.clear() or answer  # else it keeps each part that was sent
+
+    def forget(request: Request, answer: Answer) -> Answer:
+        service.seen.clear()  # else it keeps each part that was sent
+        return answer
+
+    service.tamper = forget
     side.cluster.environment |= aws_environment(side.cluster.folder, service.url, ("key", "secret"))
     folder = f"size-{size_mib}"
     with open(path := f"{side.path(folder)}/film", "wb") as file:

@@ -15,7 +15,7 @@ ODD = ("a", "a/b", "a//b", "dir/", "../up", "sp ace+%2F?#&é\n😀")
 DESCRIBED = {"ContentType": "text/x-a", "CacheControl": "no-cache", "Metadata": {"who": "me", "mtime": "86400.5"}}
 
 
-def aws_environment(home, url, keys):
+def aws_environment(home: str, url: str, keys: tuple[str, str]) -> dict[str, str]:
     """Nothing of this machine's AWS configuration counts, and no other address is ever asked."""
     return {
         "HOME": home, "AWS_CONFIG_FILE": f"{home}/.aws/config", "AWS_SHARED_CREDENTIALS_FILE": f"{home}/.aws/none",

@@ -25,7 +25,7 @@ class Line:
     :ivar sent, received: the bytes of the bodies of requests and of answers, also of those that broke off.
     """
 
-    def __init__(self, seed=0, failures=0.0, break_after=inf, outage=3.0, clock=time.time, faults=FAULTS):
+    def __init__(self, seed=0, failures=0.0, break_after=inf, outage=3.0, clock=time.time, faults=FAULTS) -> None:
         self._random = Random(seed)
         self._failures = failures
         self._faults = faults

@@ -218,7 +218,7 @@ class StandIn(ThreadingHTTPServer):
 
     request_queue_size = 128
 
-    def __init__(self, profile=ALL_LIMITS, buckets=("backup",), clock=time.time):
+    def __init__(self, profile=ALL_LIMITS, buckets=("backup",), clock=time.time) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.profile = profile
@@ -233,7 +233,7 @@ class StandIn(ThreadingHTTPServer):
         self._lock = Lock()
         Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
-    def stop(self):
+    def stop(self) -> None:
         self.shutdown()
         self.server_close()
 
