@@ -22,7 +22,7 @@ class HuntTests(SynchronousTestCase):
             (result,) = Run(seed, focus="mirror", is_real=True).results()
             self.assertEqual(result.violations, (), seed)
             checked.update(result.operations)
-        self.assertLessEqual({"restore of all", "bucket held"}, checked)
+        self.assertLessEqual({"restore of all", "restore of a lost file", "bucket held"}, checked)
 
     def test_default_pace(self):
         """The promises also hold for the mirror of one bucket that has no --interval."""

@@ -88,12 +88,14 @@ class RestoreTests(MirrorCase):
         self.assertEqual(self.do(self.fs.read("a/old")), b"old")
 
     def test_python(self):
+        """The Python call does what the command does."""
         self.round()
         lose_files(self, "a/old")
         self.do(self.fs.folders.set_redundancy("a", "1"))
         self.assertEqual(self.do(self.fs.mirrors.restore_lost("dfs:b")), LostResult(1, 0))
 
     def test_flags_that_do_not_fit(self):
+        """They are refused, not ignored."""
         for more in ("--rights", "--without-locks", "--backup-key k", "dfs:a --all"):
             self.assertRaises(UsageError, self.mirror, f"{self.LOST} {more}")
 
@@ -119,6 +121,7 @@ class WholeTests(WholeCase):
         self.assertEqual(self.round()["bytes"], 0)
 
     def test_held(self):
+        """A mirror of all buckets holds the delete of a lost file back too."""
         self.round()
         lose_files(self, "a/old")
         self.delete("old")
@@ -202,6 +205,7 @@ class HoldTests(MirrorCase):
 
     @slow
     def test_replaced(self):
+        """The copy is replaced only after a confirmation."""
         self.put("old", content=b"new")
         self.assert_held()
         self.mirror("confirm m --count 1")
@@ -210,11 +214,13 @@ class HoldTests(MirrorCase):
 
     @slow
     def test_renamed(self):
+        """The new name cannot be copied, so the former one stays."""
         self.do(self.fs.rename("a/old", "a/older"))
         self.assert_held()
 
     @slow
     def test_ends_when_the_file_is_back(self):
+        """A restore of the file releases the hold without a confirmation."""
         self.delete("old")
         self.round(1)
         self.mirror("restore dfs:b/old dfs:a --from admin")
@@ -223,6 +229,7 @@ class HoldTests(MirrorCase):
 
     @slow
     def test_confirmation_covers_no_later_loss(self):
+        """A file that is lost and deleted after a confirmation is held by itself."""
         self.delete("old")
         self.round(1)
         self.mirror("confirm m")

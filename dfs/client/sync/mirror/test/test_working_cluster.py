@@ -80,6 +80,7 @@ class RightsTests(WholeCase):
 
     @slow
     def test_python(self):
+        """The Python call gives no rights unless its function approves them."""
         def restore(rights):
             key = Path(self.key_file).read_text("ascii")
             options = {"login": self.far_login, "at": self.then, "force": True, "rights": rights}
@@ -177,6 +178,7 @@ def check_parts_of_the_past(case, copy, run):
 class PartTests(MirrorCase):
     @slow
     def test_past(self):
+        """A file and a folder come back from each time that a second cluster lists."""
         self.do(self.fs.folders.make("b"))
         self.do(self.fs.history.configure("b", keep=86_400))
         check_parts_of_the_past(self, "dfs:b", self.round)
@@ -197,12 +199,14 @@ class PartTests(MirrorCase):
 class BucketPartTests(ServiceCase):
     @slow
     def test_past(self):
+        """A file and a folder come back from each time that a bucket lists."""
         self.serve(AMAZON)
         check_parts_of_the_past(self, TARGET, self.run_once)
 
 
 class DecisionTests(SynchronousTestCase):
     def test_placement(self):
+        """Contents go into the named folder, unless that has the name of what is restored."""
         cases = {
             ("", "p/"): Placement("", "p/"),
             ("d/e/", "p/"): Placement("d/e/", "p/"),
