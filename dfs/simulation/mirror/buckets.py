@@ -189,8 +189,11 @@ class BucketHunt:
 
     async def _lose_a_file(self, dice: Dice) -> None:
         """Lose the bytes of a mirrored file, and bring them back into the working cluster."""
-        if (names := [name for name, content in self._contents.items() if content]) and dice.chance(0.5):
-            name = dice.pick(names)
+        if dice.chance(0.5):
+            name = dice.pick((*BUCKETS, "")) + "precious"
+            self._contents[name] = dice.content(300)
+            await self._files.upload(self._contents[name], name, replication=1)
+            await self._catch_up()
             await lose(self.sites.source, self._files, name)
             await check_restore_of_lost(self.sites, name, self._contents[name])
             await self._catch_up()
