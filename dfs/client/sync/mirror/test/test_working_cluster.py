@@ -81,6 +81,7 @@ class RightsTests(WholeCase):
     @slow
     def test_python(self):
         """The Python call gives no rights unless its function approves them."""
+
         def restore(rights):
             key = Path(self.key_file).read_text("ascii")
             options = {"login": self.far_login, "at": self.then, "force": True, "rights": rights}
