@@ -64,6 +64,8 @@ PACKAGES = {
     "zsh": "zsh",
 }
 """Debian's packages, by a program that they bring."""
+SYSTEM_PACKAGES = {"systemctl": "systemd", "python3": "python3", "sudo": "sudo"}
+"""Those of the small system."""
 
 
 def could_not(what: str) -> None:
@@ -170,21 +172,26 @@ def install_by_micromamba(name: str, program: Path, *packages: str) -> None:
 
 def install_system() -> None:
     """Install a small system with debootstrap.  It has this machine's own release, so that it can run the interpreter
-    of .venv.
+    of .venv.  A system that lacks one of the packages is made anew.
     """
-    if SYSTEM.exists() or os.geteuid() != 0 or not shutil.which("debootstrap"):
+    is_complete = all((SYSTEM / "usr" / "bin" / program).exists() for program in SYSTEM_PACKAGES)
+    if is_complete or os.geteuid() != 0 or not shutil.which("debootstrap"):
         return
     say("installing a small system with debootstrap")
     new = SYSTEM.with_suffix(".new")
     release = platform.freedesktop_os_release().get("VERSION_CODENAME", "stable")
     shutil.rmtree(new, ignore_errors=True)  # of an install that was cut short
     # Its mounts end with a namespace of its own, however it ends.  It is made in memory, because dpkg syncs each file.
-    debootstrap = 'debootstrap --variant=minbase --include=systemd,python3 "$0" "$1"'
+    debootstrap = f'debootstrap --variant=minbase --include={",".join(SYSTEM_PACKAGES.values())} "$0" "$1"'
     script = f'mount -t tmpfs -o mode=755 tmpfs "$1" && {debootstrap} && cp -ax "$1" "$2"'
     with tempfile.TemporaryDirectory() as memory:
         unshare = ["unshare", "--mount", "--pid", "--kill-child"]
         is_made = run([*unshare, "sh", "-c", script, release, memory, str(new)], APT_TIMEOUT)
     if is_made:
+        if SYSTEM.is_symlink():  # to the system of another checkout, which stays as it is
+            SYSTEM.unlink()
+        elif SYSTEM.exists():
+            shutil.rmtree(SYSTEM)
         new.rename(SYSTEM)
     else:
         could_not("a small system, which comes by debootstrap,")
