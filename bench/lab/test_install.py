@@ -1,7 +1,8 @@
-"""The units of `dfs serve --install` and of `dfs init` under a real systemd.
+"""An owner's first weeks under a real systemd, typed from the manual; and the units of `dfs init`.
 
 systemd-nspawn boots the system that `make setup-system` has made, with a network of its own. What it writes goes to
-memory. The disks are mount units that take their time, as drives do that spin up.
+memory. A container has no udev, so a drive is a folder, and its label is a link to it. Its mount waits for a service,
+which can take its time or fail, as a drive does that spins up.
 
 It is one test, because two containers that run at once would share a control group.
 """
@@ -11,6 +12,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -19,18 +21,55 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
-from dfs.cli.serve.install import CLOCK_TIMEOUT, UNIT_FILE
+from dfs.cli.serve.unit import CLOCK_TIMEOUT, RELOAD
+from dfs.runtime.service_unit import UNIT_FILE
 from dfs.test.functional.cluster import RealClusterCase
 from dfs.test.pieces import ROOT
 
 SYSTEM = ROOT / ".build" / "system"
 DFS = [sys.executable, "-P", "-m", "dfs.cli.entry"]
 KEY = "/etc/dfs/disk.key"
-DISKS = ["/mnt/disk1", "/mnt/disk2", "/mnt/my-disk 3"]
-FSTAB = """/srv/drive1 /mnt/disk1 none bind,nofail,x-systemd.requires=cable.service
-/srv/drive2 /mnt/disk2 none bind,nofail
-/srv/drive3 /mnt/my-disk\\0403 none bind,nofail,x-systemd.requires=spin-up.service
+OWNER = "anna"
+DRIVES = 6
+SPIN_UP = """[Unit]
+DefaultDependencies=no
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=sh -c 'test -e /srv/labels/%i && if test -e /srv/labels/%i.slow; then sleep 5; fi'
 """
+MKFS = """#!/bin/sh
+for drive in /srv/drive?; do mkdir "$drive.used" 2>/dev/null && exec ln -sfn "$drive" "/srv/labels/$4"; done
+exit 1
+"""
+"""Gives the label of `mkfs.ext4 -m 0 -L LABEL` to the next drive that was never used."""
+OFFSITE = ["env", "HOME=/srv/offsite", *DFS]
+"""The command of another cluster, which stands for a rented S3 service."""
+RECEIVER = """import http.server
+class Receiver(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        print(self.path, self.rfile.read(int(self.headers["Content-Length"] or 0)), file=open("/srv/received", "a"))
+        self.send_response(200)
+        self.end_headers()
+    do_GET = do_POST
+http.server.HTTPServer(("127.0.0.1", 8081), Receiver).serve_forever()
+"""
+HERE = {
+    r"^sudo python3 -m venv .*": f"sudo ln -s {sys.prefix} /opt/dfs",
+    r"LABEL=(\S+) (\S+) ext4 noatime,nofail 0 2": (
+        r"/srv/labels/\1 \2 none bind,nofail,x-systemd.requires=spin-up@\1.service"
+    ),
+    r"https://s3\.example$": "http://127.0.0.2:8100",
+    r"https://(ntfy\.sh|hc-ping\.com)": "http://127.0.0.1:8081",
+    r".* --join LINE .*": "",  # there is no second machine
+}
+"""What the manual's lines become on a machine without drives and without internet."""
+BY_HAND = {
+    "etc/systemd/system/dfs.service.d/override.conf": (
+        "[Service]\nEnvironment=DFS_TRASH=30d\nEnvironmentFile=/etc/default/dfs\nNice=5\n"
+    ),
+    "etc/default/dfs": "DFS_CONSOLE=9001\n",
+}
 NO_INTERNET = """[Unit]
 DefaultDependencies=no
 Before=time-sync.target
@@ -47,12 +86,6 @@ install -d -m 730 -g mail /var/queue
 printf '#!/bin/sh\\nexec /usr/sbin/postdrop status=none of=/var/queue/mail\\n' > /usr/bin/mail; chmod 755 /usr/bin/mail
 """
 """As with Postfix, only a set-group-ID program may write into the queue."""
-PROFILE = """[profile offsite]
-endpoint_url = http://127.0.0.1:8000
-region = us-east-1
-aws_access_key_id = {access_key_id}
-aws_secret_access_key = {secret_access_key}
-"""
 INIT_UNITS = ["dfs-meta", "dfs-chunk", "dfs-s3"]
 OPERATOR = ["env", "HOME=/srv", "DFS_META=127.0.0.1:7001", "DFS_REPLICATION=1", "/opt/my dfs/bin/python", *DFS[1:]]
 """The command of somebody who follows what `dfs init` prints, with logins of their own."""
@@ -63,13 +96,20 @@ s3 = boto3.client(
 )
 sys.stdout.buffer.write(s3.get_object(Bucket="notes", Key="b")["Body"].read())
 """
-ONESHOT_UNIT = "[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart={}\n"
+
+
+def commands(page: str, heading: str = "") -> list[str]:
+    """Return the blocks of commands on a page of the manual, or in one of its sections."""
+    text = (ROOT / "doc" / f"{page}.md").read_text()
+    if heading:
+        text = text.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return re.findall(r"(?ms)^```\w*\n(.*?)^```", text)
 
 
 class InstallTests(RealClusterCase):
     def setUp(self) -> None:
         super().setUp()
-        if os.geteuid() != 0 or not SYSTEM.exists() or not shutil.which("systemd-nspawn"):
+        if os.geteuid() != 0 or not (SYSTEM / "usr/bin/sudo").exists() or not shutil.which("systemd-nspawn"):
             raise SkipTest("no system can be booted here: that takes root and `make setup-system`")
         self.cleanup = contextlib.ExitStack()
         self.addCleanup(self.cleanup.close)
@@ -79,24 +119,32 @@ class InstallTests(RealClusterCase):
             (memory / name).mkdir()
         self.mount("overlay", f"lowerdir={SYSTEM},upperdir={memory}/upper,workdir={memory}/work", self.root)
         self.binds = [f"--bind-ro={path}" for path in {str(ROOT), sys.prefix, sys.base_prefix} - {"/usr"}]
-        for number in (1, 2, 3):
+        for number in range(1, DRIVES + 1):
             self.mount("tmpfs", "size=1g,mode=755", drive := Path(self.folder, f"drive{number}"))
             self.binds.append(f"--bind={drive}:/srv/drive{number}")
         (self.root / "root").chmod(0o755)  # the interpreter may lie there
-        (self.root / "etc/fstab").write_text(FSTAB)
-        self.steps(cable="true", spin_up="true")
+        (self.root / "srv/labels").mkdir(parents=True)
+        self.write("etc/fstab", "")
+        self.write("etc/hosts", f"127.0.0.1 localhost dfs-{os.getpid()}\n")
+        self.write("etc/systemd/system/spin-up@.service", SPIN_UP)
+        self.write("usr/local/sbin/mkfs.ext4", MKFS, 0o755)
+        self.write("etc/sudoers.d/owner", f"{OWNER} ALL=(ALL) NOPASSWD: ALL\n", 0o440)
         self.boot()
+        self.inside("useradd", "--create-home", "--shell=/bin/bash", OWNER)
+        self.type("chmod 700 ~")
+        self.files: list[str] = []
+
+    def write(self, name: str, text: str, mode: int = 0o644) -> None:
+        path = self.root / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+        path.chmod(mode)
 
     def mount(self, kind: str, options: str, path: Path) -> None:
         path.mkdir()
         if subprocess.run(["mount", "-t", kind, "-o", options, kind, path], check=False).returncode:
             raise SkipTest(f"no system can be booted here: {kind} cannot be mounted")
         self.cleanup.callback(subprocess.run, ["umount", "--lazy", path], check=True)
-
-    def steps(self, cable: str, spin_up: str) -> None:
-        """The commands that the mounts of the first and the third disk need."""
-        for name, command in (("cable", cable), ("spin-up", spin_up)):
-            (self.root / f"etc/systemd/system/{name}.service").write_text(ONESHOT_UNIT.format(command))
 
     def boot(self, is_first: bool = True) -> None:
         log = Path(self.folder, "console")
@@ -144,80 +192,235 @@ class InstallTests(RealClusterCase):
         self.assertIn(code, (None, done.returncode), f"{argv}: {done.stdout} {done.stderr}")
         return done
 
-    def root_runs(self, *argv: str, code: int | None = 0) -> subprocess.CompletedProcess[str]:
-        return self.inside(*DFS, *argv, code=code)
+    def type(self, lines: str, code: int | None = 0) -> subprocess.CompletedProcess[str]:
+        """Have the owner type these lines, up to the first that fails."""
+        for pattern, here in HERE.items():
+            lines = re.sub(pattern, here, lines, flags=re.MULTILINE)
+        return self.inside("su", "--login", OWNER, "--command", f"set -e\n{lines}", code=code)
 
-    def install(self, *argv: str, code: int = 0) -> subprocess.CompletedProcess[str]:
-        return self.root_runs("serve", "--install", *argv, code=code)
+    def install(self, words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
+        return self.type(f"sudo {sys.prefix}/bin/dfs serve --install {words}", code=code)
+
+    def reboot(self) -> None:
+        self.store_a_file()  # a mirror makes one round in half an hour, but also one at its start
+        self.shut_down()
+        self.boot(is_first=False)
+        self.until(lambda: "Files have" in self.journal(), "the start")
+
+    def listens(self, host: str, port: int) -> bool:
+        return not self.inside("bash", "-c", f": </dev/tcp/{host}/{port}", code=None).returncode
 
     def unit(self, name: str, unit: str = "dfs") -> str:
         return self.inside("systemctl", "show", "--value", f"--property={name}", unit).stdout.strip()
 
-    def journal(self) -> str:
-        return self.inside("journalctl", "--output=cat", f"_SYSTEMD_INVOCATION_ID={self.unit('InvocationID')}").stdout
+    def journal(self, unit: str = "dfs") -> str:
+        start = self.unit("InvocationID", unit)
+        return self.inside("journalctl", "--output=cat", f"_SYSTEMD_INVOCATION_ID={start}").stdout
 
     def test_story(self) -> None:
-        """It succeeds only with a service that serves all disks, and the manual's recipes work under it.  A boot waits
-        for a slow disk, but not for a dead one, and not for ever for the clock."""
-        self.inside("systemd-run", "--unit=other", "--socket-property=ListenStream=9000", "true")
-        self.assertIn(":9000", self.install(*DISKS, code=1).stderr)
-        self.install("--gateway=8000", "--existing", *DISKS, code=2)
-        self.assertEqual((self.unit("LoadState"), os.listdir(Path(self.folder, "drive1"))), ("not-found", []))
+        """An ordinary user with sudo types four pages, with a reboot after each.  Whatever the earlier ones have set up
+        goes on working.  The manual's other recipes work under that service too.
+        """
+        self.start()
+        self.reboot()
+        self.check_start(disks=3)
 
-        self.assertIn("/no.pem", self.install("--gateway=8000", "--cert=/no.pem", *DISKS, code=1).stderr)
-        self.assertEqual((self.unit("ActiveState"), self.unit("UnitFileState")), ("inactive", "disabled"))
+        self.edit_by_hand()
+        self.start_other_services()
+        self.keep_safe()
+        self.reboot()
+        self.start_other_services()
+        self.check_all(disks=3)
 
-        self.assertRegex(self.install("--gateway=8000", *DISKS).stdout, r"(?s):8000.*on 3 disks.*runs as dfs")
-        self.root_runs("put", "/etc/fstab", "notes/a")
+        self.grow()
+        self.reboot()
+        self.start_other_services()
+        self.check_all(disks=4)
+        self.until_healthy()
 
-        running = self.unit("InvocationID")
-        self.assertIn(DISKS[0], self.install("--gateway=8000", *DISKS[1:], code=2).stderr)
-        self.assertIn(":9000", self.install(*DISKS, code=1).stderr)
-        self.assertEqual(self.unit("InvocationID"), running)
-        self.reinstall()
+        self.boot_with_a_dead_disk()
+        self.start_other_services()
+        self.replace_the_dead_disk()
+        self.check_all(disks=4)
+        self.until_healthy()
+
         self.follow_recipes()
+        self.reinstall()
+        self.inside("systemctl", "disable", "--now", "dfs")
+        self.install_by_init()
 
-        self.never_set_the_clock()
-        self.shut_down()
-        self.steps(cable="false", spin_up="sleep 5")
-        self.boot(is_first=False)
+    # ---- the pages
+
+    def mount_new_disk(self, name: str) -> None:
+        (lines,) = commands("start", "1. Choose the disks")
+        self.type(lines.replace("disk1", name))
+
+    def start(self) -> None:
+        for name in ("disk1", "disk2", "disk-3"):  # systemd escapes a dash in the name of a mount
+            self.mount_new_disk(name)
+
+        # An install that cannot work leaves no service, and none of its flags.
+        self.inside("systemd-run", "--unit=other", "--socket-property=ListenStream=9000", "true")
+        self.assertIn(":9000", self.install("/mnt/disk*", code=1).stderr)
+        self.inside("systemctl", "stop", "other.socket")
+        self.install("--existing /mnt/disk*", code=2)
+        self.assertEqual(os.listdir(Path(self.folder, "drive1")), [])
+        self.assertIn("/no.pem", self.install("--cert=/no.pem /mnt/disk*", code=1).stderr)
+        self.assertEqual((self.unit("LoadState"), self.unit("ActiveState")), ("not-found", "inactive"))
+
+        output = self.type(commands("start", "2. Run it")[0]).stdout
+        self.assertRegex(output, rf"(?s):9000.*on 3 disks.*runs as dfs.*{OWNER} is logged in")
+        self.type(*commands("start", "3. Connect"))
+        self.store_a_file()
+
+    def edit_by_hand(self) -> None:
+        """Make the unit one that 0.6.0 has written, and that its owner has added to."""
+        unit = (self.root / UNIT_FILE[1:]).read_text()
+        self.write(UNIT_FILE[1:], unit.replace(RELOAD, "").replace("--existing", "--existing --gateway 127.0.0.1:9000"))
+        for name, text in BY_HAND.items():
+            self.write(name, text)
+        self.inside("sh", "-ec", "systemctl daemon-reload; systemctl restart dfs")
         self.until(lambda: "Files have" in self.journal(), "the start")
-        self.assertIn("on 2 disks", self.journal())
-        self.assertNotIn(f"{DISKS[2]} is an empty folder", self.journal())
-        self.assertEqual(self.root_runs("cat", "notes/a").stdout, FSTAB)
+
+    def keep_safe(self) -> None:
+        self.inside(*OFFSITE, "mkdir", "backup")
+        self.inside(*OFFSITE, "versioning", "--enable", "backup")
+        keys = json.loads(self.inside(*OFFSITE, "login", "--s3", "--json").stdout)
+        lines = "".join(commands("keep-safe"))
+        done = self.type(
+            lines.replace("YOUR-KEY", keys["access_key_id"]).replace("YOUR-SECRET", keys["secret_access_key"])
+        )
+        self.assertRegex(done.stdout, r"changes these:\n  \+ '--mirror=cloud .*\n  \+ ExecReload=.*\n[^ ]")
+        self.assertEqual(self.type("stat --format=%U backup.key cluster.key").stdout.split(), [OWNER] * 2)
+        self.until(self.is_backed_up, "the mirror's copy")
+
+    def grow(self) -> None:
+        # A change that cannot work leaves the service as it is.
+        before = self.unit("InvocationID"), self.type("systemctl cat dfs").stdout
+        self.assertIn("`sudo dfs disk add /mnt/disk4`", self.type("dfs disk add /mnt/disk4", code=7).stderr)
+        self.assertIn("should be mounted", self.type("sudo dfs disk add /mnt/disk4", code=2).stderr)
+        self.assertIn("also serves /mnt/disk1", self.install("--without /mnt/disk1", code=2).stderr)
+        self.assertIn("/etc/default/dfs", self.install("--without console", code=2).stderr)
+        self.assertEqual((self.unit("InvocationID"), self.type("systemctl cat dfs").stdout), before)
+        self.assertIn("former settings", self.install("--cert=/no.pem", code=1).stderr)
+        self.assertEqual(self.type("systemctl cat dfs").stdout, before[1])
+        self.until(lambda: "Files have" in self.journal(), "the start")
+
+        self.mount_new_disk("disk4")
+        output = self.type(*commands("grow", "Add a disk")).stdout
+        self.assertIn("changes these:\n  + /mnt/disk4\n/mnt/disk4 is in use", output)
+
+        self.mount_new_disk("disk5")
+        output = self.type(*commands("grow", "Replace a disk by a larger one")).stdout
+        self.assertIn("sudo dfs serve --install --without /mnt/disk1\n", output)
+        self.type("sudo sed -i /disk1/d /etc/fstab")
+
+        self.type(*commands("grow", "Get more space from the same disks"))
+        self.assertIn("invite1:", self.type(*commands("grow", "Add a machine")).stdout)
+
+    def boot_with_a_dead_disk(self) -> None:
+        """A boot waits for a slow disk, but not for a dead one, and not for ever for the clock."""
+        (self.root / "srv/labels/disk2").unlink()
+        self.write("srv/labels/disk-3.slow", "")
+        self.never_set_the_clock()
+        self.reboot()
+        (self.root / "srv/labels/disk-3.slow").unlink()
+
+        self.assertIn("on 3 disks", self.journal())
+        self.assertNotIn("/mnt/disk-3 is an empty folder", self.journal())
         self.assertIn("time-sync.target", self.inside("systemctl", "list-jobs").stdout)
         began, started = (int(self.unit(f"{name}TimestampMonotonic")) for name in ("InactiveExit", "ExecMainStart"))
         self.assertGreaterEqual(started - began, 2_000_000)
         self.assertEqual(self.unit("OOMPolicy"), "continue")
 
-        self.inside("systemctl", "disable", "--now", "dfs")
-        self.install_by_init()
+    def replace_the_dead_disk(self) -> None:
+        """Status prints the line of the manual, and that needs no restart."""
+        (lines,) = commands("something-is-wrong", "A disk is dead or missing")
+        line = f"`{lines.splitlines()[-1]}`"
+        self.until(lambda: line in " ".join(self.type("dfs status", code=None).stdout.split()), "the advice")
+        running = self.unit("InvocationID")
+        self.assertIn("/mnt/disk2 is in use", self.type(lines).stdout)
+        self.assertEqual(self.unit("InvocationID"), running)
+
+    # ---- what they have set up
+
+    def store_a_file(self) -> None:
+        self.files.append(f"photos/{len(self.files)}")
+        self.type(f"echo {self.files[-1]} > new; dfs put new {self.files[-1]}")
+
+    def check_start(self, disks: int) -> None:
+        """The service survives a reload, and serves all files.  What the owner fetches belongs to the owner."""
+        running = self.unit("InvocationID")
+        self.type("sudo systemctl reload dfs")
+        self.store_a_file()
+        self.assertEqual(self.type(f"dfs cat {' '.join(self.files)}").stdout.split(), self.files)
+        self.assertEqual(self.type("dfs get photos/0 got; stat --format=%U got; rm got").stdout.split()[-1], OWNER)
+        self.until(lambda: self.working_disks() == disks, f"{disks} disks")
+        self.assertEqual(self.unit("InvocationID"), running)
+
+    def working_disks(self) -> int:
+        servers = json.loads(self.type("dfs status --json", code=None).stdout)["chunk_servers"]
+        return sum(each["state"] == "alive" for each in servers)
+
+    def check_all(self, disks: int) -> None:
+        """Beside that, the edits by hand hold, the backup gets new files, notices arrive, and history is kept."""
+        self.until(self.is_backed_up, "the mirror's copy", 180)
+        self.check_start(disks)
+        self.assertEqual((self.unit("Nice"), self.unit("Environment")), ("5", "DFS_TRASH=30d"))
+        places = ("127.0.0.1", 9000), ("127.0.0.1", 9001), ("127.0.0.3", 9000)
+        self.assertEqual([self.listens(*place) for place in places], [True, True, False])
+
+        self.write("srv/received", "", 0o666)
+        self.type("dfs notify test")
+        self.assertIn("This is a test", (self.root / "srv/received").read_text())
+        self.assertIn("30", self.type("dfs history show photos/").stdout)
+
+    def start_other_services(self) -> None:
+        """Start the target of the backup and the receiver of notices.  dfs runs by now, so its ports are not taken."""
+        flags = ["--address=127.0.0.2", "--gateway=8100", "--https=off", "--processes=1", "--any-folder"]
+        self.inside("systemd-run", "--unit=offsite", *OFFSITE, "serve", *flags, "/srv/offsite/data")
+        self.inside("systemd-run", "--unit=receiver", sys.executable, "-c", RECEIVER)
+        self.until(lambda: "Files have" in self.journal("offsite"), "the start of the backup's target")
+        self.until(lambda: self.listens("127.0.0.1", 8081), "the receiver")
+
+    def until_healthy(self) -> None:
+        self.until(lambda: not self.type("dfs status --check", code=None).returncode, "a status without problems", 180)
+
+    def situation(self) -> str:
+        lines = "dfs status -v; dfs mirror list; sudo journalctl -n 60 -u dfs"
+        return self.type(f"set +e; {lines}", code=None).stdout if self.init() else ""
+
+    def is_backed_up(self) -> bool:
+        return self.inside(*OFFSITE, "cat", f"backup/{self.files[-1]}", code=None).stdout == f"{self.files[-1]}\n"
+
+    # ---- the other pages
 
     def follow_recipes(self) -> None:
-        """Install with the settings and flags that the manual advises, and see that each has its effect."""
-        keys = json.loads(self.root_runs("login", "--s3", "--json").stdout)
-        (self.root / "var/lib/dfs/.aws").mkdir()
-        (self.root / "var/lib/dfs/.aws/config").write_text(PROFILE.format(**keys))
-        self.inside("install", "-d", "-o", "dfs", "/etc/dfs")
-        self.inside("runuser", "-u", "dfs", "--", *DFS, "disk-key", "create", KEY)
-        self.root_runs("put", "/etc/fstab", "backup/first")
-        self.root_runs("mirror", "add", "cloud", "notes")
-
-        flags = ["--gateway=127.0.0.1:8000", "--trusted-proxy=127.0.0.1", "--external-url=https://s3.example.org"]
-        flags += ["--metadata=/srv/ssd", f"--disk-key-file={KEY}", "--mirror=cloud s3://backup/notes --profile offsite"]
-        done = self.inside("env", "DFS_PROBE_INTERVAL=12h", *DFS, "serve", "--install", "--json", *flags, *DISKS)
-        self.assertRegex(json.loads(done.stdout)["output"], r"(?s)s3\.example\.org.*on 3 disks")
+        """Add the settings and flags that the manual advises, and see that each has its effect."""
+        self.type(f'sudo install -d -o "$USER" /etc/dfs; dfs disk-key create {KEY}; sudo chown dfs {KEY}')
+        flags = "--trusted-proxy 127.0.0.1 --external-url https://s3.example.org --metadata '/srv/my ssd'"
+        done = self.type(f"sudo env DFS_PROBE_INTERVAL=12h dfs serve --install --json {flags} --disk-key-file {KEY}")
+        self.assertRegex(json.loads(done.stdout)["output"], r"(?s)s3\.example\.org.*on 4 disks")
+        self.assertEqual(json.loads(done.stdout)["removed"], [])
         self.assertIn("DFS_PROBE_INTERVAL=12h", self.unit("Environment"))
-        self.until((self.root / "srv/ssd/metadata").exists, "a member on the SSD")
-        self.until(lambda: self.root_runs("cat", "backup/notes/a", code=None).stdout == FSTAB, "the mirror's copy")
+        self.until((self.root / "srv/my ssd/metadata").exists, "a member on the SSD")
 
         self.inside("sh", "-ec", MAIL)
-        self.root_runs("notify", "add", "--command", 'mail -s "$DFS_NOTICE_TITLE" me@example.org')
-        self.root_runs("notify", "test")
+        self.type("""dfs notify add --command 'mail -s "$DFS_NOTICE_TITLE" me@example.org'; dfs notify test""")
         self.assertIn("This is a test", (self.root / "var/queue/mail").read_text())
 
-        recover = [*DFS, "serve", "--recover", f"--disk-key-file={KEY}", "--metadata=/srv/ssd", *DISKS]
-        self.assertIn("needs no recovery", self.inside("runuser", "-u", "dfs", "--", *recover, code=2).stderr)
+        recover = f"dfs serve --recover --disk-key-file {KEY} --metadata '/srv/my ssd' /mnt/disk[-245]*"
+        self.assertIn("needs no recovery", self.type(recover, code=2).stderr)
+
+    def reinstall(self) -> None:
+        """On a new system the disks have an unknown owner, and the advice for that leads to a service."""
+        self.inside("sh", "-ec", f"systemctl disable --now dfs; userdel -r dfs; rm -r {UNIT_FILE} {UNIT_FILE}.d")
+        words = f"--disk-key-file {KEY} --metadata '/srv/my ssd' /mnt/disk[-245]*"
+        for line in self.install(words, code=1).stderr.split("`")[1::2]:
+            self.type(line)
+        self.type(f"sudo chown dfs {KEY}")
+        self.install(words)
+        self.assertEqual(self.type("dfs cat photos/0").stdout, "photos/0\n")
 
     def never_set_the_clock(self) -> None:
         """From the next boot on.  The unit's wait for it is cut to two seconds."""
@@ -233,21 +436,21 @@ class InstallTests(RealClusterCase):
         self.inside(*OPERATOR, "init", "--hosts", "127.0.0.1", "--out", "/srv/setup")
         self.inside("sh", "/srv/setup/127.0.0.1/install.sh")
         self.inside(*OPERATOR, "put", "/etc/fstab", "notes/b")
+        fstab = (self.root / "etc/fstab").read_text()
         keys = json.loads(self.inside(*OPERATOR, "login", "--s3", "--json").stdout)
-        self.assertEqual(self.read_by_https(keys), FSTAB)
+        self.assertEqual(self.read_by_https(keys), fstab)
         self.assertEqual(self.of_init_units("NRestarts"), ["0"] * 3)
 
         self.inside("systemctl", "stop", *INIT_UNITS)
         self.assertEqual(self.of_init_units("Result"), ["success"] * 3)
         self.shut_down()
-        self.steps(cable="true", spin_up="true")
         self.boot(is_first=False)
-        self.assertEqual(self.read_by_https(keys), FSTAB)
+        self.assertEqual(self.read_by_https(keys), fstab)
         self.assertEqual(self.of_init_units("NRestarts"), ["0"] * 3)
 
         self.inside("systemctl", "kill", "--signal=KILL", *INIT_UNITS)
         self.until(lambda: self.of_init_units("NRestarts") == ["1"] * 3, "the restart of the units")
-        self.assertEqual(self.read_by_https(keys), FSTAB)
+        self.assertEqual(self.read_by_https(keys), fstab)
         self.assertNotIn("Traceback", self.inside("journalctl", *(f"--unit={name}" for name in INIT_UNITS)).stdout)
 
     def of_init_units(self, name: str) -> list[str]:
@@ -256,12 +459,5 @@ class InstallTests(RealClusterCase):
 
     def read_by_https(self, keys: dict[str, str]) -> str:
         """Wait until the gateway of `dfs init` listens, and return the file notes/b."""
-        self.until(lambda: not self.inside("bash", "-c", ": </dev/tcp/127.0.0.1/9443", code=None).returncode, "S3")
+        self.until(lambda: self.listens("127.0.0.1", 9443), "S3")
         return self.inside(sys.executable, "-c", READ_BY_HTTPS.format(**keys)).stdout
-
-    def reinstall(self) -> None:
-        """On a new system the disks have an unknown owner, and the advice for that leads to a service."""
-        self.inside("sh", "-ec", "systemctl disable --now dfs; userdel -r dfs; rm /etc/systemd/system/dfs.service")
-        for command in self.install("--gateway=8000", *DISKS, code=1).stderr.split("`")[1::2]:
-            self.inside("sh", "-c", command.removeprefix("sudo "))
-        self.install("--gateway=8000", *DISKS)

@@ -2,6 +2,7 @@
 
 - :mod:`~dfs.cli.entry`, :mod:`~dfs.cli.main`: from the start of the process to an exit code;
   :mod:`~dfs.cli.sigterm`: the end of a service that has hardly begun;
+  :mod:`~dfs.cli.sudo`: runs a command as the user of the installed service;
 - :mod:`~dfs.cli.table`: which commands there are; :mod:`~dfs.cli.command`: how one is declared;
   :mod:`~dfs.cli.flags`: flags that they share; :mod:`~dfs.cli.parse`: from words to options;
   :mod:`~dfs.cli.complete`: what the Tab key offers;

@@ -36,7 +36,7 @@
     logging.py         its log, as text or JSON
     owners.py          checks of the owner and the permissions of its folder and key file
     supervisor.py      restarts a server when it ends
-    service_unit.py    the unit of `dfs serve --install`, and the home of its user
+    service_unit.py    the unit of `dfs serve --install`, and its user
     container.py       whether a process runs in a container or a pod
     capacity.py        the cores and memory that a process may use
     memory.py          tuning of malloc, and garbage collection after failed transfers

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import argparse
+import os
 import sys
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.output import print_json, printable, table
+from dfs.cli.sudo import become_service_user
 from dfs.client.admin.members import Membership
 from dfs.client.api import Client
 from dfs.protocol.messages import Backups, MemberInfo, Members
@@ -195,6 +197,13 @@ def _discard_flags(parser: Parser) -> None:
     parser.add_argument("folder", help="a folder that `dfs status` names, on this machine")
 
 
+def _before_discard(options: argparse.Namespace) -> None:
+    become_service_user([os.path.dirname(os.path.abspath(options.folder))])
+
+
+_DISCARD = Command(discard, _discard_flags, before=_before_discard)
+
+
 META = (
     Action("list", "List the metadata servers and how far each has caught up.", Command(meta)),
     Action(
@@ -210,5 +219,5 @@ META = (
         Command(meta, _transfer_leader_flags),
     ),
     Action("backup", "Back the metadata up onto the chunk servers now. `dfs serve` does it hourly.", Command(backup)),
-    Action("discard", "Erase old metadata that `dfs serve` has set aside.", Command(discard, _discard_flags)),
+    Action("discard", "Erase old metadata that `dfs serve` has set aside.", _DISCARD),
 )

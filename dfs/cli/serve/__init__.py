@@ -9,6 +9,13 @@
 - :mod:`~dfs.cli.serve.key_file`: the keys and other files that the servers inherit;
 - :mod:`~dfs.cli.serve.last_error`: keeps the error with which it has ended, for `dfs status`;
 - :mod:`~dfs.cli.serve.announcer`, :mod:`~dfs.cli.serve.welcome`: when a start is printed, and what it says;
-- :mod:`~dfs.cli.serve.invite`, :mod:`~dfs.cli.serve.retire`, :mod:`~dfs.cli.serve.install`,
+- :mod:`~dfs.cli.serve.invite`, :mod:`~dfs.cli.serve.retire`, :mod:`~dfs.cli.serve.disk`,
   :mod:`~dfs.cli.serve.read_only`: the commands and flags of these names.
+
+The systemd service:
+
+- :mod:`~dfs.cli.serve.install`: the steps that install or change it;
+- :mod:`~dfs.cli.serve.unit`, :mod:`~dfs.cli.serve.unit_syntax`: what its files say, and how a change edits them;
+- :mod:`~dfs.cli.serve.systemd`: starts it, and waits until it serves;
+- :mod:`~dfs.cli.serve.accounts`: the user that it runs as, and the login and the PATH of its owner.
 """

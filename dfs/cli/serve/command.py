@@ -20,13 +20,16 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.connect import disk_keys, given_settings, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.first_key import FirstKey, from_environment
+from dfs.cli.flags import common, parser_of
 from dfs.cli.serve import install, invite, last_error, read_only
 from dfs.cli.serve.announcer import Announcer
 from dfs.cli.serve.host import Log
 from dfs.cli.serve.key_file import InheritedFile, KeyFile
 from dfs.cli.serve.launcher import DEFAULT_PROCESSES, Launcher, LauncherGone, default_gateways
 from dfs.cli.serve.memory_limit import gateway_memory, index_memory
+from dfs.cli.serve.unit import DISK, Change, Unit
 from dfs.cli.sigterm import expect_sigterm
+from dfs.cli.sudo import become_service_user
 from dfs.codec.text import pasted, read_line
 from dfs.disk.real import RealDisk
 from dfs.disk.shared_memory import memory_file
@@ -62,13 +65,17 @@ from dfs.serve.servers import GatewayAddresses, Servers
 from dfs.serve.service import Service
 
 TRASH_DEFAULT = "7d"
+OWN_VARIABLES = "DFS_", "MINIO_"
 NO_INVITATION = "give the line that `dfs invite` prints on a machine of the cluster"
+NO_DISK = "name the folder of each disk", "as in `dfs serve ./data` or `dfs serve /mnt/disk*`"
 EXAMPLES = """examples:
   dfs serve ./data
   dfs serve /mnt/disk1 /mnt/disk2 /mnt/disk3 /mnt/disk4
   dfs serve --metadata /mnt/ssd /mnt/disk*        with the metadata on an SSD
   dfs serve --join INVITATION /mnt/a /mnt/b       on a further machine; `dfs invite` prints the invitation
-  sudo dfs serve --install /mnt/disk*             the same as a systemd service"""
+  sudo dfs serve --install /mnt/disk*             as a systemd service
+  sudo dfs serve --install --gateway 8000         changes one setting of the service, and keeps the others
+  sudo dfs serve --install --without gateway      removes that setting"""
 
 
 def _ip(text: str) -> str:
@@ -258,7 +265,14 @@ def _flags(parser: Parser) -> None:
         type=_folder,
         help="with --recover or --read-only: the side of a fork, as `dfs status` names it",
     )
-    add("--install", action="store_true", help="as root: write, enable and start a systemd unit that does the same")
+    add("--install", action="store_true", help="as root: install a systemd service, or change what is named in it")
+    add(
+        "--without",
+        metavar="NAME",
+        action="append",
+        default=[],
+        help="with --install: remove a flag (gateway), a variable (DFS_TRASH), a mirror (mirror=NAME) or a folder",
+    )
     add("-v", "--verbose", action="store_true", help="log what the servers do, and not only their warnings")
 
 
@@ -290,17 +304,24 @@ def _check_joining(options: argparse.Namespace) -> None:
         raise UsageError("--peers goes with neither --join nor --install", "use `dfs invite` for such a machine")
 
 
-def _check(options: argparse.Namespace) -> None:
-    if options.base and not (options.recover or options.read_only):
-        raise UsageError("--from needs --recover or --read-only", "")
-    if not options.names:
-        raise UsageError("name the folder of each disk", "as in `dfs serve ./data` or `dfs serve /mnt/disk*`")
-    for path in options.names:
+def check_folders(paths: Collection[str]) -> None:
+    """Raise UsageError for a word that cannot be the folder of a disk."""
+    for path in paths:
         if re.match(r"[^/]+:/", path) or re.search(r"\{\d+\.\.\.\d+\}", path):
             hint = "name local folders, as in /mnt/disk{1..4}; other machines join with `dfs invite`"
             raise UsageError(f"{path} is not a folder", hint)
         if not path or "\n" in path:
             raise UsageError(f"{path!r} is not a folder", "")
+
+
+def _check(options: argparse.Namespace) -> None:
+    if options.base and not (options.recover or options.read_only):
+        raise UsageError("--from needs --recover or --read-only", "")
+    if options.without and not options.install:
+        raise UsageError("--without needs --install", "")
+    if not options.names and not options.install:  # a service that is installed has disks
+        raise UsageError(*NO_DISK)
+    check_folders(options.names)
     if options.dir:
         raise UsageError("`dfs serve` takes no --dir", "name the folders plainly")
 
@@ -327,7 +348,7 @@ def _check(options: argparse.Namespace) -> None:
 
     paths = dict.fromkeys(map(os.path.abspath, options.names))
     options.names = [path for path in paths if path != options.metadata]  # a pattern such as /mnt/* may have it too
-    if not options.names:
+    if paths and not options.names:
         raise UsageError("the folder of --metadata gets no chunks", "name a data disk as well")
 
 
@@ -341,6 +362,8 @@ def read_invitation() -> str:
 def _before(options: argparse.Namespace) -> None:
     """Split into launcher and supervisor while there is neither a reactor nor a thread."""
     expect_sigterm(not (options.install or options.recover))  # these two have a task, which would be left undone
+    if options.recover or options.read_only:
+        become_service_user(options.names)
     with last_error.kept(options):
         _prepare(options)
 
@@ -448,7 +471,9 @@ def _check_other_machines(machine: Machine) -> None:
 
 
 async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
-    finish = (lambda code: None) if options.install else options.launcher.finish
+    if options.install:
+        return await _install(options, settings, runtime)
+    finish = options.launcher.finish
     try:
         with last_error.kept(options):
             code = await _serve(options, settings, runtime)
@@ -476,10 +501,77 @@ def _serve_options(options: argparse.Namespace, settings: Settings) -> ServeOpti
     )
 
 
-async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
-    log = partial(_log, settings[LOG_FORMAT] == "json")
+def _check_address(options: argparse.Namespace) -> None:
     if options.address and (reason := network.why_not_free(Address(options.address, 0))):
         raise CommandFailed(f"--address {options.address}: {reason}", "name an address of this machine", 2)
+
+
+async def _install(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
+    """`dfs serve --install`: what is named here is a change of the service."""
+    for note in minio.notes(options.minio_variables, options.variables):
+        _log(settings[LOG_FORMAT] == "json", note)
+    if from_environment(os.environ, {}):
+        raise UsageError("--install does not take DFS_ACCESS_KEY or DFS_BUCKETS", "use `dfs user add --access-key`")
+    without = tuple(os.path.abspath(word) if "/" in word else word for word in options.without)
+    change = Change(install.named_arguments(options), given_settings(settings), without)
+    return await change_service(change, runtime, options.json, options.join, options.existing)
+
+
+async def change_service(
+    change: Change,
+    runtime: Runtime,
+    is_json: bool,
+    invitation: str | None = None,
+    is_existing: bool = False,
+    is_disk_add: bool = False,
+) -> int:
+    """Install the service with this change.  The result is first checked as the service would check it at its start."""
+    parser = parser_of("dfs serve", "", SERVE)
+    plan = await runtime.threads.run(install.plan, change, partial(takes_value, parser), is_disk_add)
+    options, settings = await runtime.threads.run(_options_of, plan.after, parser)
+    options.json, options.join, options.existing = is_json, invitation, is_existing
+    _check_address(options)
+
+    machine = Machine(_serve_options(options, settings), runtime, partial(_log, False))
+    is_there = await machine.find_disks()
+    if is_there:  # or the unit that works would be restarted into the refusal
+        await runtime.threads.run(floor.check_members, bytes.fromhex(machine.cluster), _other_members(machine))
+    # No warning is printed here, because the service prints its own.
+    check_ports = partial(gateway_addresses_of, options, machine.interface, lambda _: None)
+    return await install.install(options, plan, machine, is_there, runtime, check_ports)
+
+
+def takes_value(parser: Parser, flag: str) -> bool:
+    return parser.takes(flag) and parser.takes_value(flag)
+
+
+def _options_of(service: Unit, parser: Parser) -> tuple[argparse.Namespace, Settings]:
+    """Return the options and settings with which a service starts.  This process takes on the service's folder and its
+    variables for dfs.  Blocks.  Raises UsageError, SettingError and CommandFailed.
+    """
+    arguments = service.arguments()
+    if not any(each.name == DISK for each in arguments):
+        raise UsageError(*NO_DISK)
+    for name in [name for name in os.environ if name.startswith("MINIO_")]:
+        del os.environ[name]
+    os.environ.update({name: text for name, text in service.environment().items() if name.startswith(OWN_VARIABLES)})
+    folder = service.value("WorkingDirectory").removeprefix("-")
+    os.chdir(folder if os.path.isdir(folder) else "/")
+
+    try:
+        options = parser.parse_args([each.text for each in arguments], common(None).parse_args([]))
+        _check(options)
+    except UsageError as error:
+        hint = "`systemctl cat dfs` shows its settings, and --without removes one. Nothing was changed"
+        raise UsageError(f"the service would not start: {error}", hint) from None
+    settings = settings_of(options)
+    options.disk_keys = disk_keys(settings[DISK_KEY_FILE])
+    return options, settings
+
+
+async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
+    log = partial(_log, settings[LOG_FORMAT] == "json")
+    _check_address(options)
 
     given = _serve_options(options, settings)
     if options.read_only:
@@ -487,20 +579,11 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         return await read_only.serve(options, given, gateway_addresses, runtime, log)
 
     machine = Machine(evolve(given, peers=options.peers or (), index_memory=options.index_memory), runtime, log)
-    first = from_environment(os.environ, {} if options.install else options.minio_variables)
+    first = from_environment(os.environ, options.minio_variables)
     for note in minio.notes(options.minio_variables, [*options.variables, *first.variables]):
         log(note)
-    if options.install and first:
-        raise UsageError("--install does not take DFS_ACCESS_KEY or DFS_BUCKETS", "use `dfs user add --access-key`")
 
     is_there = await machine.find_disks()
-    if options.install:
-        if is_there:  # or the unit that works would be restarted into the refusal
-            await runtime.threads.run(floor.check_members, bytes.fromhex(machine.cluster), _other_members(machine))
-        # No warning is printed here, because the service prints its own.
-        check_ports = partial(gateway_addresses_of, options, machine.interface, lambda _: None)
-        return await install.install(options, machine, is_there, given_settings(settings), runtime, check_ports)
-
     if options.existing and not is_there and not options.join:
         await wait_for_disks(machine, log)
         is_there = True

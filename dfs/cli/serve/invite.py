@@ -40,6 +40,7 @@ async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) 
     print(line, flush=True)
     print(
         "On the new machine, within an hour: dfs serve --join THIS-LINE DISK...\n"
+        "For a service, put sudo before that, and add --install.\n"
         f"It works once, and gives access to all files. `dfs user remove {login.user}` takes it back.",
         file=sys.stderr,
     )

@@ -12,6 +12,7 @@ import argparse
 import fcntl
 import glob
 import os
+import shlex
 import sys
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
@@ -31,6 +32,7 @@ from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address, parse_address
 from dfs.runtime.concurrency import pause
 from dfs.runtime.local_cluster import CHUNKS, KEY_FILE, METADATA, disk_of, is_metadata_disk
+from dfs.runtime.service_unit import service_user
 from dfs.runtime.units import format_size
 from dfs.serve import network
 from dfs.serve.contents import SET_ASIDE
@@ -120,7 +122,8 @@ def _refuse_metadata_disk(word: str, members: Collection[Mapping[str, Any]]) -> 
         name = disk_of(each["name"])
         folder = each["disk"]["folder"] if each["disk"] else ""
         if is_metadata_disk(name) and (word == name or folder == os.path.join(os.path.abspath(word), METADATA)):
-            raise CommandFailed(f"{word} holds only metadata", "start `dfs serve` without --metadata", 2)
+            hint = "start `dfs serve` without --metadata; for a service, `sudo dfs serve --install --without metadata`"
+            raise CommandFailed(f"{word} holds only metadata", hint, 2)
 
 
 def _dead_names(nodes: Collection[NodeInfo]) -> set[str]:
@@ -215,16 +218,32 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
     for name in unsure:
         advice = OUT_OF_REACH if name in dead else ELSEWHERE
         print(f"{name}: no longer part of the cluster, but it {MAY_HOLD_KEY}: {advice}")
+    if service_user() is not None:
+        _advise_service(names, [each for each in servers if each.get("label") and _is_on_this_machine(each)])
     return 0
+
+
+def _advise_service(retired: Collection[str], servers: Collection[Mapping[str, Any]]) -> None:
+    """Print the command after which this machine's service no longer looks for its retired disks.
+
+    :param servers: those of this machine, as they were before.
+    """
+    in_use = {_path_of(each) for each in servers if each["name"] not in retired}  # a new disk may be at the same path
+    flags = [word for path in sorted(set(map(_path_of, servers)) - in_use) for word in ("--without", path)]
+    if flags and in_use:
+        print(f"Tell the service:  {shlex.join(['sudo', 'dfs', 'serve', '--install', *flags])}")
+
+
+def _is_on_this_machine(server: Mapping[str, Any]) -> bool:
+    return bool(server["address"]) and not network.why_not_free(Address(parse_address(server["address"]).host, 0))
 
 
 def _is_here(server: Mapping[str, Any]) -> bool:
     """Whether a chunk server's disk is on this machine, and readable.  Its address is checked too, because other
     machines often have disks at the same paths.
     """
-    host = parse_address(server["address"]).host
     path = _path_of(server)
-    is_readable = not network.why_not_free(Address(host, 0)) and os.access(path, os.R_OK)
+    is_readable = _is_on_this_machine(server) and os.access(path, os.R_OK)
     return is_readable and os.path.exists(os.path.join(path, KEY_FILE))
 
 

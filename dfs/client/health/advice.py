@@ -75,8 +75,9 @@ END_READ_ONLY = Advice(
 NAME_MORE_DISKS = Advice(
     "See which files are affected, and start `dfs serve --read-only` with more disks.", commands=(("dfs", "fsck"),)
 )
+NAME_FOLDER = "Type `sudo dfs disk add FOLDER`, or without a service start `dfs serve` with that folder as well."
 ADD_DISK = {
-    "": "Start `dfs serve` again, with the folder of the new disk as well.",
+    "": f"Mount the new disk. {NAME_FOLDER}",
     CONTAINER: "Add it to `volumes` and to `command` of the container, and type `docker compose up -d`.",
     POD: "Raise `replicas` with `helm upgrade --reuse-values`.",
 }
@@ -266,7 +267,8 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, why_unused: str = "")
         mount = f"its cable and mount it again, or mount an empty disk {there}."
         if why_unused and why_unused != sentence_of(nothing_mounted(disk.path)):
             return Advice(why_unused, joined(f"If the disk is away or broken, check {mount}", how, keep, which, cause))
-        owner = "If the new disk needs another owner, `dfs status` prints the `chown` within a minute."
+        add = shlex.join(["sudo", "dfs", "disk", "add", disk.path or "FOLDER"])
+        owner = f"For a new disk type `{add}`, or without a service the `chown` that `dfs status` then prints."
         owner = "" if layout.platform(disk.host) else owner  # the image gives an empty volume to its user
         return Advice(f"Check {mount}", joined(how, owner, keep, which, why_unused, cause))
 
@@ -315,7 +317,7 @@ def take_out(disk: Disk, layout: Layout) -> list[Advice]:
     if layout.platform(disk.host) == POD:
         text = f"If no file would be lost, delete its claim and the pod {layout.machine_name(disk.host)}."
         return [Advice(text, otherwise)]
-    how = f" with `{shlex.join(['umount', '-l', disk.path])}`" if disk.path else ""
+    how = f" with `{shlex.join(['sudo', 'umount', '-l', disk.path])}`" if disk.path else ""
     then = "Then repair its file system and mount it again, or mount an empty disk there. Neither needs a restart."
     if layout.platform(disk.host):
         how = " on the host"
@@ -339,7 +341,7 @@ def after_replacement(layout: Layout, can_read: bool | None, obstacle: RepairObs
     :param obstacle: why no disk can take some of the missing pieces; None if all have a place.
     """
     if can_read is False:
-        how = "Mount it at another folder, and start `dfs serve` again with that folder as well."
+        how = f"Mount it at another folder. {NAME_FOLDER}"
         how = ADD_DISK[CONTAINER] if layout.platform() == CONTAINER else how
         return Advice("Keep the old disk, and bring it back.", joined("Some files cannot be repaired without it.", how))
     todo = WAIT_FOR_HEALING if obstacle is None else place_pieces(layout, obstacle)
@@ -533,7 +535,7 @@ def regain_quorum(layout: Layout) -> Advice:
 
     A lower scheme would let uploads in too, but it would lower the redundancy of the stored files as well.
     """
-    how = "For a new mount point, start `dfs serve` again with that folder as well."
+    how = f"A new mount point must be added. {NAME_FOLDER}"
     reason = ""
     if layout.platform():
         reason = ADD_DISK[layout.platform()]
@@ -620,7 +622,7 @@ def _start_gateway(name: str, layout: Layout) -> Advice:
     if layout.starter is not Starter.SERVE or host not in layout.machines:
         return Advice("Start the gateway again, and read its log.")
     text = f"Check that `dfs serve` runs on {layout.machine_name(host)}, and read its log."
-    return Advice(text, "It starts its gateway by itself. The log of a service is in `journalctl -u dfs`.")
+    return Advice(text, "It starts its gateway by itself. The log of a service is in `sudo journalctl -u dfs`.")
 
 
 def _renew_key(name: str, layout: Layout) -> Advice:
@@ -736,7 +738,9 @@ def for_alarm(kind: ProblemKind, subject: str, layout: Layout, leader: str | Non
     if kind is ProblemKind.UNUSED_FOLDER:
         machine = layout.machine_name(subject.partition(":/")[0])
         text = f"To end this problem without using the folder, start `dfs serve` without it on {machine}."
-        return [Advice(text, "That changes nothing in the folder.")]
+        remove = shlex.join(["sudo", "dfs", "serve", "--install", "--without", f"/{subject.partition(':/')[2]}"])
+        service = "" if layout.platform() else f"For a service, type `{remove}`."
+        return [Advice(text, joined("That changes nothing in the folder.", service))]
     return [CURES[kind]] if kind in CURES else []
 
 
@@ -803,7 +807,8 @@ def _faster_metadata(facts: Facts) -> list[Advice]:
         return []
     reason = (
         f"It takes about {format_size(length)} on a spinning disk, where each lookup may cost a seek. Start "
-        f"`dfs serve` again with `--metadata FOLDER`, on an SSD that has {format_size(4 * length)} free."
+        f"`dfs serve` again with `--metadata FOLDER`, on an SSD that has {format_size(4 * length)} free. "
+        "For a service, type `sudo dfs serve --install --metadata FOLDER`."
     )
     return [Advice("Put the metadata on an SSD.", reason)]
 

@@ -14,7 +14,7 @@ from dfs.runtime.container import CONTAINER, POD
 from dfs.runtime.local_cluster import is_metadata_disk
 
 UNKNOWN_KEY_FILE = "KEY_FILE"
-BESIDE_SERVE = "Type it as the user of `dfs serve`. A `dfs serve` that is running need not be stopped."
+BESIDE_SERVE = "Type it as the user of `dfs serve`, or as one with sudo beside a service. dfs need not be stopped."
 PLACES = {CONTAINER: "in the container on {}", POD: "in the pod {}"}
 
 

@@ -9,18 +9,16 @@ import shutil
 import sys
 from itertools import product
 from pathlib import Path
-from subprocess import run
 
 from attrs import evolve
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.task import Clock
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import fake_runtime
 from dfs.cli.connect import no_cluster
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.parse import parse
-from dfs.cli.serve import install
 from dfs.cli.serve.command import gateway_addresses_of
 from dfs.cli.serve.invite import parse_invitation
 from dfs.cli.serve.retire import meant
@@ -582,6 +580,7 @@ class CommandTests(SynchronousTestCase):
             "--gateway 70000 a",
             "--name Big_Box a",
             "--recover --install a",
+            "--without gateway a",
             "--processes 0 a",
             "--gateway-processes 0 a",
             "--gateway-processes 17 a",
@@ -614,36 +613,3 @@ class CommandTests(SynchronousTestCase):
             self.assertEqual(meant(word, servers), set(names.split()))
         for word, code in (("/x", 2), ("/", 3), ("c", 3), ("", 3)):
             self.assertEqual(self.assertRaises(CommandFailed, meant, word, servers).exit_code, code, word)
-
-    def unit(self):
-        options = parse(["serve", "--install", "--join", "secret", "--gateway", "8000", "/mnt/a", "/mnt/50% $x"])
-        return install.unit_text(options, {"DFS_TRASH": "30d"}, "dfs")
-
-    def test_unit(self):
-        """The unit has the flags, disks and settings, but no invitation, and never makes a cluster."""
-        command = f'{sys.executable} -P -m dfs.cli.entry serve --existing --gateway=8000 /mnt/a "/mnt/50%% $$x"'
-        self.assertIn(f"Environment=DFS_TRASH=30d\nExecStart={command}\n", self.unit())
-
-    def test_unit_with_mirror(self):
-        """The unit keeps a mirror as one word."""
-        options = parse(["serve", "--install", "--mirror", "m 's3://b/a b'", "/mnt/a"])
-        self.assertIn("""--existing "--mirror=m 's3://b/a b'" /mnt/a""", install.unit_text(options, {}, "dfs"))
-
-    def test_unit_with_metadata(self):
-        """The folder comes from the flag or the environment, is waited for at boot, and is never a data disk too."""
-        self.patch(os, "environ", {**os.environ, "DFS_METADATA": "/mnt/ssd/"})
-        for flag, folder in (([], "ssd"), (["--metadata", "/mnt/b"], "b")):
-            text = install.unit_text(parse(["serve", "--install", *flag, "/mnt/a", f"/mnt/{folder}"]), {}, "dfs")
-            self.assertIn(f"--existing --metadata=/mnt/{folder} /mnt/a\n", text)
-            self.assertIn(f"mnt-{folder}.mount", text)
-        for words in (["/mnt/ssd"], ["--metadata", "", "/mnt/a"]):
-            self.assertRaises(UsageError, parse, ["serve", *words])
-
-    def test_systemd_takes_it(self):
-        """systemd finds no fault in the unit."""
-        if shutil.which("systemd-analyze") is None:
-            raise SkipTest("systemd-analyze is not installed")
-        path = Path(f"{self.mktemp()}.service").absolute()
-        path.write_text(self.unit())
-        done = run(["systemd-analyze", "verify", path], capture_output=True, text=True, check=False)
-        self.assertEqual((done.returncode, path.name in done.stderr), (0, False), done.stderr)

@@ -7,62 +7,69 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.errors import CommandFailed
+from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.parse import parse
-from dfs.cli.serve import install
+from dfs.cli.serve import accounts, install, systemd
+from dfs.cli.serve.test.test_unit import OF_0_6_0, TAKES_VALUE, change, first_unit, installed
 from dfs.runtime import service_unit
 
 
-class UnitTests(SynchronousTestCase):
-    def test_mounts(self):
-        """The unit waits for every mount on the way to a disk or the disk key, and requires none."""
-        options = parse(["serve", "--install", "/.my-disks/ä 1"])
-        text = install.unit_text(options, {"DFS_DISK_KEY_FILE": "/k"}, "dfs")
-        self.assertIn("\n" + r"After=\x2emy\x2ddisks-\xc3\xa4\x201.mount \x2emy\x2ddisks.mount k.mount" + "\n", text)
-        self.assertNotIn("Requires", text)
-
-    def test_reload(self):
-        """`systemctl reload` sends SIGHUP to the main process."""
-        text = install.unit_text(parse(["serve", "--install", "/disk"]), {}, "dfs")
-        self.assertRegex(text, r"(?m)^ExecReload=.*kill -HUP \$+MAINPID")
-
+class InstallTests(SynchronousTestCase):
     def test_home(self):
         """It is that of the unit's user.  Without a unit there is none."""
         self.patch(service_unit, "UNIT_FILE", self.mktemp())
         self.assertEqual(service_unit.service_home(), "")
-        Path(service_unit.UNIT_FILE).write_text(install.unit_text(parse(["serve", "--install", "/disk"]), {}, "root"))
+        Path(service_unit.UNIT_FILE).write_text(first_unit("/disk"))
         self.assertEqual(service_unit.service_home(), str(Path("~root").expanduser()))
 
-    def test_domains(self):
-        """The unit has all of them."""
-        options = parse(["serve", "--install", "--domain=A.test,b.test", "--domain=c.test", "/disk"])
-        self.assertIn("--domain=a.test,b.test,c.test", install.unit_text(options, {}, "dfs"))
-
     def test_own_ports(self):
-        """All ports of the service that runs are free for its successor."""
-        self.assertEqual(install._ports_of(["--gateway=[::1]:80", "--console=9001", "/disk"]), {80, 9001, 9443})
+        """All ports of the service that runs are free for its successor, wherever they are set."""
+        service = installed(OF_0_6_0.replace("=127.0.0.1:9000 --https=off", " [::1]:80"), DFS_CONSOLE="9001")
+        self.assertEqual(install._ports_of(service), {80, 9001, 9443})
 
     def test_left_out(self):
-        """A disk of this cluster that is there must be named.  A missing one, or one of the former unit, is told."""
+        """A disk of this cluster that is there must be named.  A missing one is told."""
         folder = Path(self.mktemp()).resolve()
-        here, gone = folder / "50% $x", str(folder / "gone")
+        here, gone = folder / "here", str(folder / "gone")
         here.mkdir(parents=True)
         for name in ("disk.json", "cluster.key"):
             (here / name).touch()
-        self.assertIn(str(here), self.assertRaises(CommandFailed, install._left_out, [], [str(here)], []).message)
-        self.assertEqual(install._left_out([str(here), gone], [str(here), gone], [str(here)]), [])
-        self.patch(install, "UNIT_FILE", str(folder / "unit"))
-        (folder / "unit").write_text(install.unit_text(parse(["serve", "--install", str(here)]), {}, "dfs"))
-        missing, former = install._left_out([], [gone], install._former_command())
-        self.assertEqual((gone in missing, former.endswith(str(here))), (True, True))
+        self.assertIn(str(here), self.assertRaises(CommandFailed, install._left_out, [], [str(here)]).message)
+        self.assertEqual(install._left_out([str(here), gone], [str(here), gone]), [])
+        (missing,) = install._left_out([], [gone])
+        self.assertIn(gone, missing)
+
+    def test_disk_without_service(self):
+        """`dfs disk add` installs no service, and takes nothing but folders."""
+        self.patch(install, "UNIT_FILE", self.mktemp())
+        error = self.assertRaises(CommandFailed, install.plan, change("/mnt/c"), TAKES_VALUE, True)
+        self.assertEqual((error.exit_code, "start `dfs serve`" in error.hint), (2, True))
+        for words in ([], ["nas2:/mnt/a"], ["--meta=a:1", "/mnt/a"]):
+            self.assertRaises(UsageError, parse, ["disk", "add", *words])
+
+    def test_link(self):
+        """The link to the program replaces one that leads nowhere, but no other program."""
+        folder = Path(self.mktemp()).absolute()
+        folder.mkdir()
+        link, program = folder / "link", folder / "dfs"
+        program.touch()
+        self.patch(accounts, "LINK", str(link))
+        self.patch(accounts, "program", lambda: str(program))
+        link.symlink_to("removed")
+        accounts.link_program()
+        self.assertEqual(link.readlink(), program)
+        link.unlink()
+        link.write_text("another")
+        self.assertRaises(CommandFailed, accounts.link_program)
+        self.assertEqual(link.read_text(), "another")
 
     def test_service_that_does_not_serve(self):
         """The wait ends with what the service has said, and leaves it running."""
-        self.patch(install, "_output", lambda *_: "dfs: nothing is served")
-        self.patch(install, "_invocation", lambda: "1")
-        self.patch(install, "_run", self.fail)
+        self.patch(systemd, "_output", lambda *_: "dfs: nothing is served")
+        self.patch(systemd, "present_start", lambda: "1")
+        self.patch(systemd, "run", self.fail)
         runtime = SimpleNamespace(reactor=Clock(), threads=SimpleNamespace(run=maybeDeferred))
-        waiting = Deferred.fromCoroutine(install._first_start("1", runtime))
-        runtime.reactor.pump([install.START_TIMEOUT, 1])
+        waiting = Deferred.fromCoroutine(systemd.first_start("1", runtime))
+        runtime.reactor.pump([systemd.START_TIMEOUT, 1])
         error = self.failureResultOf(waiting, CommandFailed).value
         self.assertEqual((error.exit_code, "nothing is served" in error.message), (5, True))

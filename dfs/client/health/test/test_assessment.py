@@ -629,7 +629,9 @@ class AdviceTests(SynchronousTestCase):
     def test_words_for_a_dead_disk(self):
         """Only `dfs serve` names the user who must own a new disk.  The losses that are survived are further ones."""
         health = assess(served("dead", silent=[0], files=[SHARDS]))
-        self.assertRegex(health.problems[0].sentence, "at /mnt/1. Neither needs a restart. .*prints the `chown`")
+        self.assertRegex(
+            health.problems[0].sentence, "at /mnt/1. Neither needs a restart. .*`sudo dfs disk add /mnt/1`.*`chown`"
+        )
         self.assertNotIn("sudo chown", health.problems[0].sentence)
         refused = (Alarm("unused-folder", "a:/mnt/1", "/mnt/1 cannot be written: run `sudo chown anna /mnt/1`"),)
         self.assertIn("`sudo chown anna /mnt/1`", assess(served("dead", alarms=refused)).problems[0].sentence)
@@ -696,7 +698,7 @@ class AdviceTests(SynchronousTestCase):
     def test_end_of_a_read_only_disk(self):
         """Under `dfs serve` the owner is told how to take it out, and that uploads wait for that."""
         refused, disk = assess(served("read-only", hosts="aa", seats=(1,), scheme=TWO)).problems
-        self.assertIn("`umount -l /mnt/1`", disk.advice[1].text)
+        self.assertIn("`sudo umount -l /mnt/1`", disk.advice[1].text)
         self.assertIn("once /mnt/1 on nasa is unmounted", refused.advice[1].text)
         for other in (served("read-only", "read-only", hosts="aa", seats=(1,)), facts("read-only", hosts="ab")):
             self.assertEqual(len(assess(other).problems[0].advice), 1)

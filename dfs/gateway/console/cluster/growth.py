@@ -115,8 +115,10 @@ def disk_steps(layout: Layout, host: str, folder: str) -> list[Document]:
             _step("Then start the container anew:", "docker", "compose", "up", "-d"),
         ]
     return [
-        _step(f"On {name}, stop `dfs serve`. Start it with the same flags and all disks:", "dfs", "serve", *disks),
-        _step("If it runs as a service, type this instead:", "sudo", "dfs", "serve", "--install", *disks),
+        _step(f"Mount the disk on {name}, and type this there:", "sudo", "dfs", "disk", "add", folder),
+        _step(
+            "If dfs is no service there, stop it. Start it with the same flags and all disks:", "dfs", "serve", *disks
+        ),
     ]
 
 

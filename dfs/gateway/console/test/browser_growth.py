@@ -43,8 +43,9 @@ class Webhook(BaseHTTPRequestHandler):
 
 class GrowthTests(BrowserCase):
     def shown_command(self, title):
-        """The words after `dfs serve` in the first command of a section."""
-        words = shlex.split(self.page.get_by_role("region", name=title).locator(".command code").first.inner_text())
+        """The words after `dfs serve` in the one command of a section that begins so."""
+        commands = self.page.get_by_role("region", name=title).locator(".command code")
+        words = shlex.split(commands.filter(has_text=re.compile("^dfs serve ")).inner_text())
         self.assertEqual(words[:2], ["dfs", "serve"])
         return words[2:]
 
@@ -64,6 +65,7 @@ class GrowthTests(BrowserCase):
         self.sees("main", "Give the whole path")
         self.answer("Where the new disk is mounted", second, "Show the command")
         words = self.shown_command("Add a disk")
+        self.sees("main", "sudo dfs disk add ")
         self.answer("Where its first disk is mounted", other, "Make an invitation")
         invited = self.shown_command("Add a machine")
         self.sees("main", "Other machines cannot reach this cluster")

@@ -131,7 +131,8 @@ class GrowthTests(SynchronousTestCase):
     def test_new_disk(self):
         """The command names all disks of that machine, quoted. A hand-started server gets a free name and port."""
         layout = served(hosts="aabb").layout
-        self.assertEqual(disk_steps(layout, "b", "/new disk")[0]["command"], "dfs serve /mnt/3 /mnt/4 '/new disk'")
+        commands = [step["command"] for step in disk_steps(layout, "b", "/new disk")]
+        self.assertEqual(commands, ["sudo dfs disk add '/new disk'", "dfs serve /mnt/3 /mnt/4 '/new disk'"])
         for host, folder in (("c", "/new"), ("b", "/mnt/3")):
             self.assertRaises(HttpError, disk_steps, layout, host, folder)
         layout = facts(hosts="ab", seats=(0,)).layout
