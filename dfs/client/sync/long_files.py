@@ -12,6 +12,7 @@ from typing import Any
 from twisted.internet.defer import CancelledError, Deferred, DeferredQueue
 
 from dfs.client.sync.compare import Change
+from dfs.runtime.cleanup import Afterwards
 from dfs.runtime.concurrency import cancel_each, gather
 from dfs.runtime.locks import Semaphore
 
@@ -75,12 +76,12 @@ class LongFiles:
                 self._room.release()
                 self.begun.add(change.path)
                 try:
-                    await copy(change)
+                    with Afterwards(turns.release):
+                        await copy(change)
                 except Paused:
                     break
                 finally:
                     self.begun.remove(change.path)
-                    turns.release()
                 self.paths.remove(change.path)
             self._queue.put(None)  # for the next worker
 
