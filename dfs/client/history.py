@@ -262,18 +262,53 @@ class History:
     ) -> HistorySettings:
         """Change what a top folder keeps.  What is None stays as it is; ``fs.folders.info`` shows the settings.
 
-        :param keep: the window, in seconds: every moment that is younger can be read and restored.  0 ends it.
-        :param schedules: at most four, in place of those that it has.  Snapshots that were taken stay.
+        The folder ``"/"`` has the default window and schedules of all present and future buckets.  A bucket's own
+        setting wins, also if it is off; :meth:`use_default` ends it.
+
+        :param keep: the window, in seconds: every moment that is younger can be read and restored.  0 turns it off.
+        :param schedules: at most four, in place of those that it has, and none to turn them off.  Snapshots that were
+            taken stay.
         :param feed: whether it records its changes for :meth:`changes`.
         """
-        former = (await self._client.folders.info(folder)).settings.history
-        wanted = HistorySettings(
-            former.window_ms if keep is None else milliseconds(keep),
-            former.schedules if schedules is None else tuple(schedules),
-            former.feed if feed is None else feed,
-        )
-        await self._change(m.SetHistory, m.Done, folder, wanted, former)
+        folder = "" if folder == "/" else folder
+        info = await self._client.folders.info(folder)
+        default = info.default_history
+        if not folder and default is None:
+            raise BadRequest("this cluster has no default for history yet", "upgrade all its servers to 0.7.0")
+
+        # Of a bucket that is gone nothing is recorded, unless it would inherit something otherwise.
+        wanted = info.settings.history
+        if keep is not None:
+            is_recorded = bool(folder) and default is not None and (info.exists or default.window_ms > 0)
+            window_ms = milliseconds(keep)
+            wanted = evolve(wanted, window_ms=window_ms, is_window_off=is_recorded and not window_ms)
+        if schedules is not None:
+            is_recorded = bool(folder) and default is not None and (info.exists or bool(default.schedules))
+            wanted = evolve(wanted, schedules=tuple(schedules), are_schedules_off=is_recorded and not schedules)
+        if feed is not None:
+            wanted = evolve(wanted, feed=feed)
+        await self._set(folder, wanted, info.settings.history)
         return wanted
+
+    async def use_default(self, folder: str, *, keep: bool = True, schedules: bool = True) -> HistorySettings:
+        """Have a bucket inherit the default again: its window with ``keep``, and its schedules with ``schedules``.  If
+        the default keeps less than the bucket did, the rest is erased.
+        """
+        if not folder.strip("/"):
+            raise BadRequest("the default inherits nothing", "name a bucket")
+        former = wanted = (await self._client.folders.info(folder)).settings.history
+        if keep:
+            wanted = evolve(wanted, window_ms=0, is_window_off=False)
+        if schedules:
+            wanted = evolve(wanted, schedules=(), are_schedules_off=False)
+        await self._set(folder, wanted, former)
+        return wanted
+
+    async def _set(self, folder: str, wanted: HistorySettings, former: HistorySettings) -> None:
+        check_name(folder or "/")
+        await self._context.mutate(
+            lambda operation: m.SetHistory(operation, under(folder), wanted, former), m.Done, repeatable=False
+        )
 
     async def drop(self, folder: str, before: Past = "now", *, versions: bool = False) -> list[Snapshot]:
         """Give up the past of a top folder before a moment, to get its space back: the window, the trash and the

@@ -68,6 +68,7 @@ SPARING_LEVEL = LEVEL_9  # after a fork, the trash keeps what the other branch m
 MIRROR_ALARM_LEVEL = LEVEL_9  # a mirror's errors are timed, its default alarm is an hour, and advice on space names it
 FAILED_START_LEVEL = LEVEL_9  # ReportDisks names the servers that cannot start
 DISK_STATS_LEVEL = LEVEL_9  # a chunk server reports its disk's errors, damaged replicas and last scrub
+DEFAULT_HISTORY_LEVEL = LEVEL_9  # buckets inherit a window of history and schedules of snapshots
 
 LEVEL = LEVEL_9
 """This program's feature level: no ``Since`` in its messages is higher."""

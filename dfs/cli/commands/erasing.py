@@ -70,8 +70,9 @@ async def _holders(client: Client, name: str, file_id: int, is_trashed: bool) ->
         return found
 
     now_ms = (await client.history.moment(folder, partial=True)).wall_ms
-    settings = (await client.folders.info(folder)).settings
-    window_ms = settings.history.window_ms
+    info = await client.folders.info(folder)
+    settings = info.settings
+    window_ms = info.history.window_ms
     snapshots = await _showing(client, name, file_id, kept.until)
 
     obstacles = [f"the mirror {each.mirror} keeps it until its next round" for each in snapshots if each.mirror]

@@ -23,6 +23,7 @@ from dfs.protocol.values import LAST_DATE_MS, Lock, LockMode
 from dfs.runtime.interfaces import Runtime
 
 MODES = ("governance", "compliance")
+INHERITED = " (inherited from /)"
 
 
 def top(text: str) -> str:
@@ -34,6 +35,11 @@ def top(text: str) -> str:
     return folder
 
 
+def top_or_default(text: str) -> str:
+    """Parse the name of a bucket, or ``/`` for the default of all buckets, which is kept in the folder ""."""
+    return "" if text == "/" else top(text)
+
+
 def label(text: str) -> str:
     """Check the label of a snapshot, for argparse."""
     if not 0 < len(flags.prefix(text).encode()) < 256:
@@ -43,6 +49,15 @@ def label(text: str) -> str:
 
 def folder_flag(parser: Parser) -> None:
     parser.add_argument("folder", type=top, help="a bucket")
+
+
+def folder_or_default_flag(parser: Parser) -> None:
+    parser.add_argument("folder", type=top_or_default, help="a bucket, or / for the default of all buckets")
+
+
+def check_inheriting(options: argparse.Namespace) -> None:
+    if options.default and not options.folder:
+        raise UsageError("--default is for a bucket", "end the default itself with --off")
 
 
 def bypass_flag(parser: Parser) -> None:
@@ -60,7 +75,7 @@ async def known_folder(client: Client, folder: str) -> FolderInfo:
     """
     info = await client.folders.info(folder)
     is_set = info.settings.versioning or info.settings.history != HistorySettings()
-    if not (info.exists or is_set or info.past != PastUsage()):
+    if folder and not (info.exists or is_set or info.past != PastUsage()):
         raise FileNotFound(f"there is no folder {folder!r}", "check the name, or make it first with `dfs mkdir`")
     return info
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
-from dfs.cli.confirm import yes_flag
+from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.history import shared
 from dfs.cli.history.shared import known_folder, lock_document, lock_text, report
@@ -19,7 +19,7 @@ from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
 from dfs.client.history import milliseconds
 from dfs.client.times import show_time
-from dfs.protocol.messages.folders import Schedule
+from dfs.protocol.messages.folders import FolderInfo, HistorySettings, Schedule
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
 from dfs.protocol.values import Lock
 from dfs.runtime.interfaces import Runtime
@@ -35,6 +35,13 @@ def schedules_text(schedules: Sequence[Schedule]) -> str:
         for each in schedules
     ]
     return "; ".join(said) or "no schedule"
+
+
+def schedules_in_force_text(info: FolderInfo) -> str:
+    """Format a bucket's schedules, and say if they are inherited."""
+    schedules = info.history.schedules
+    is_inherited = bool(schedules) and info.settings.history.inherits_schedules
+    return schedules_text(schedules) + shared.INHERITED * is_inherited
 
 
 def schedules_document(schedules: Sequence[Schedule]) -> list[dict[str, float]]:
@@ -61,7 +68,7 @@ async def create(client: Client, options: argparse.Namespace, runtime: Runtime) 
 
 
 async def show(client: Client, options: argparse.Namespace) -> int:
-    schedules = (await known_folder(client, options.folder)).settings.history.schedules
+    info = await known_folder(client, options.folder)
     snapshots = await client.history.snapshots(options.folder)
     if options.json:
         for each in snapshots:
@@ -69,8 +76,8 @@ async def show(client: Client, options: argparse.Namespace) -> int:
         return 0
     rows = [(printable(each.label), show_time(each.wall_ms), lock_text(each.lock)) for each in snapshots]
     print(table([("label", "time", "lock"), *rows]) if rows else f"{printable(options.folder)} has no snapshot")
-    if schedules:
-        print(f"schedule: {schedules_text(schedules)}")
+    if info.history.schedules:
+        print(f"schedule: {schedules_in_force_text(info)}")
     return 0
 
 
@@ -79,10 +86,35 @@ async def delete(client: Client, options: argparse.Namespace) -> int:
     return report(options, f"deleted the snapshot {printable(options.label)}", label=options.label)
 
 
-async def schedule(client: Client, options: argparse.Namespace) -> int:
+async def schedule(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
+    """`dfs snapshot schedule`: change the schedules of a bucket, or the default.  Asks before a change that involves
+    the default keeps fewer snapshots.
+    """
     folder = options.folder
+    info = await known_folder(client, folder)
+    former = info.history.schedules
+    default = (info.default_history or HistorySettings()).schedules
+    schedules = default if options.default else _changed(former, options)
+
+    counts = {each.every_ms: each.count for each in former}
+    is_fewer = any(each.count < counts.get(each.every_ms, 0) for each in schedules)
+    if is_fewer and (options.default or not folder):
+        where = printable(folder) or "every bucket that inherits the schedule"
+        await confirm(options, runtime, f"keeping fewer snapshots erases the oldest ones of {where}")
+
+    if options.default:
+        await client.history.use_default(folder, keep=False)
+    else:
+        await client.history.configure(folder, schedules=schedules)
+    whose = printable(folder) or "every bucket without a schedule of its own"
+    message = f"snapshots of {whose}: {schedules_text(schedules)}{shared.INHERITED * options.default}"
+    return report(options, message, folder=folder or "/", schedules=schedules_document(schedules))
+
+
+def _changed(former: Sequence[Schedule], options: argparse.Namespace) -> tuple[Schedule, ...]:
+    """The schedules after the change that --every, --count and --off ask for.  Raises FileNotFound, UsageError."""
+    folder = options.folder or "/"
     every_ms = milliseconds(options.every or 0)
-    former = (await known_folder(client, folder)).settings.history.schedules
     schedules = [each for each in former if options.every is not None and each.every_ms != every_ms]
     if options.off and options.every is not None and len(schedules) == len(former):
         raise FileNotFound(f"{folder!r} has no such schedule", f"it has: {schedules_text(former)}")
@@ -90,9 +122,7 @@ async def schedule(client: Client, options: argparse.Namespace) -> int:
         schedules.append(Schedule(every_ms, options.count, options.after_rounds))
     if len(schedules) > MAX_SCHEDULES:
         raise UsageError(f"a folder has at most {MAX_SCHEDULES} schedules", "remove one with --every PERIOD --off")
-    await client.history.configure(folder, schedules=sorted(schedules, key=lambda each: each.every_ms))
-    message = f"snapshots of {printable(folder)}: {schedules_text(schedules)}"
-    return report(options, message, folder=folder, schedules=schedules_document(schedules))
+    return tuple(sorted(schedules, key=lambda each: each.every_ms))
 
 
 def _count(text: str) -> int:
@@ -116,17 +146,22 @@ def _delete_flags(parser: Parser) -> None:
 
 
 def _schedule_flags(parser: Parser) -> None:
-    shared.folder_flag(parser)
+    shared.folder_or_default_flag(parser)
     parser.add_argument("--every", type=flags.age, metavar="PERIOD", help="such as 15min, 1h or 1d")
     change = parser.add_mutually_exclusive_group(required=True)
     change.add_argument("--count", type=_count, metavar="N", help="keep the newest N of these snapshots")
     change.add_argument("--off", action="store_true", help="remove all schedules, or that of --every; snapshots stay")
+    change.add_argument("--default", action="store_true", help="inherit the schedules of / again")
     parser.add_argument(
         "--after-rounds", action="store_true", help="in a mirror's copy: take each when a round has been finished"
     )
+    yes_flag(parser)
 
 
 def _check_schedule(options: argparse.Namespace) -> None:
+    shared.check_inheriting(options)
+    if options.default and (options.every is not None or options.after_rounds):
+        raise UsageError("--default takes all schedules from /", "leave out --every and --after-rounds")
     if options.count and options.every is None:
         raise UsageError("--count needs --every", "as in --every 1d --count 7")
 
@@ -135,5 +170,9 @@ SNAPSHOT = (
     Action("create", "Keep a bucket as it is now. Nothing is copied.", Command(create, _create_flags)),
     Action("list", "List the snapshots and schedules of a bucket.", Command(show, shared.folder_flag)),
     Action("delete", "Delete a snapshot, and the files that only it holds.", Command(delete, _delete_flags)),
-    Action("schedule", "Take snapshots regularly.", Command(schedule, _schedule_flags, _check_schedule)),
+    Action(
+        "schedule",
+        "Take snapshots of a bucket, or of every bucket, regularly.",
+        Command(schedule, _schedule_flags, _check_schedule),
+    ),
 )

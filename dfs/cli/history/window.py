@@ -14,34 +14,45 @@ from dfs.cli.files.past import TIMES
 from dfs.cli.history import shared
 from dfs.cli.history.locks import locking_document, locking_text
 from dfs.cli.history.shared import known_folder, lock_text, report
-from dfs.cli.history.snapshots import schedules_document, schedules_text
+from dfs.cli.history.snapshots import schedules_document, schedules_in_force_text, schedules_text
 from dfs.cli.history.versions import STATES
 from dfs.cli.output import count, printable, table
 from dfs.cli.output import show_time as utc_time
 from dfs.client.admin.users import principal_of
 from dfs.client.api import Client
 from dfs.client.times import show_time
-from dfs.protocol.messages import Right
+from dfs.protocol.messages import FolderInfo, HistorySettings, Right
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
+
+NO_RETENTION = "none; set one with `dfs history set --keep`"
 
 
 async def show(client: Client, options: argparse.Namespace) -> int:
     """`dfs history show`: print how far back a bucket can be restored, its history settings, and the space that history
     takes.
     """
+    return await _show(client, options, await known_folder(client, options.folder))
+
+
+async def _show(client: Client, options: argparse.Namespace, info: FolderInfo) -> int:
     folder = options.folder
-    info = await known_folder(client, folder)
+    if not folder:
+        return _show_default(options, info.history)
+
     snapshots = await client.history.snapshots(folder)
     settings = info.settings
     past = info.past
-    window = info.settings.history.window_ms / 1000
+    window = info.history.window_ms / 1000
+    schedules = info.history.schedules
+    is_window_inherited = bool(window) and settings.history.inherits_window
+    are_schedules_inherited = bool(schedules) and settings.history.inherits_schedules
     since_ms = (await client.history.moment(folder)).exact_from_ms + 999
     rows: list[tuple[str, ...]] = [
         ("folder", printable(folder)),
         ("undo", f"to any time from {show_time(since_ms)} on"),
-        ("retention", format_duration(window) if window else "none; set one with `dfs history set --keep`"),
-        ("snapshots", f"{len(snapshots)}; {schedules_text(settings.history.schedules)}"),
+        ("retention", _retention_text(info)),
+        ("snapshots", f"{len(snapshots)}; {schedules_in_force_text(info)}"),
         ("versioning", STATES[settings.versioning]),
         ("locks", locking_text(settings.locking)),
         ("feed", "on" if settings.history.feed else "off"),
@@ -60,7 +71,8 @@ async def show(client: Client, options: argparse.Namespace) -> int:
         complete_from=utc_time(since_ms),
         keep_seconds=window,
         snapshots=len(snapshots),
-        schedules=schedules_document(settings.history.schedules),
+        schedules=schedules_document(schedules),
+        inherited={"keep": is_window_inherited, "schedules": are_schedules_inherited},
         versioning=settings.versioning.name.lower(),
         locking=locking_document(settings.locking),
         feed=settings.history.feed,
@@ -68,15 +80,44 @@ async def show(client: Client, options: argparse.Namespace) -> int:
     )
 
 
+def _retention_text(info: FolderInfo) -> str:
+    own = info.settings.history
+    if own.is_window_off:
+        return "off for this bucket; set one with `dfs history set --keep` or `--default`"
+    if not info.history.window_ms:
+        return NO_RETENTION
+    return format_duration(info.history.window_ms / 1000) + shared.INHERITED * own.inherits_window
+
+
+def _show_default(options: argparse.Namespace, default: HistorySettings) -> int:
+    window = default.window_ms / 1000
+    rows: list[tuple[str, ...]] = [
+        ("default", "for every bucket without a setting of its own"),
+        ("retention", format_duration(window) if window else NO_RETENTION),
+        ("snapshots", schedules_text(default.schedules)),
+    ]
+    schedules = schedules_document(default.schedules)
+    return report(options, table(rows), folder="/", keep_seconds=window, schedules=schedules)
+
+
 async def change(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
     """`dfs history set`: change how long a bucket keeps every change, and whether it has a feed.  Asks before it
     shortens that time.
     """
-    window = (await known_folder(client, options.folder)).settings.history.window_ms / 1000
-    if options.keep is not None and options.keep < window:
-        await confirm(options, runtime, f"history is kept for {format_duration(window)}; less erases older files")
-    await client.history.configure(options.folder, keep=options.keep, feed=options.feed)
-    return await show(client, options)
+    folder = options.folder
+    info = await known_folder(client, folder)
+    window = info.history.window_ms / 1000
+    keep = (info.default_history or HistorySettings()).window_ms / 1000 if options.default else options.keep
+    if keep is not None and keep < window:
+        where = "" if folder else " in every bucket that inherits it"
+        consequence = f"history is kept for {format_duration(window)}; less erases older files{where}"
+        await confirm(options, runtime, consequence)
+
+    if options.keep is not None or options.feed is not None:
+        await client.history.configure(folder, keep=options.keep, feed=options.feed)
+    if options.default:
+        await client.history.use_default(folder, schedules=False)
+    return await _show(client, options, await client.folders.info(folder))
 
 
 async def drop(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
@@ -107,20 +148,24 @@ def _window(text: str) -> float:
 
 
 def _set_flags(parser: Parser) -> None:
-    shared.folder_flag(parser)
+    shared.folder_or_default_flag(parser)
     window = parser.add_mutually_exclusive_group()
     window.add_argument("--keep", type=_window, metavar="AGE", help="keep every moment for this long, such as 30d")
     window.add_argument("--off", action="store_true", help="keep no history; with --feed, turn the feed off instead")
+    window.add_argument("--default", action="store_true", help="inherit the retention of / again")
     parser.add_argument("--feed", action=argparse.BooleanOptionalAction, help="record the changes, for watchers")
     yes_flag(parser)
 
 
 def _check_set(options: argparse.Namespace) -> None:
+    shared.check_inheriting(options)
+    if not options.folder and options.feed is not None:
+        raise UsageError("the feed has no default", "name a bucket")
     if options.off and options.feed:
         options.feed = False
     elif options.off:
         options.keep = 0.0
-    if options.keep is None and options.feed is None:
+    if options.keep is None and options.feed is None and not options.default:
         raise UsageError("say what to change", "as in `dfs history set photos/ --keep 30d`")
 
 
@@ -135,8 +180,12 @@ HISTORY = (
     Action(
         "show",
         "Show how far back a bucket can be restored, and the space that this takes.",
-        Command(show, shared.folder_flag),
+        Command(show, shared.folder_or_default_flag),
     ),
-    Action("set", "Set how long a bucket keeps every change.", Command(change, _set_flags, check=_check_set)),
+    Action(
+        "set",
+        "Set how long a bucket, or every bucket, keeps every change.",
+        Command(change, _set_flags, check=_check_set),
+    ),
     Action("drop", "Erase the older history of a bucket, to free its space.", Command(drop, _drop_flags)),
 )

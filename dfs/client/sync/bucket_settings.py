@@ -333,15 +333,15 @@ OTHER_PROPERTIES = BucketSetting(  # such as the record of an import
 )  # fmt: skip
 
 WINDOW = BucketSetting(
-    title="window of history", stored=("settings.history.window_ms",),
-    get=lambda stored: stored.settings.history.window_ms or None,
+    title="window of history", stored=("settings.history.window_ms", "settings.history.is_window_off"),
+    get=lambda stored: None if stored.settings.history.inherits_window else stored.settings.history.window_ms,
     set=lambda client, folder, value: client.history.configure(folder, keep=value / 1000),
     rename=CARRIED, undo=CARRIED, mirror=CARRIED, imports=ABSENT,
 )  # fmt: skip
 
 SCHEDULES = BucketSetting(
-    title="snapshot schedules", stored=("settings.history.schedules",),
-    get=lambda stored: stored.settings.history.schedules or None,
+    title="snapshot schedules", stored=("settings.history.schedules", "settings.history.are_schedules_off"),
+    get=lambda stored: None if stored.settings.history.inherits_schedules else stored.settings.history.schedules,
     set=lambda client, folder, value: client.history.configure(folder, schedules=value), is_set_last=True,
     rename=CARRIED, undo=CARRIED, mirror=CARRIED, imports=ABSENT,
 )  # fmt: skip

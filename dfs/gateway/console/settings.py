@@ -160,9 +160,9 @@ async def overview(call: Call) -> Document:
         "cors": {"rules": [asdict(rule) for rule in cors], "origins": origins_of(cors)},
         "redundancy": await _redundancy(call, folder, user.admin),
         "trash_ms": (await fs.monitor.overview()).keep_ms,
-        "window_ms": settings.history.window_ms,
+        "window_ms": info.history.window_ms,
         "complete_from": (await fs.history.moment(folder)).exact_from_ms + 999,
-        "schedules": [asdict(each) for each in settings.history.schedules],
+        "schedules": [asdict(each) for each in info.history.schedules],
         "snapshots": snapshots,
         "versioning": settings.versioning.name.lower(),
         "locking": locking and {"mode": locking.mode.name.lower(), "default_ms": locking.default_ms},
@@ -200,7 +200,7 @@ async def set_window(call: Call) -> Document | None:
     """Set a bucket's history window, as `dfs history set --keep` does."""
     folder = _bucket(call)
     keep = _age(call, "keep")
-    window = (await call.fs.folders.info(folder)).settings.history.window_ms / 1000
+    window = (await call.fs.folders.info(folder)).history.window_ms / 1000
     if keep < window and not _is_confirmed(call):
         return {"ask": f"History is kept for {format_duration(window)} now. Less erases older files for good."}
     await call.fs.history.configure(folder, keep=keep)
@@ -230,7 +230,7 @@ async def set_schedule(call: Call) -> None:
     every_ms = milliseconds(parse_age(call.text("every")))
     if not 0 <= (count := argument(call.arguments, "count", int)) <= MAX_SNAPSHOTS:
         raise HttpError(400, f"A bucket has at most {MAX_SNAPSHOTS:,} snapshots.")
-    former = (await call.fs.folders.info(folder)).settings.history.schedules
+    former = (await call.fs.folders.info(folder)).history.schedules
     added = Schedule(every_ms, count, any(each.after_rounds for each in former))  # so it is in a mirror's copy
     schedules = [each for each in former if each.every_ms != every_ms] + [added] * (count > 0)
     if len(schedules) > MAX_SCHEDULES:

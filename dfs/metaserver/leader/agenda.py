@@ -26,7 +26,7 @@ FOLDERS_AT_ONCE = 32  # in one read of the tables
 MAX_FOLDERS = 100_000  # whose due times are kept
 
 _WITH_UPKEEP = schema.FOLDERS, schema.REMOVALS, schema.EXPIRY
-"""Nothing falls due in a folder that has a row in none of these."""
+"""Nothing falls due in a folder that has a row in none of these, unless it inherits its history settings."""
 
 
 class DueTimes:
@@ -67,6 +67,14 @@ class _Due:
     expiry_ms: int
 
 
+@record
+class _Basis:
+    """What the due times of all folders depend on: the trash time, and the default of their history settings."""
+
+    keep_ms: int
+    default_stamp: int
+
+
 class Agenda:
     """The due times of the top folders, during one leadership."""
 
@@ -76,7 +84,7 @@ class Agenda:
         self._expiry = DueTimes()
         self._lock = Lock()
         self._as_of = -1  # the log entry up to which all changes are known
-        self._keep_ms: int | None = None  # the trash time with which the times were read; None: they must be read anew
+        self._basis: _Basis | None = None  # with which the times were read; None: they must be read anew
 
     async def due_for_history(self) -> list[str]:
         """The folders for which TendHistory has work.  Raises RaftError."""
@@ -93,22 +101,25 @@ class Agenda:
         async with self._lock:
             applied = services.database.applied
             is_past_horizon = services.clock.now_ms() >= min(self._history.horizon_ms, self._expiry.horizon_ms)
-            if applied == self._as_of and self._keep_ms is not None and not is_past_horizon:
+            if applied == self._as_of and self._basis is not None and not is_past_horizon:
                 return
 
-            former_keep_ms = self._keep_ms
-            self._keep_ms = None  # if this fails, the touched folders are forgotten
-            touched, keep_ms = await services.database.read_stale(self._take_touched)
-            if touched is None or keep_ms != former_keep_ms or is_past_horizon:
+            former = self._basis
+            self._basis = None  # if this fails, the touched folders are forgotten
+            touched, basis = await services.database.read_stale(self._take_touched, former)
+            if touched is None or basis != former or is_past_horizon:
                 await self._read_all()
             else:
                 await self._read(sorted(touched))
-            self._keep_ms = keep_ms
+            self._basis = basis
             self._as_of = applied
 
-    def _take_touched(self, _: IKeyValueStore) -> tuple[set[str] | None, int]:
+    def _take_touched(self, store: IKeyValueStore, former: _Basis | None) -> tuple[set[str] | None, _Basis]:
         machine = self._services.machine
-        return machine.touched.take(), machine.head.keep_ms
+        touched = machine.touched.take()
+        if former is None or touched is None or "" in touched:
+            return touched, _Basis(machine.head.keep_ms, _default_stamp(store))
+        return touched, _Basis(machine.head.keep_ms, former.default_stamp)
 
     async def _read_all(self) -> None:
         self._history = DueTimes()
@@ -127,10 +138,16 @@ class Agenda:
                 self._expiry.set(due.folder, due.expiry_ms)
 
 
+def _default_stamp(store: IKeyValueStore) -> int:
+    defaults = schema.FOLDERS.get(store, "")
+    return defaults.default_stamp if defaults else 0
+
+
 def _folders_after(store: IKeyValueStore, after: str) -> list[str]:
     """The next top folders in which something may fall due, in order."""
     pages = []
-    for table in _WITH_UPKEEP:
+    tables = (*_WITH_UPKEEP, schema.USAGE) if _default_stamp(store) else _WITH_UPKEEP
+    for table in tables:
         pairs = table.scan(store, FOLDERS_AT_ONCE, after=after.encode() + b"\0\xff")
         pages.append([table.parse(key)[0] for key, _ in pairs])
     folders = sorted({folder for page in pages for folder in page})

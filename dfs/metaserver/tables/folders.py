@@ -7,7 +7,9 @@ from attrs import evolve
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import FileRecord, FolderRecord, UsageRecord
+from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound, Unavailable
+from dfs.protocol.levels import DEFAULT_HISTORY_LEVEL
 from dfs.protocol.messages import FileInfo, FolderRename, Usage, UsagePage
 from dfs.protocol.messages.folders import MAX_REMOVALS, FolderInfo, FolderRemoval, PastUsage, top_folder
 from dfs.protocol.values import Properties
@@ -34,7 +36,10 @@ def get_folder(store: IKeyValueStore, folder: str) -> FolderInfo:
     exists = bool(first or past.versions)
     removed = schema.REMOVALS.page(store, MAX_REMOVALS, folder + "\0")
     removals = tuple(FolderRemoval(stamp, bool(row.settings.public.rules(folder))) for stamp, row in removed)
-    return FolderInfo(exists, marker is not None, first.created_ms if first else 0, settings, past, removals)
+
+    state = Transaction.for_reading(store)
+    default = state.default_history(folder) if state.has_level(DEFAULT_HISTORY_LEVEL) else None
+    return FolderInfo(exists, marker is not None, first.created_ms if first else 0, settings, past, removals, default)
 
 
 def is_counted(store: IKeyValueStore) -> bool:

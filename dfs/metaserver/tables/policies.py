@@ -123,8 +123,7 @@ class Policies:
         """
         if file.state is not FileState.TRASHED or not file.past.is_stand_in:
             return False
-        record = self._state.folder(file.name)
-        return not (record.snapshots or record.settings.history.window_ms)
+        return not (self._state.folder(file.name).snapshots or self._state.history(file.name).window_ms)
 
     def _exists(self, folder: str) -> bool:
         return self._state.has(schema.FOLDERS, folder) or self._state.first(schema.NAMES, folder) is not None

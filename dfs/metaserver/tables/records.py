@@ -181,6 +181,8 @@ class FolderRecord:
     :ivar feed_from: the feed has all changes after this stamp, in ``feed_rows`` rows.
     :ivar listened_ms: the cluster time until which the feed is on for listeners, whatever the settings say.
     :ivar mirrored: how many whole mirrors read the feed, whatever the settings say.
+    :ivar default_stamp: in the folder "", when the default history was last set, or 0 if it never was.  In a bucket
+        that inherits schedules, the stamp of the default from which ``schedule_ms`` follows.
     """
 
     settings: FolderSettings = FolderSettings()
@@ -194,6 +196,7 @@ class FolderRecord:
     is_removed: Annotated[bool, Since(LEVEL_6)] = False
     listened_ms: Annotated[U64, Since(LEVEL_7)] = 0
     mirrored: Annotated[U8, Since(LEVEL_8)] = 0
+    default_stamp: Annotated[U64, Since(LEVEL_9)] = 0
 
     def has_feed(self, time_ms: int) -> bool:
         """Whether the folder's change feed is on at this cluster time."""

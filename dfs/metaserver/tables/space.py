@@ -66,7 +66,7 @@ def _past(store: IKeyValueStore, folder: str, usage: PastUsage, time_ms: int) ->
     return FolderPast(
         folder,
         usage,
-        has_history=bool(own or record.settings.history.window_ms),
+        has_history=bool(own or Transaction.for_reading(store).history(folder).window_ms),
         has_locked_snapshots=any(each.lock not in (None, Lock()) for each in own),
         may_lock_versions=record.settings.locking is not None,
         mirrors=tuple(holds.values()),

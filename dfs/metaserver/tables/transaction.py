@@ -34,7 +34,7 @@ from dfs.metaserver.tables.records import (
 from dfs.metaserver.tables.table import MARK, Record, Table
 from dfs.protocol.levels import LEVEL, LEVEL_6
 from dfs.protocol.messages.audit import AuditedName
-from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.folders import SCRATCH, HistorySettings, top_folder
 from dfs.protocol.messages.users import MAX_GROUPS, Group
 from dfs.protocol.redundancy import Policy
 from dfs.protocol.tally import Effect
@@ -286,11 +286,26 @@ class Transaction:
             self._folder_of = name
         return self._folder
 
-    def default_policy(self) -> Policy | None:
-        """The policy of the folders that have none of their own."""
+    def defaults(self) -> FolderRecord:
+        """The record of the folder "", whose redundancy and history settings the buckets inherit."""
         if self._default is None:
             self._default = self.get(schema.FOLDERS, "") or _NO_SETTINGS
-        return self._default.settings.policy
+        return self._default
+
+    def default_policy(self) -> Policy | None:
+        """The policy of the folders that have none of their own."""
+        return self.defaults().settings.policy
+
+    def default_history(self, name: str) -> HistorySettings:
+        """The history settings that the top folder of a name may inherit.  The scratch folders of dfs inherit none."""
+        return _NO_SETTINGS.settings.history if name.startswith(SCRATCH) else self.defaults().settings.history
+
+    def history(self, name: str) -> HistorySettings:
+        """The window and the schedules that are in force for a name.  Names outside buckets have none."""
+        if not top_folder(name):
+            return _NO_SETTINGS.settings.history
+        own = self.folder(name).settings.history
+        return own.in_force(self.default_history(name)) if self.defaults().default_stamp else own
 
     def put_folder(self, folder: str, record: FolderRecord) -> None:
         self._folder_of = self._default = None

@@ -124,6 +124,15 @@ class StoredBytesTests(SynchronousTestCase):
         ):  # fmt: skip
             self.assertEqual(codec.decode(bytes.fromhex(golden)), value)
 
+    def test_default_history(self) -> None:
+        """The fields of level 9 follow those of level 8, which are empty here."""
+        history = m.HistorySettings(is_window_off=True)
+        newer = schema.FOLDERS.codec.encode(
+            FolderRecord(m.FolderSettings(history=history), mirrored=1, default_stamp=7)
+        )
+        older = schema.FOLDERS.codec.encode(FolderRecord(mirrored=1))
+        self.assertEqual(newer.removeprefix(older).hex(), "01000000000000000007")
+
     def test_audit_log(self) -> None:
         """An entry that says who asked, the row that it leaves, and the new fields at the ends of two records."""
         attribution = commands.Attribution(1, 2, True, b"{}", (commands.Writer(b"w", (3,)),))

@@ -12,7 +12,7 @@ from typing import Annotated
 from dfs.codec.fields import U16, U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
-from dfs.protocol.levels import LEVEL_5, LEVEL_6, LEVEL_8
+from dfs.protocol.levels import DEFAULT_HISTORY_LEVEL, LEVEL_5, LEVEL_6, LEVEL_8
 from dfs.protocol.limits import MAX_PAGE, Token
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.public import Public
@@ -24,6 +24,7 @@ MAX_FILTER_TAGS = 10  # of one rule; a file has no more
 MAX_FILTER_BYTES = 32 << 10  # of the tags in all rules of a top folder, so that the rules fit into a message twice
 NO_AGE_MS = 1  # the least ``older_after_ms`` of a rule, since 0 is never
 MAX_REMOVALS = 8  # of one top folder, whose settings are kept
+SCRATCH = ".dfs-"  # begins the names of top folders that dfs makes for itself, such as that of `dfs bench`
 
 
 def top_folder(name: str) -> str:
@@ -64,11 +65,30 @@ class Schedule:
 class HistorySettings:
     """The settings for a top folder's history, which only an admin changes.  Every moment within ``window_ms`` can be
     read, and with ``feed`` its changes are recorded.
+
+    Those of the folder "" are the default.  A bucket inherits the default's window unless it has its own or
+    ``is_window_off``, and the default's schedules unless it has its own or ``are_schedules_off``.
     """
 
     window_ms: U64 = 0
     schedules: Annotated[tuple[Schedule, ...], AtMost(4)] = ()
     feed: bool = False
+    is_window_off: Annotated[bool, Since(DEFAULT_HISTORY_LEVEL)] = False
+    are_schedules_off: Annotated[bool, Since(DEFAULT_HISTORY_LEVEL)] = False
+
+    @property
+    def inherits_window(self) -> bool:
+        return not (self.window_ms or self.is_window_off)
+
+    @property
+    def inherits_schedules(self) -> bool:
+        return not (self.schedules or self.are_schedules_off)
+
+    def in_force(self, default: HistorySettings) -> HistorySettings:
+        """These settings of a bucket, with what it inherits from the default."""
+        window_ms = default.window_ms if self.inherits_window else self.window_ms
+        schedules = default.schedules if self.inherits_schedules else self.schedules
+        return HistorySettings(window_ms, schedules, self.feed)
 
 
 @record
@@ -123,7 +143,10 @@ class FolderInfo:
     """A top folder.  It ``exists`` while any name or version lies in it, but it can have settings before that.
 
     ``created_ms`` is the wall time of its marker, or of its first file if it has no marker.  The oldest of the
-    ``removals`` comes first.  ``past`` is empty for a user who may not list the whole folder."""
+    ``removals`` comes first.  ``past`` is empty for a user who may not list the whole folder.
+
+    ``settings`` are the folder's own.  ``default_history`` is what buckets inherit, or None until all metadata servers
+    know of defaults."""
 
     exists: bool
     has_marker: bool
@@ -131,6 +154,12 @@ class FolderInfo:
     settings: FolderSettings
     past: PastUsage = PastUsage()
     removals: Annotated[tuple[FolderRemoval, ...], AtMost(MAX_REMOVALS)] = ()
+    default_history: Annotated[HistorySettings | None, Since(DEFAULT_HISTORY_LEVEL)] = None
+
+    @property
+    def history(self) -> HistorySettings:
+        """The history settings that are in force: the folder's own, and those that it inherits."""
+        return self.settings.history.in_force(self.default_history or HistorySettings())
 
 
 @record

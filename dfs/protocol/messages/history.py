@@ -50,7 +50,9 @@ class Moment:
 
 @record
 class SetHistory:
-    """Replace the history settings of a folder.  It is refused unless the present ones are ``former``."""
+    """Replace the history settings of a folder, or with the folder "" the default of all buckets.  It is refused unless
+    the present ones are ``former``.
+    """
 
     operation: Operation
     folder: Name

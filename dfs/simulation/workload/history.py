@@ -51,7 +51,7 @@ class HistoryChanges:
 
     def draw(self, dice: Dice) -> tuple[Act, str]:
         acts = [self.put] * 4 + [self.unlink, self.move, self.chmod, self.undo, self.erase, self.snapshot, self.setting]
-        return dice.pick(acts), dice.pick(FOLDERS)
+        return dice.pick([*acts, self.default]), dice.pick(FOLDERS)
 
     async def read(self, files: Client, name: str) -> None:
         before = await files.history.moment(name)
@@ -67,6 +67,7 @@ class HistoryChanges:
                     await self._compare(files, moment)
             for name, version_id in self._held:
                 await files.at_version(version_id).read(name)
+            await self._end_default(files)
             for folder in FOLDERS:
                 await self._drop_all(files, folder)
         except DFSError as error:
@@ -116,6 +117,14 @@ class HistoryChanges:
             with suppress(BadTime):  # another client has deleted it already
                 await self._compare(files, await files.history.moment(folder, label))
 
+    async def default(self, files: Client, dice: Dice, folder: str) -> None:
+        """Change the default of all buckets, or have this one inherit it."""
+        if dice.chance(0.4):
+            await files.history.use_default(folder, schedules=folder != LOCKED)
+        elif (await files.folders.info(folder)).default_history is not None:  # else a server is of an earlier release
+            schedules = dice.pick([[], [Schedule(3000, 1)], [Schedule(3000, 3)]])
+            await files.history.configure("/", keep=dice.pick([0.0, 2.0, 3600.0]), schedules=schedules)
+
     async def setting(self, files: Client, dice: Dice, folder: str) -> None:
         if folder == VERSIONED:
             await (files.versions.enable if dice.chance(0.7) else files.versions.suspend)(folder)
@@ -142,6 +151,16 @@ class HistoryChanges:
             if content != self._bytes.setdefault(origin, content):
                 self._violated(f"{name} has other bytes at {moment}")
         return tree
+
+    async def _end_default(self, files: Client) -> None:
+        """End the default, and delete the snapshots that it took of the buckets of other clients."""
+        if (await files.folders.info("")).default_history is None:
+            return
+        await files.history.configure("/", keep=0.0, schedules=[])
+        for usage in [each async for each in files.folders.usage("") if each.folder not in ("", *FOLDERS)]:
+            for snapshot in await files.history.snapshots(usage.folder):
+                if snapshot.every_ms:
+                    await files.history.delete_snapshot(usage.folder, snapshot.label)
 
     async def _drop_all(self, files: Client, folder: str) -> None:
         await files.history.configure(folder, keep=0.0, schedules=[], feed=False)

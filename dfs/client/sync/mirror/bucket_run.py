@@ -22,7 +22,7 @@ from dfs.client.sync.mirror.rounds import Round
 from dfs.client.sync.mirror.run import MAX_BACKOFF, MAX_REST, Runner, check_owner, cut_text
 from dfs.client.sync.mirror.state import OWN_FILES, State, StateDamaged
 from dfs.client.sync.mirror.views import SourceView
-from dfs.protocol.messages import ALL_BUCKETS, Mirror, MirrorBucket, MirrorStep
+from dfs.protocol.messages import ALL_BUCKETS, HistorySettings, Mirror, MirrorBucket, MirrorStep
 from dfs.runtime.errors import CommandFailed, UsageError
 
 
@@ -47,6 +47,7 @@ class BucketRunner(Runner):
         self._retry_pause = 0.0  # after the last of some failed tries in a row, or 0
         self._former_owners: Collection[str] = ()
         self._settings: dict[str, Any] = {}
+        self._has_defaults = False  # the folder "" holds the default history, also without any file
         self._rest_until = 0.0
         self.is_gone = False
 
@@ -155,6 +156,7 @@ class BucketRunner(Runner):
         The settings are read after the snapshot, so a later change of them is work for the next round.
         """
         present = await Stored.read(client, mirror.folder)
+        self._has_defaults = not mirror.folder and present.settings.history != HistorySettings()
         self._settings = meanwhile = exact_settings.document_of(present, mirror.folder)
 
         former = None
@@ -171,7 +173,7 @@ class BucketRunner(Runner):
         settings that protected them.
         """
         state = work.next_state()
-        if work.is_finished and mirror.round_files:
+        if work.is_finished and (mirror.round_files or self._has_defaults):
             return evolve(state, settings=self._settings)
         self.is_gone = work.is_finished and not await _has_files(location)
         return evolve(state, settings={}) if self.is_gone else state

@@ -65,7 +65,7 @@ async def keep(location: Location, is_finished: bool) -> Past:
     """
     if isinstance(location, BucketLocation):
         return Past(await location.bucket.has_versions())
-    history = await _history(location)
+    history = (await location.client.folders.info(top_folder(location.prefix))).history
     periods = [each.every_ms / 1000 for each in history.schedules if each.after_rounds]
     if periods and is_finished:
         await location.client.mirrors.finish_round(location.prefix)

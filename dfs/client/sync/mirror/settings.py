@@ -59,6 +59,8 @@ def as_document(stored: Stored, folder: str) -> dict[str, Any]:
         "window_ms": found.history.window_ms,
         "schedules": [{"every_ms": each.every_ms, "count": each.count} for each in found.history.schedules],
         "feed": found.history.feed,
+        "window_off": found.history.is_window_off,
+        "schedules_off": found.history.are_schedules_off,
         "properties": {each.key: each.value for each in stored.properties.own},
         "public_block": int(found.public.block),
         "exposure": asdict(Exposure.of(found.public, folder)),
@@ -79,7 +81,13 @@ def _carried(saved: dict[str, Any], folder: str) -> Stored:
     settings = m.FolderSettings(
         properties=Properties().changed(saved.get("properties", {})),
         public=m.Public(block=saved.get("public_block", 0)),
-        history=m.HistorySettings(saved.get("window_ms", 0), schedules, saved.get("feed", False)),
+        history=m.HistorySettings(
+            saved.get("window_ms", 0),
+            schedules,
+            saved.get("feed", False),
+            saved.get("window_off", False),
+            saved.get("schedules_off", False),
+        ),
         versioning=versioning,
         is_exempt=saved.get("exempt", False),
     )

@@ -31,7 +31,6 @@ from dfs.metaserver.tables.records import (
     UNENDING_MS,
     FileRecord,
     FileState,
-    FolderRecord,
     Holder,
     NumberRecord,
     VersionRecord,
@@ -162,19 +161,19 @@ def leave_stand_in(state: Transaction, file_id: int, file: FileRecord, is_versio
     return stand_in
 
 
-def window_start(state: Transaction, record: FolderRecord) -> int:
+def window_start(state: Transaction, folder: str) -> int:
     """The stamp at which a folder's history window begins: it holds the files that lost their name later.  NEVER if the
     folder has no window.
     """
-    if not (window_ms := record.settings.history.window_ms):
+    if not (window_ms := state.history(folder).window_ms):
         return NEVER
-    return max(record.dropped_before, (state.head.time_ms - window_ms) * 1000)
+    return max(state.folder(folder).dropped_before, (state.head.time_ms - window_ms) * 1000)
 
 
-def leaves_window_ms(record: FolderRecord, stamp: int) -> int:
+def leaves_window_ms(state: Transaction, folder: str, stamp: int) -> int:
     """The first cluster time at which :func:`window_start` is not below this stamp."""
-    window_ms = record.settings.history.window_ms
-    if not window_ms or stamp <= record.dropped_before:
+    window_ms = state.history(folder).window_ms
+    if not window_ms or stamp <= state.folder(folder).dropped_before:
         return 0
     return -(-stamp // 1000) + window_ms
 
@@ -203,7 +202,7 @@ def _with_next_holder(state: Transaction, file: FileRecord, is_version: bool, wa
         holder = Holder.VERSION
     elif wants_trash and state.head.keep_ms:
         ends_ms = min(state.head.time_ms + state.head.keep_ms, HELD - 1)
-    elif until > window_start(state, record):
+    elif until > window_start(state, top_folder(file.name)):
         holder = Holder.WINDOW
     elif later < len(record.snapshots) and record.snapshots[later] < until:
         holder = Holder.SNAPSHOT

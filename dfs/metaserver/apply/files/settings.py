@@ -52,6 +52,8 @@ def change(state: Transaction, folder: str, **changes: Any) -> None:
     record = state.folder(folder)
     new = evolve(record.settings, **changes)
     is_removed = record.is_removed and evolve(new, history=record.settings.history) == record.settings
+    if folder and record.default_stamp and not new.history.inherits_schedules:
+        record = evolve(record, default_stamp=0, schedule_ms=0)
     state.put_folder(folder, evolve(record, settings=new, is_removed=is_removed))
     if new.policy != record.settings.policy:
         walks.policy_changed(state, folder)
@@ -130,7 +132,7 @@ def _settings_of(state: Transaction, folder: str) -> RemovalRecord:
 def _give(state: Transaction, given: RemovalRecord, target: str) -> bool:
     """Give the target folder those of these settings that it does not have yet.  Returns whether a quota is among
     them."""
-    ours = given.settings
+    ours = evolve(given.settings, history=_sparing_history(state, given.settings.history, target))
     theirs = state.folder(target).settings
     unset = FolderSettings()
     names = [each.name for each in fields(FolderSettings) if getattr(theirs, each.name) == getattr(unset, each.name)]
@@ -155,14 +157,38 @@ def _give(state: Transaction, given: RemovalRecord, target: str) -> bool:
     return True
 
 
+def _sparing_history(state: Transaction, given: HistorySettings, target: str) -> HistorySettings:
+    """The part of these history settings that erases nothing of the target's past.
+
+    The target may be a deleted bucket whose files the default keeps.  A rename needs no admin, so it must not shorten
+    that window, nor replace those schedules.
+    """
+    inherited = state.default_history(target)
+    if given.window_ms < inherited.window_ms and quota.usage(state, target).past is not None:
+        given = evolve(given, window_ms=0, is_window_off=False)
+    if inherited.schedules and state.folder(target).snapshots:
+        given = evolve(given, schedules=(), are_schedules_off=False)
+    return given
+
+
 def name_came(state: Transaction, name: str) -> None:
     """Note that a file took this name, which revives a removed top folder.  An older version that reappears because a
     newer one was erased does not count.
     """
     folder = top_folder(name)
     _make_again(state, folder)
+    if folder and state.default_history(folder).schedules:
+        _begin_inherited_schedules(state, folder)
     if name == folder and (record := state.folder(name)).is_closing:
         state.put_folder(name, evolve(record, is_closing=False))
+
+
+def _begin_inherited_schedules(state: Transaction, folder: str) -> None:
+    """Give a new bucket that inherits schedules a row, because only that tells the leader that a snapshot is due."""
+    record = state.folder(folder)
+    stamp = state.defaults().default_stamp
+    if record.settings.history.inherits_schedules and record.default_stamp != stamp:
+        state.put_folder(folder, evolve(record, default_stamp=stamp, schedule_ms=0))
 
 
 def name_left(state: Transaction, name: str) -> None:
@@ -259,7 +285,7 @@ def _can_be_undone(state: Transaction, folder: str, stamp: int) -> bool:
     """Whether the trash, the window, a snapshot or versions may still hold files from before this stamp."""
     keep_ms = state.head.keep_ms
     is_in_trash = keep_ms > 0 and stamp // 1000 + keep_ms >= state.head.time_ms
-    return is_in_trash or stamp > past.window_start(state, state.folder(folder)) or _is_held(state, folder, stamp)
+    return is_in_trash or stamp > past.window_start(state, folder) or _is_held(state, folder, stamp)
 
 
 def _is_held(state: Transaction, folder: str, stamp: int) -> bool:
@@ -277,13 +303,12 @@ def outdated_removals(state: Transaction, folder: str) -> list[int]:
 
 def removals_due_ms(state: Transaction, folder: str) -> int:
     """The first cluster time at which a removal of the folder is outdated, or NEVER."""
-    record = state.folder(folder)
     keep_ms = state.head.keep_ms
     times = [NEVER]
     for stamp in _removals(state, folder):
         if not _is_held(state, folder, stamp):
             leaves_trash_ms = stamp // 1000 + keep_ms + 1 if keep_ms else 0
-            times.append(max(leaves_trash_ms, past.leaves_window_ms(record, stamp)))
+            times.append(max(leaves_trash_ms, past.leaves_window_ms(state, folder, stamp)))
     return min(times)
 
 

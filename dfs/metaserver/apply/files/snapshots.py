@@ -3,6 +3,10 @@
 A snapshot is one row, whatever the folder holds.  It takes effect when a file is given its next holder (see past.py).
 When a window moves on or a snapshot is dropped, the leader has the files that they held passed on, NAMES_PER_ENTRY
 an entry.
+
+The settings of the folder "" are the default of all buckets (Transaction.history).  Nothing is copied into the buckets,
+so one entry changes them all.  An inherited schedule takes no snapshots of a bucket that is gone.  It drops those that
+are left as their time ends, and then nothing remains of the bucket.
 """
 
 from __future__ import annotations
@@ -19,11 +23,21 @@ from dfs.metaserver.tables.clock import date_of, wall_time
 from dfs.metaserver.tables.folders import NAMES_PER_ENTRY
 from dfs.metaserver.tables.history import floor_of, present_stamp
 from dfs.metaserver.tables.quoting import quoted
-from dfs.metaserver.tables.records import MAX_CLOCKS, NEVER, FolderRecord, SnapshotRecord
-from dfs.metaserver.tables.schema import CLOCKS, IN_SNAPSHOT, IN_WINDOW, MIRRORS, REMOVALS, SNAPSHOTS, SUBSCRIPTIONS
+from dfs.metaserver.tables.records import MAX_CLOCKS, NEVER, SnapshotRecord
+from dfs.metaserver.tables.schema import (
+    CLOCKS,
+    IN_SNAPSHOT,
+    IN_WINDOW,
+    MIRRORS,
+    NAMES,
+    REMOVALS,
+    SNAPSHOTS,
+    SUBSCRIPTIONS,
+)
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, HistoryGone, Locked, PreconditionFailed
-from dfs.protocol.messages import Done, HistorySettings
+from dfs.protocol.levels import DEFAULT_HISTORY_LEVEL
+from dfs.protocol.messages import Done, HistorySettings, Schedule
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import (
     MAX_SNAPSHOTS,
@@ -42,21 +56,38 @@ MIN_PERIOD_MS = 1000
 def set_history(state: Transaction, command: SetHistory) -> Done:
     folder = command.folder
     history = command.history
-    check_top_folder(folder)
+    is_default = not folder and state.has_level(DEFAULT_HISTORY_LEVEL)
+    if is_default:
+        _check_default(history)
+    else:
+        check_top_folder(folder)
     _check_schedules(history)
+    if (history.window_ms and history.is_window_off) or (history.schedules and history.are_schedules_off):
+        raise BadRequest("a window or a schedule cannot be both set and off")
     record = state.folder(folder)
     if command.former != record.settings.history:
         raise PreconditionFailed(f"somebody else changed the history settings of {quoted(folder)}", hint="try again")
+    if is_default:
+        state.put_folder(folder, evolve(record, default_stamp=state.stamp()))
+        settings.change(state, folder, history=history)
+        return Done()
     if not history.feed:
         _check_feed_is_unused(state, folder)
 
-    if record.settings.history.window_ms and not history.window_ms:
+    if state.history(folder).window_ms and not history.in_force(state.default_history(folder)).window_ms:
         record = evolve(record, dropped_before=state.stamp())  # the record stays until the window is empty
     if history.feed:
         record = feed.begun(state, record)
     state.put_folder(folder, evolve(record, schedule_ms=0))
     settings.change(state, folder, history=history)
     return Done()
+
+
+def _check_default(history: HistorySettings) -> None:
+    if history != HistorySettings(history.window_ms, history.schedules):
+        raise BadRequest("the default has only a retention and schedules", hint="set the feed for one bucket")
+    if any(each.after_rounds for each in history.schedules):
+        raise BadRequest("a default schedule cannot wait for a mirror's rounds", hint="set it for the mirror's copy")
 
 
 def _check_schedules(history: HistorySettings) -> None:
@@ -179,8 +210,12 @@ def _run_schedules(state: Transaction, folder: str, after_round: bool = False) -
     """Take the snapshots that are due, and drop the oldest beyond each schedule's count.  Locked ones stay."""
     now_ms = state.head.time_ms
     due = []
-    for schedule in state.folder(folder).settings.history.schedules:
+    is_gone = _is_gone(state, folder)
+    for schedule in state.history(folder).schedules:
         if schedule.after_rounds != after_round:
+            continue
+        if is_gone:
+            due.append(_expire(state, folder, schedule))
             continue
         own = [row for row in _all(state, folder) if row.snapshot.every_ms == schedule.every_ms]
         due_ms = own[-1].snapshot.stamp // 1000 + schedule.every_ms if own else 0
@@ -196,8 +231,34 @@ def _run_schedules(state: Transaction, folder: str, after_round: bool = False) -
             with suppress(Locked):
                 _drop(state, folder, row, False)
         due.append(min(due_ms, NEVER))
-    if not after_round:
-        state.put_folder(folder, evolve(state.folder(folder), schedule_ms=min(due, default=NEVER)))
+    if after_round:
+        return
+
+    record = evolve(state.folder(folder), schedule_ms=min(due, default=NEVER))
+    if is_gone and record.schedule_ms == NEVER:
+        record = evolve(record, schedule_ms=0, default_stamp=0)
+    elif record.settings.history.inherits_schedules:
+        record = evolve(record, default_stamp=state.defaults().default_stamp)
+    state.put_folder(folder, record)
+
+
+def _is_gone(state: Transaction, folder: str) -> bool:
+    """Whether a bucket has neither a name nor schedules of its own."""
+    return state.folder(folder).settings.history.inherits_schedules and state.first(NAMES, folder) is None
+
+
+def _expire(state: Transaction, folder: str, schedule: Schedule) -> int:
+    """Drop the snapshots that a schedule would have replaced by now, if their bucket were not gone.  Returns when to
+    look again, or NEVER.
+    """
+    now_ms = state.head.time_ms
+    for row in _all(state, folder):
+        is_old = row.snapshot.stamp // 1000 + schedule.count * schedule.every_ms <= now_ms
+        if row.snapshot.every_ms == schedule.every_ms and is_old:
+            with suppress(Locked):
+                _drop(state, folder, row, False)
+    has_more = any(row.snapshot.every_ms == schedule.every_ms for row in _all(state, folder))
+    return min(now_ms + schedule.every_ms, NEVER) if has_more else NEVER
 
 
 def _period(every_ms: int) -> str:
@@ -209,12 +270,20 @@ def _period(every_ms: int) -> str:
 
 
 def _outside_window(state: Transaction, folder: str, limit: int) -> list[int]:
-    start = past.window_start(state, state.folder(folder))
+    start = past.window_start(state, folder)
     return [file_id for _, until, file_id in state.keys(IN_WINDOW, limit, folder + "\0") if until <= start]
 
 
-def _is_scheduled(state: Transaction, record: FolderRecord) -> bool:
-    return bool(record.settings.history.schedules) and record.schedule_ms <= state.head.time_ms
+def _schedules_due_ms(state: Transaction, folder: str) -> int:
+    """The cluster time at which :func:`_run_schedules` has work in a folder, or NEVER."""
+    if not state.history(folder).schedules:
+        return NEVER
+    record = state.folder(folder)
+    if not record.settings.history.inherits_schedules:
+        return record.schedule_ms
+    if not record.default_stamp and _is_gone(state, folder):
+        return NEVER
+    return record.schedule_ms if record.default_stamp == state.defaults().default_stamp else 0
 
 
 def due_ms(state: Transaction, folder: str) -> int:
@@ -222,15 +291,14 @@ def due_ms(state: Transaction, folder: str) -> int:
     NEVER.
     """
     record = state.folder(folder)
-    history = record.settings.history
+    history = state.history(folder)
     if record.dropped or (record.dropped_before and not history.window_ms):
         return 0
 
-    times = [feed.due_ms(state, folder), settings.removals_due_ms(state, folder)]
-    if history.schedules:
-        times.append(record.schedule_ms)
-    if history.window_ms:
-        times += [past.leaves_window_ms(record, until) for _, until, _ in state.keys(IN_WINDOW, 1, folder + "\0")]
+    times = [feed.due_ms(state, folder), settings.removals_due_ms(state, folder), _schedules_due_ms(state, folder)]
+    if history.window_ms or state.defaults().default_stamp:  # a default that has ended leaves files in the window
+        oldest = state.keys(IN_WINDOW, 1, folder + "\0")
+        times += [past.leaves_window_ms(state, folder, until) for _, until, _ in oldest]
     return min(times)
 
 
@@ -239,7 +307,7 @@ def maintain_history(state: Transaction, command: TendHistory) -> Changed:
     folder = command.folder
     if folder:  # the files outside buckets have a past too, if a whole mirror reads them
         check_top_folder(folder)
-    if _is_scheduled(state, state.folder(folder)):
+    if _schedules_due_ms(state, folder) <= state.head.time_ms:
         _run_schedules(state, folder)
     feed.trim(state, folder, NAMES_PER_ENTRY)
     subscriptions.note_missed(state, folder)
@@ -249,7 +317,7 @@ def maintain_history(state: Transaction, command: TendHistory) -> Changed:
     # Find the files that have left the window, and those of the first dropped snapshot.
     record = state.folder(folder)
     due = _outside_window(state, folder, NAMES_PER_ENTRY)
-    if len(due) < NAMES_PER_ENTRY and not record.settings.history.window_ms:
+    if len(due) < NAMES_PER_ENTRY and not state.history(folder).window_ms:
         record = evolve(record, dropped_before=0)
     rows_left = NAMES_PER_ENTRY - len(due)
     if record.dropped and rows_left:

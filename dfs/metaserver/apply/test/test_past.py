@@ -11,11 +11,13 @@ from dfs.metaserver.apply.files import feed, snapshots
 from dfs.metaserver.apply.test.test_folders import DAY, FolderCase
 from dfs.metaserver.tables import expiry, folders, history, queries, schema
 from dfs.metaserver.tables.overlay import Overlay
+from dfs.metaserver.tables.schema import pin_of
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.metaserver.test.bench import CHUNK
 from dfs.metaserver.test.test_any_command import Strange
 from dfs.protocol import errors
 from dfs.protocol import messages as m
+from dfs.protocol.levels import LEVEL_8
 from dfs.protocol.messages import HistorySettings, Locking, Retention, Versioning
 from dfs.protocol.values import ANYTHING, APPEND, FileSpec, Lock, LockMode, Properties, When
 from dfs.simulation.checks.history import history_problem
@@ -623,3 +625,16 @@ class LockTests(PastCase):
             self.assertEqual((file.size, file.spec.lock.mode), (CHUNK, COMPLIANCE), codec.cls)
             self.assertIsNotNone(queries.copies(self.tables, content, 0), codec.cls)
         self.assertEqual(history_problem(self.tables) or sharing_problem(self.tables), "")
+
+
+class DefaultTests(FolderCase):
+    def test_only_at_its_level(self):
+        """A member of 0.6.0 refuses a default, so all do until the level is pinned."""
+        fields = ("", HistorySettings(1000), HistorySettings())
+        self.bench.do(c.PinMember(pin_of(LEVEL_8), bytes(16)))
+        self.assertRaises(errors.BadRequest, self.do, m.SetHistory, *fields)
+        self.assertIsNone(folders.get_folder(self.tables, "a/").default_history)
+
+        self.bench.upgrade()
+        self.do(m.SetHistory, *fields)
+        self.assertEqual(folders.get_folder(self.tables, "a/").history, HistorySettings(1000))

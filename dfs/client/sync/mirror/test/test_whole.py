@@ -106,6 +106,19 @@ class WholeCase(MirrorCase):
 
 class BucketTests(WholeCase):
     @slow
+    def test_default_history(self):
+        """The default comes back although no file lies outside a bucket, and so does a bucket's exception from it."""
+        self.put("x", folder="b/")
+        self.round()
+        self.do(self.fs.history.configure("/", keep=3600, schedules=[m.Schedule(86_400_000, 3)]))
+        self.do(self.fs.history.configure("b", keep=0, schedules=[]))
+        self.round()
+        self.restore()
+        for folder in ("", "a/", "b/"):
+            source, restored = (self.do(client.folders.info(folder)) for client in (self.fs, self.new))
+            self.assertEqual((restored.settings.history, restored.history), (source.settings.history, source.history))
+
+    @slow
     def test_present_and_future(self):
         """Each bucket comes back, whatever its name, and so do the files outside buckets."""
         self.round()

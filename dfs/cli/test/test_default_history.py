@@ -1,0 +1,99 @@
+"""History and schedules that are set once for all buckets, on a simulated cluster."""
+
+from dfs.cli.test.test_history import HistoryCase
+from dfs.client.errors import BadRequest
+from dfs.metaserver.requests.history import _completed
+from dfs.metaserver.tables import schema
+from dfs.protocol import messages as m
+from dfs.simulation.cluster.cluster import ClusterSettings
+from dfs.test.marks import slow
+
+
+class DefaultTests(HistoryCase):
+    settings = ClusterSettings(meta_nodes=1, keep_deleted=5.0)
+
+    def do(self, coroutine):
+        return self.cluster.run(coroutine)
+
+    def held(self, folder):
+        return self.do(self.fs.folders.info(folder)).past.held
+
+    def snapshots(self, folder):
+        return len(self.do(self.fs.history.snapshots(folder)))
+
+    @slow
+    def test_window(self):
+        """Present and future buckets inherit it, unless theirs is off.  Its end is asked for, and frees the files."""
+        self.dfs("history set q --off")
+        self.dfs("history set / --keep 1d")
+        names = ("p/a", "q/d", "new/x", "loose", ".dfs-bench/x")
+        for name in names:
+            self.put(name, b"x")
+            self.do(self.fs.delete(name))
+        self.wait(20)
+        folders = ("p/", "q/", "new/", "", ".dfs-bench/")
+        self.assertEqual([self.held(folder) for folder in folders], [2, 0, 1, 0, 0])
+        self.assertRegex(self.dfs("history show p"), r"retention +1 ?d.* \(inherited from /\)")
+        self.assertEqual(self.document("history show p")[0]["inherited"], {"keep": True, "schedules": False})
+        self.assertEqual(self.document("history show /")[0]["keep_seconds"], 86400)
+
+        for line in ("/ --keep 1h", "/ --off", "p --keep 1h", "p --off", "/ --default", "/ --feed"):
+            self.dfs(f"history set {line}", code=2)
+        self.dfs("history set p --keep 2d")
+        self.dfs("history set p --default", code=2)
+        self.assertEqual(self.document("history set q --default")[0]["keep_seconds"], 86400)
+        self.dfs("history set / --off --yes")
+        self.wait(10)
+        self.assertEqual([self.held(folder) for folder in ("p/", "new/")], [2, 0])
+
+    @slow
+    def test_schedules(self):
+        """Each bucket follows a new default at once.  Nothing remains of a removed bucket after its snapshots' time."""
+        self.dfs("snapshot schedule q --off")
+        self.dfs("snapshot schedule / --every 1d --count 2")
+        self.wait(6)
+        self.put("new/x", b"x")
+        self.wait(6)
+        self.assertEqual([self.snapshots(folder) for folder in ("p/", "q/", "new/")], [1, 0, 1])
+        self.assertIn("inherited", self.dfs("snapshot list new"))
+
+        self.dfs("snapshot schedule / --every 1d --count 1", code=2)
+        self.dfs("snapshot schedule / --every 5s --count 3")
+        self.dfs("snapshot schedule q --default")
+        self.put("brief/x", b"x")
+        self.wait(35)
+        self.assertEqual([self.snapshots(folder) for folder in ("p/", "q/")], [4, 4])
+
+        self.dfs("snapshot schedule / --every 1d --off")
+        self.do(self.fs.history.drop("brief/"))
+        self.wait(11)
+        self.do(self.fs.delete("brief/x"))
+        self.assertGreater(self.snapshots("brief/"), 0)
+        self.wait(40)
+        self.assertEqual((self.snapshots("brief/"), self.held("brief/")), (0, 0))
+        self.assertIsNone(schema.FOLDERS.get(self.cluster.leader().server._machine.store, "brief/"))
+
+    @slow
+    def test_rename(self):
+        """An exception goes along with its bucket, but never erases what the default keeps of a deleted one."""
+        self.dfs("history set / --keep 1d")
+        self.dfs("history set p --off --yes")
+        self.do(self.fs.folders.rename("p", "moved"))
+        self.assertEqual(self.do(self.fs.folders.info("moved")).history.window_ms, 0)
+
+        self.do(self.fs.delete("q/d"))
+        self.do(self.fs.folders.rename("moved", "q"))
+        self.wait(20)
+        self.assertEqual(self.held("q/"), 1)
+
+    def test_older_client(self):
+        """It leaves an exception as it is, and cannot shorten an inherited window unasked."""
+        off = m.HistorySettings(is_window_off=True)
+        default = m.HistorySettings(2000)
+        info = m.FolderInfo(True, True, 0, m.FolderSettings(history=off), default_history=default)
+        request = _completed(m.SetHistory(None, "p/", m.HistorySettings(feed=True), m.HistorySettings()), info)
+        self.assertEqual((request.history, request.former), (m.HistorySettings(feed=True, is_window_off=True), off))
+
+        info = m.FolderInfo(True, True, 0, m.FolderSettings(), default_history=default)
+        shorter = m.SetHistory(None, "p/", m.HistorySettings(1000), m.HistorySettings())
+        self.assertRaises(BadRequest, _completed, shorter, info)
