@@ -71,7 +71,7 @@ class DefaultTests(HistoryCase):
         self.assertGreater(self.snapshots("brief/"), 0)
         self.wait(40)
         self.assertEqual((self.snapshots("brief/"), self.held("brief/")), (0, 0))
-        self.assertIsNone(schema.FOLDERS.get(self.cluster.leader().server._machine.store, "brief/"))
+        self.assertIsNone(schema.FOLDERS.get(self.cluster.leader().program._machine.store, "brief/"))
 
     @slow
     def test_rename(self):
