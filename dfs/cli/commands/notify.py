@@ -11,7 +11,7 @@ from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json, printable, table
-from dfs.client.admin.notify import NO_SENDER
+from dfs.client.admin.notify import NO_SENDER, label
 from dfs.client.api import Client
 from dfs.client.errors import BadRequest
 from dfs.client.event_rules import SHORT_NAMES, arn_of, events_from_words, words_of
@@ -75,6 +75,18 @@ async def send_test(client: Client, options: argparse.Namespace) -> int:
         raise CommandFailed("there is no target to test", ADD_ONE, 3)
     _show(found, options, "delivered")
     return 1 if any(each.failure for each in found.deliveries) else 0
+
+
+async def send(client: Client, options: argparse.Namespace) -> int:
+    """`dfs notify send`: pass a message on.  Success is silent, because smartd and cron report any output."""
+    deliveries = await client.notify.send(options.message)
+    if not deliveries:
+        raise CommandFailed("nobody is notified of problems", ADD_ONE, 3)
+    if failures := [f"{label(each.target)}: {each.failure}" for each in deliveries if each.failure]:
+        raise CommandFailed(f"the message did not reach {'; '.join(failures)}", "the gateway keeps trying")
+    if options.json:
+        print_json({"delivered": len(deliveries)})
+    return 0
 
 
 async def events(client: Client, options: argparse.Namespace) -> int:
@@ -200,6 +212,15 @@ def _check_events(options: argparse.Namespace) -> None:
         raise UsageError("--on, --prefix and --suffix describe a new rule", "use them with --to, and without --off")
 
 
+def _send_flags(parser: Parser) -> None:
+    parser.add_argument("message", help="the text; more than 2 KiB is cut")
+
+
+def _check_send(options: argparse.Namespace) -> None:
+    if not options.message.strip():
+        raise UsageError("the message is empty", "as in `dfs notify send 'the UPS runs on battery'`")
+
+
 def _target_flags(parser: Parser) -> None:
     parser.add_argument("target", help="its number in `dfs notify list`, or its name, URL or command")
 
@@ -217,6 +238,11 @@ NOTIFY = (
     ),
     Action("list", "Show the targets, and whether the last attempt to notify each failed.", Command(list_targets)),
     Action("test", "Send a test to every target. The exit code is 1 if one fails.", Command(send_test)),
+    Action(
+        "send",
+        "Send a message of your own, such as a warning of smartd. The exit code is 1 if a target fails.",
+        Command(send, _send_flags, check=_check_send),
+    ),
     Action("skip", "Pass over the event that a target does not take.", Command(skip, _target_flags)),
     Action("remove", "Stop notifying a target.", Command(remove, _target_flags)),
 )

@@ -11,6 +11,7 @@ from dfs.client.errors import BadRequest, Unavailable
 from dfs.client.event_rules import TARGET_NAME, check_all
 from dfs.client.folders import under
 from dfs.protocol import messages as m
+from dfs.protocol.limits import MAX_MESSAGE_TEXT
 from dfs.protocol.messages.notify import MAX_TARGET_LENGTH
 from dfs.runtime.concurrency import pause
 
@@ -92,15 +93,36 @@ class Notify:
 
     async def test(self) -> m.Notifications:
         """Have the gateway send a test notification to every target, and return the outcomes."""
+        return await self._send("")
+
+    async def send(self, message: str) -> tuple[m.Delivery, ...]:
+        """Have the gateway send a message of your own, such as a warning of smartd, to the targets that are told of
+        problems.  Returns their outcomes.  The gateway tries a failed target again by itself.
+
+        A message is cut to 2 KiB.  If the leader changes meanwhile, it may arrive twice.
+        """
+        if not message.strip():
+            raise BadRequest("the message is empty")
+        if not any(each.target.gets_notices for each in (await self.list()).deliveries):
+            return ()
+        text = message.encode(errors="replace")[:MAX_MESSAGE_TEXT].decode(errors="ignore")
+        return tuple(each for each in (await self._send(text)).deliveries if each.target.gets_notices)
+
+    async def _send(self, message: str) -> m.Notifications:
+        """Ask for a test with this message, and wait until the gateway has finished it."""
         reactor = self._context.runtime.reactor
         end = reactor.seconds() + TEST_TIMEOUT
-        found = await self._context.ask(m.GetNotifications(test=True), m.Notifications)
-        while found.deliveries and (found.tested != found.test or not found.test):
+        number = 0  # of our test, once the leader has begun it
+        while True:
+            found = await self._context.ask(m.GetNotifications(not number, message), m.Notifications)
+            is_ours = found.message == message
+            if not found.deliveries or (number and found.tested == number):
+                return found
             if reactor.seconds() > end:
-                raise Unavailable(f"{found.sender} did not finish the test" if found.sender else NO_SENDER)
+                what = "send the message" if message else "finish the test"
+                raise Unavailable(f"{found.sender} did not {what}" if found.sender else NO_SENDER)
+            number = found.test if is_ours else 0  # a new leader has none, and another message may have come first
             await pause(reactor, 0.2)
-            found = await self._context.ask(m.GetNotifications(test=not found.test), m.Notifications)  # a new leader
-        return found
 
     # ---- bucket notifications
 

@@ -31,7 +31,12 @@ MAX_ANSWER = 64 << 10  # bytes of an answer that are read to keep the connection
 BLAMING_THE_EVENT = (400, 409, 413, 422)  # other statuses are about the address, the token or the receiver
 DISCORD_LENGTH = 2000  # characters; Discord refuses more
 JSON_HEADERS = {"Content-Type": "application/json"}
-TITLES = {"began": "dfs needs attention", "ended": "dfs: a problem has ended", "test": "dfs: test"}
+TITLES = {
+    "began": "dfs needs attention",
+    "ended": "dfs: a problem has ended",
+    "test": "dfs: test",
+    "message": "dfs: a message",
+}
 NTFY_HEADERS = {"X-Template": "yes", "X-Title": "{{.title}}", "X-Message": "{{.message}}"}
 """They make ntfy show two fields of the JSON body instead of all of it.  Other receivers ignore them."""
 IGNORED_CALLS = {

@@ -21,8 +21,8 @@ OUTAGE = ProblemKind.NO_LEADER
 @record
 class Notice:
     """
-    A notification to send.  ``event`` is "began", "ended" or "test".  ``kind`` and ``subject`` are those of the
-    problem, "" in a test.
+    A notification to send.  ``event`` is "began", "ended", "test", or "message" for `dfs notify send`.  ``kind`` and
+    ``subject`` are those of the problem, or "" if it is about none.
     """
 
     event: str

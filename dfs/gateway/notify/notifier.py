@@ -50,7 +50,7 @@ class _Outbox:
     stuck: m.EventId | None = None
     not_before: float = 0.0
     is_sending: bool = False
-    wants_test: bool = False
+    test: Notice | None = None  # a test or an admin's message, whose outcome somebody waits for
 
 
 class Notifier:
@@ -132,7 +132,7 @@ class Notifier:
         except (DFSError, SettingError):  # no leader, which the health then shows
             self._follow_members(await self._poll_members())
         for target, outbox in self._outboxes.items():
-            if target.name and outbox.wants_test:
+            if target.name and outbox.test:
                 self._begin_sending(target, outbox)
 
         for_notices = {target: outbox for target, outbox in self._outboxes.items() if not target.name}
@@ -152,7 +152,7 @@ class Notifier:
                 outbox.waiting = deque([BEAT] if is_well else [])
             else:
                 outbox.waiting.extend(notices)
-            if outbox.wants_test or (outbox.waiting and now >= outbox.not_before):
+            if outbox.test or (outbox.waiting and now >= outbox.not_before):
                 self._begin_sending(target, outbox)
 
     def _begin_sending(self, target: m.NotifyTarget, outbox: _Outbox) -> None:
@@ -165,7 +165,7 @@ class Notifier:
 
     def _poll(self, has_been_sending: bool) -> m.PollNotifications:
         deliveries = tuple(m.Delivery(target, each.failure, each.stuck) for target, each in self._outboxes.items())
-        tested = 0 if any(outbox.wants_test for outbox in self._outboxes.values()) else self._test
+        tested = 0 if any(outbox.test for outbox in self._outboxes.values()) else self._test
         return m.PollNotifications(self._name, tested, deliveries if has_been_sending else (), to_share(self._owed()))
 
     async def _poll_leader(self) -> m.Notifications:
@@ -192,11 +192,13 @@ class Notifier:
             self._problems.keep_only_outage()
             for outbox in self._outboxes.values():
                 outbox.waiting = deque((each for each in outbox.waiting if each.kind == OUTAGE), MAX_WAITING)
-                outbox.wants_test = False
+                outbox.test = None
         elif answer.test and answer.test != self._test:
             self._test = answer.test
-            for outbox in self._outboxes.values():
-                outbox.wants_test = answer.tested != answer.test
+            notice = Notice("message", answer.message) if answer.message else TEST
+            for target, outbox in self._outboxes.items():
+                is_meant = target.gets_notices or not answer.message
+                outbox.test = notice if is_meant and answer.tested != answer.test else None
 
     def _follow_members(self, answers: list[m.Notifications]) -> None:
         """Learn from the members who reports an outage.  The first member that answers chooses; if none does, every
@@ -242,12 +244,18 @@ class Notifier:
         return [each.name for each in await (await self._services.client()).monitor.gateways()]
 
     async def _send(self, target: m.NotifyTarget, outbox: _Outbox) -> None:
-        """Send a target's queued notices in order, until one fails.  A test is tried once."""
+        """Send a target's queued notices in order, until one fails.  A test is tried once, and a message that
+        fails joins the queue.
+        """
         outbox.is_sending = True
         try:
-            if outbox.wants_test:
-                await self._send_one(target, outbox, TEST)
-                outbox.wants_test = False
+            if (test := outbox.test) is not None:
+                is_sent = await self._send_one(target, outbox, test)
+                if outbox.test is test:  # unless another has taken its place meanwhile
+                    outbox.test = None
+                if not is_sent and test is not TEST:
+                    outbox.waiting.append(test)
+                    return
             while outbox.waiting and self._outboxes.get(target) is outbox:
                 notice = outbox.waiting[0]
                 if not await self._send_one(target, outbox, notice):

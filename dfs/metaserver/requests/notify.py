@@ -1,5 +1,6 @@
-"""The leader's part in notifications: it keeps the targets, chooses the gateway that sends, and passes on tests.
-It also passes the all-clears that the sender owes to the other gateways, and tells it which buckets have events.
+"""The leader's part in notifications: it keeps the targets, chooses the gateway that sends, and passes on tests
+and the messages of admins.  It also passes the all-clears that the sender owes to the other gateways, and tells it
+which buckets have events.
 
 While there is no leader, any member names the targets and chooses the gateway that tells of the outage.
 """
@@ -17,13 +18,16 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import schema, subscriptions
 from dfs.metaserver.tables.records import NotifyRecord
 from dfs.protocol import messages as m
-from dfs.protocol.errors import PermissionDenied
+from dfs.protocol.errors import BadRequest, PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.levels import EVENTS_LEVEL, HEARTBEAT_LEVEL
+from dfs.protocol.levels import EVENTS_LEVEL, HEARTBEAT_LEVEL, MESSAGE_LEVEL
 from dfs.protocol.security.logins import FIRST_USER_KEY
 
 SENDER_SILENCE = 15.0
 """Seconds without a poll after which another gateway becomes the sender."""
+
+TEST_PATIENCE = 30.0
+"""Seconds for which an unfinished test keeps one with another message waiting."""
 
 
 @record
@@ -76,6 +80,8 @@ class NotifyRequests:
         self._leading = leading
         self._sender = _Sender(m.PollNotifications("", 0, ()), EVENTS_LEVEL, float("-inf"))
         self._test = self._tested = 0
+        self._message = ""  # of the last test
+        self._test_began = float("-inf")
         self._progress = Cached(services.database, services.machine.feed_progress)
         self._targets = Cached(services.database, schema.NOTIFY_TARGETS.get)
 
@@ -93,12 +99,25 @@ class NotifyRequests:
 
     async def get(self, peer: PeerInfo, request: m.GetNotifications) -> m.Notifications:
         leader = self._leading()
-        if request.test:  # numbered by time, so that a new leader does not repeat the number of a finished test
-            self._test = max(self._test + 1, int(1000 * self._services.runtime.wall_time()))
+        if request.message and self._sender_name() and self._sender.level < MESSAGE_LEVEL:
+            raise BadRequest(f"the gateway {self._sender_name()} is too old to send a message", "upgrade it")
+        if request.test:
+            self._begin_test(request.message)
         progress = await self._progress.read_stale()
         found = await self._notifications(peer)
         deliveries = tuple(_with_skipped(each, progress, leader.now_ms()) for each in found.deliveries)
         return evolve(found, deliveries=deliveries)
+
+    def _begin_test(self, message: str) -> None:
+        """Ask the sender for a test, unless that would replace another message which it has not sent yet."""
+        now = self._services.seconds()
+        is_unfinished = self._tested != self._test and now - self._test_began < TEST_PATIENCE
+        if is_unfinished and message != self._message:
+            return
+        # It is numbered by time, so that a new leader does not repeat the number of a finished test.
+        self._test = max(self._test + 1, int(1000 * self._services.runtime.wall_time()))
+        self._message = message
+        self._test_began = now
 
     async def change_events(self, request: m.SetEventRules | m.KeepPosition | m.KeepFeed) -> m.Done:
         self._leading()
@@ -153,4 +172,5 @@ class NotifyRequests:
         targets = [each for each in stored.targets if peer.level >= HEARTBEAT_LEVEL or not each.is_heartbeat]
         targets = [each for each in targets if peer.level >= EVENTS_LEVEL or not each.name]
         deliveries = tuple(self._sender.delivery(each) for each in targets)
-        return m.Notifications(deliveries, self._sender_name(), self._test, self._tested, self._sender.poll.owed)
+        owed = self._sender.poll.owed
+        return m.Notifications(deliveries, self._sender_name(), self._test, self._tested, owed, self._message)

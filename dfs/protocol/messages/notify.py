@@ -8,7 +8,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U32, U64, AtMost, Blob, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.levels import LEVEL_6, LEVEL_7, LEVEL_8
+from dfs.protocol.levels import LEVEL_6, LEVEL_7, LEVEL_8, MESSAGE_LEVEL
 from dfs.protocol.limits import MessageText
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.values import NodeName
@@ -37,6 +37,11 @@ class NotifyTarget:
     is_heartbeat: Annotated[bool, Since(LEVEL_6)] = False
     name: Annotated[TargetName, Since(LEVEL_7)] = ""
     token: Annotated[bytes, Blob(MAX_TARGET_LENGTH), Since(LEVEL_7)] = b""
+
+    @property
+    def gets_notices(self) -> bool:
+        """Whether it is told of problems."""
+        return not (self.name or self.is_heartbeat)
 
     @property
     def kind(self) -> str:
@@ -99,9 +104,14 @@ class ChangeNotifyTarget:
 
 @record
 class GetNotifications:
-    """List the targets of notifications.  With ``test``, the sender is also asked to send a test to every target."""
+    """List the targets of notifications.  With ``test``, the sender is also asked to send a test to every target.
+
+    With a ``message`` it sends that in place of the test, to the targets of problems.  Nothing begins while a test
+    with another message is unfinished; the answer's ``message`` shows that.
+    """
 
     test: bool
+    message: Annotated[MessageText, Since(MESSAGE_LEVEL)] = ""
 
 
 @record
@@ -133,6 +143,7 @@ class Notifications:
     :ivar sender: the gateway that sends; None if no gateway runs.
     :ivar test: the number of the last test that was asked for.  It is finished when ``tested`` is the same.
     :ivar owed: what the sender owed at its last poll, for the gateway that may take over.
+    :ivar message: what the last test sends in place of the usual words.
     """
 
     deliveries: Annotated[tuple[Delivery, ...], AtMost(ALL_TARGETS)]
@@ -140,3 +151,4 @@ class Notifications:
     test: U64
     tested: U64
     owed: Annotated[tuple[AllClear, ...], AtMost(MAX_OWED), Since(LEVEL_6)] = ()
+    message: Annotated[MessageText, Since(MESSAGE_LEVEL)] = ""

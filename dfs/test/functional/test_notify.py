@@ -3,12 +3,15 @@
 import json
 import os
 import signal
+import subprocess
+import sys
 from contextlib import closing
 from http.client import HTTPConnection
 
 from dfs.gateway.notify.test.receiver import Receiver
 from dfs.test.functional.cluster import TIMEOUT, RealClusterCase
 from dfs.test.functional.served import ServeCase
+from dfs.test.pieces import ROOT
 
 
 class NotifyTests(RealClusterCase):
@@ -56,6 +59,27 @@ class NotifyTests(RealClusterCase):
         self.kill("meta-1")
         self.told("began", "The cluster does not answer. No file can be read or stored.")
         self.assertEqual((self.probe("/health"), self.probe("/minio/health/live")), ((503, "unavailable"), (200, "ok")))
+
+    def test_smartd(self):
+        """The manual's script passes a warning on.  smartd gives it variables and no arguments, and wants no output."""
+        self.dfs("cluster", "up", "-m", "1", "-s", "1")
+        self.dfs("notify", "send", "to nobody", code=3)
+        self.receiver = Receiver(self)
+        self.dfs("notify", "add", f"http://{self.receiver.address}/topic")
+
+        manual = (ROOT / "doc/monitoring.md").read_text("utf-8")
+        script = manual[manual.index("#!/bin/sh") :].partition("```")[0]
+        warning = "Device: /dev/sdb [SAT], 8 Currently unreadable (pending) sectors"
+        environment = self.environment | {
+            "PATH": f"{os.path.dirname(sys.executable)}:{os.defpath}",
+            "DFS_META": self.meta_addresses(),
+            "SMARTD_MESSAGE": warning,
+            "SMARTD_DEVICEINFO": "WDC WD40EFRX, S/N:WD-1",
+        }
+        done = subprocess.run(["sh", "-c", script], env=environment, capture_output=True, timeout=120, check=False)
+        self.assertEqual((done.returncode, done.stdout, done.stderr), (0, b"", b""))
+        (message,) = self.receiver.messages("message")
+        self.assertIn(f"{warning} (WDC WD40EFRX, S/N:WD-1)", message)
 
     def test_gateways(self):
         """A gateway that is killed is an alarm; one that is stopped is not."""

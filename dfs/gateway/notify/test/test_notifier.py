@@ -1,6 +1,7 @@
 """Who sends what, with several gateways on a simulated cluster."""
 
 from attrs import evolve
+from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.errors import BadRequest
@@ -61,6 +62,33 @@ class NotifierCase(SynchronousTestCase):
         self.world.run(LONG)
         notices, self.notices = self.notices, []
         return notices
+
+
+class MessageTests(NotifierCase):
+    def deliver(self, target, fields):
+        self.notices.append((target.text, fields["event"], fields["message"]))
+        return self.failure if fields["event"] == "message" else ""
+
+    def messages(self):
+        self.world.run(LONG)
+        return [(target, message) for target, event, message in self.notices if event == "message"]
+
+    @slow
+    def test_two_at_once(self):
+        """Each arrives once, and not at a heartbeat's URL, which would take it for a sign of life."""
+        self.failure = ""
+        self.cluster.run(self.notify.add(PING, heartbeat=True))
+        sending = [Deferred.fromCoroutine(self.notify.send(message)) for message in ("one", "two")]
+        self.assertEqual(sorted(self.messages()), [(HOOK, "one"), (HOOK, "two")])
+        self.assertEqual([self.successResultOf(each) for each in sending], [(Delivery(NotifyTarget(HOOK)),)] * 2)
+
+    @slow
+    def test_failed_target(self):
+        """The caller is told, and the message is sent again until it arrives."""
+        self.failure = "no route"
+        self.assertEqual([each.failure for each in self.cluster.run(self.notify.send("one"))], ["no route"])
+        self.failure = ""
+        self.assertEqual(self.messages(), [(HOOK, "one")] * 2)
 
 
 class SenderTests(NotifierCase):

@@ -68,6 +68,13 @@ class GoldenTests(SynchronousTestCase):
         older = wire.encode(wire.request_for_level(report, 8))
         self.assertEqual(wire.encode(report).removeprefix(older).hex(), f"01{1:016x}{2:016x}{3:016x}00")
 
+    def test_message_of_level_9(self) -> None:
+        """An admin's message follows the fields of level 8."""
+        self.assertEqual(wire.encode(messages.GetNotifications(True, "a")).hex(), "01000161")
+        answer = messages.Notifications((), None, 1, 1, message="a")
+        older = wire.encode(wire.for_level(answer, 8))
+        self.assertEqual(wire.encode(answer).removeprefix(older).hex(), "0000000161")
+
     def test_gateways_of_level_8(self) -> None:
         """What gateways say of proxies and uploads follows the fields of level 7, and older servers get none."""
         metrics = messages.Metrics(0, 0, 0, 0, 0, (), (), None)
