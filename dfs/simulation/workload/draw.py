@@ -72,7 +72,7 @@ def with_coding(plan: Plan, seed: int) -> Plan:
 
 def history_plan_of(seed: int) -> Plan:
     """Plan a short run in which all clients change folders that keep history."""
-    return evolve(_short(_plan_of(seed)), clients=0, past_changers=2)
+    return evolve(_short(_plan_of(seed)), clients=0, past_changers=2, sets_default=True)
 
 
 def coding_plan_of(seed: int) -> Plan:

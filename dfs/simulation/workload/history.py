@@ -31,8 +31,9 @@ class HistoryChanges:
 
     period = 0.25
 
-    def __init__(self, violated: Callable[[str], None]) -> None:
+    def __init__(self, violated: Callable[[str], None], sets_default: bool = False) -> None:
         self._violated = violated
+        self._sets_default = sets_default
         self._numbers = count(1)
         self._seen: dict[tuple[str, int], tuple[Moment, Tree]] = {}
         self._bytes: dict[int, bytes] = {}  # by the id that they were stored under
@@ -51,7 +52,9 @@ class HistoryChanges:
 
     def draw(self, dice: Dice) -> tuple[Act, str]:
         acts = [self.put] * 4 + [self.unlink, self.move, self.chmod, self.undo, self.erase, self.snapshot, self.setting]
-        return dice.pick([*acts, self.default]), dice.pick(FOLDERS)
+        if self._sets_default:
+            acts.append(self.default)
+        return dice.pick(acts), dice.pick(FOLDERS)
 
     async def read(self, files: Client, name: str) -> None:
         before = await files.history.moment(name)
@@ -67,7 +70,8 @@ class HistoryChanges:
                     await self._compare(files, moment)
             for name, version_id in self._held:
                 await files.at_version(version_id).read(name)
-            await self._end_default(files)
+            if self._sets_default:
+                await self._end_default(files)
             for folder in FOLDERS:
                 await self._drop_all(files, folder)
         except DFSError as error:

@@ -43,6 +43,7 @@ class Plan:
     :ivar changers: further clients, those of :mod:`dfs.simulation.workload.changes`.
     :ivar folder_changers: and those of :mod:`dfs.simulation.workload.folders`.
     :ivar past_changers: and those of :mod:`dfs.simulation.workload.history`.
+    :ivar sets_default: those also change the history settings that all buckets inherit.
     :ivar codes: an operator changes the scheme of erasure coding (:mod:`dfs.simulation.workload.redundancy`).
     :ivar claims: what Health says is tried in copies of the cluster (:mod:`dfs.simulation.checks.claims`).
     :ivar large_chunks: streams take the chunk size that the leader advises, and files are read in little memory.
@@ -66,6 +67,7 @@ class Plan:
     folder_changers: int = 0
     codes: bool = False
     past_changers: int = 0
+    sets_default: bool = False
     claims: bool = False
     large_chunks: bool = False
 

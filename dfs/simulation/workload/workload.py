@@ -68,7 +68,7 @@ class Workload:
         self.acknowledged = AcknowledgedCheck(self.durability, self.faults)
         self.changes = Changes(self.faults.context, self.durability.violated)
         self.folders = FolderChanges(self.durability.violated)
-        self.past = HistoryChanges(self.durability.violated)
+        self.past = HistoryChanges(self.durability.violated, plan.sets_default)
         rot_map = self.faults.rot_map
         context = self.faults.context
         rot_map.has_one_victim = plan.codes
