@@ -296,14 +296,14 @@ class InstallTests(RealClusterCase):
 
     def grow(self) -> None:
         # A change that cannot work leaves the service as it is.
-        before = self.unit("InvocationID"), self.type("systemctl cat dfs").stdout
+        before = self.unit("InvocationID"), self.type("sudo systemctl cat dfs").stdout
         self.assertIn("`sudo dfs disk add /mnt/disk4`", self.type("dfs disk add /mnt/disk4", code=7).stderr)
         self.assertIn("should be mounted", self.type("sudo dfs disk add /mnt/disk4", code=2).stderr)
         self.assertIn("also serves /mnt/disk1", self.install("--without /mnt/disk1", code=2).stderr)
         self.assertIn("/etc/default/dfs", self.install("--without console", code=2).stderr)
-        self.assertEqual((self.unit("InvocationID"), self.type("systemctl cat dfs").stdout), before)
+        self.assertEqual((self.unit("InvocationID"), self.type("sudo systemctl cat dfs").stdout), before)
         self.assertIn("former settings", self.install("--cert=/no.pem", code=1).stderr)
-        self.assertEqual(self.type("systemctl cat dfs").stdout, before[1])
+        self.assertEqual(self.type("sudo systemctl cat dfs").stdout, before[1])
         self.until(lambda: "Files have" in self.journal(), "the start")
 
         self.mount_new_disk("disk4")

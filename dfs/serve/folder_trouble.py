@@ -21,8 +21,8 @@ class Cause(enum.Enum):
 
     MISSING = "is missing: mount its disk there, or a new one"
     NO_FOLDER = (
-        "is missing on the disk that is mounted there: if that is a new disk, create the folder with `mkdir {path}`; "
-        "otherwise mount the right disk"
+        "is missing on the disk that is mounted there: if that is a new disk, create the folder with "
+        "`sudo mkdir {path}`; otherwise mount the right disk"
     )
     UNMOUNTED = f"is an empty folder where a disk should be mounted: mount it {ANY_EMPTY_FOLDER}"
     UNMOUNTED_ON_HOST = f"{ON_HOST} {ANY_EMPTY_FOLDER}"

@@ -13,7 +13,8 @@ import pwd
 import shlex
 import shutil
 import sys
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import contextmanager
 
 from attrs import evolve, frozen
 
@@ -205,16 +206,18 @@ async def _start(plan: Plan, was_running: bool, runtime: Runtime) -> str:
     if not plan.is_installed:
         former[UNIT_FILE] = None
     changed = {path: text for path, text in plan.after.texts.items() if text != former[path]}
+    was_enabled = plan.is_installed and await runtime.threads.run(systemd.is_enabled)
     await runtime.threads.run(systemd.write, changed)
     try:
         return await systemd.first_start(await runtime.threads.run(systemd.restart), runtime)
     except systemd.Ended as ended:
-        if not was_running:  # or it might take another program's port at boot
-            await runtime.threads.run(systemd.disable)
+        await runtime.threads.run(systemd.run, "systemctl", "stop", SERVICE)
+        if not was_enabled:  # or it might take another program's port at boot
+            await runtime.threads.run(systemd.run, "systemctl", "disable", SERVICE)
         await runtime.threads.run(systemd.write, {path: former[path] for path in changed})
+        outcome = "has its former settings again" if plan.is_installed else "is not installed"
         if was_running:
-            await runtime.threads.run(systemd.restart)
-        outcome = "was started again with its former settings" if was_running else "is disabled"
+            await runtime.threads.run(systemd.run, "systemctl", "start", SERVICE)
         hint = "mend that, and run this command again; `sudo journalctl -u dfs` has more"
         raise CommandFailed(f"{SERVICE} ended at its start, and {outcome}{ended}", hint) from None
 
@@ -239,6 +242,15 @@ async def _admin_login(machine: Machine, disk: Disk) -> Login | None:
     return evolve(machine.login, meta=tuple(dict.fromkeys((*record.config.members.values(), *machine.options.hints))))
 
 
+@contextmanager
+def _only_warn() -> Iterator[None]:
+    """Print the failure of a step without which the service is installed all the same."""
+    try:
+        yield
+    except CommandFailed as error:
+        _warn(error.message)
+
+
 def _let_in(login: Login | None) -> tuple[str, bool]:
     """Log in root and the user who has called sudo, and put `dfs` on that user's PATH.  Blocks.
 
@@ -246,12 +258,10 @@ def _let_in(login: Login | None) -> tuple[str, bool]:
     """
     found = "root", login is not None and log_in(login)
     if caller := accounts.caller():
-        try:
-            if login is not None:
-                found = caller.pw_name, accounts.log_in_as(caller, login)
+        with _only_warn():
             accounts.link_program()
-        except CommandFailed as error:  # the service is installed all the same
-            _warn(error.message)
+        with _only_warn():
+            found = (caller.pw_name, accounts.log_in_as(caller, login)) if login else found
     return found
 
 

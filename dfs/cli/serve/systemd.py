@@ -55,8 +55,8 @@ def restart() -> str:
     return run("systemctl", "show", "--value", "--property=InvocationID", SERVICE)
 
 
-def disable() -> None:
-    run("systemctl", "disable", "--now", SERVICE)
+def is_enabled() -> bool:
+    return run("systemctl", "show", "--value", "--property=UnitFileState", SERVICE) == "enabled"
 
 
 def present_start() -> str:

@@ -152,7 +152,12 @@ def _metadata_left_out(outage: ServeOutage) -> Description:
     flag = shlex.join(["--metadata", path])
     summary = f"`dfs serve` on {outage.line.machine} was started without `{flag}`, and needs the metadata there."
     recover = commands.recover(outage.line, f"Only if {path} is lost for good", MAY_LOSE)
-    return summary, [Advice(f"Start `dfs serve` again with `{flag}` added."), *_read_meanwhile(outage), recover]
+    service = "" if outage.line.platform else f"For a service, type `sudo dfs serve --install {flag}`."
+    return summary, [
+        Advice(f"Start `dfs serve` again with `{flag}` added.", service),
+        *_read_meanwhile(outage),
+        recover,
+    ]
 
 
 def _failover(outage: ServeOutage) -> Description:

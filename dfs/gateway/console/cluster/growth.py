@@ -144,6 +144,7 @@ async def add_machine(call: Call) -> Document:
     revoke = ("dfs", "user", "remove", login.user)
     steps = [
         _step("Install dfs on the new machine, and run this there within an hour. Append its other disks.", *join),
+        _step("Or type this there, to run dfs as a service:", "sudo", *join, "--install"),
         _step("The line works once, and gives access to all files. This takes it back:", *revoke),
     ]
     unreachable = "Other machines cannot reach this cluster. Start `dfs serve` with another `--address` first."
