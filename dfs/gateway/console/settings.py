@@ -32,7 +32,15 @@ from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import ALL_BUCKETS, Action, EventRule, Right, Rule, Usage
-from dfs.protocol.messages.folders import ExpiryFilter, ExpiryRule, Locking, Schedule, top_folder
+from dfs.protocol.messages.folders import (
+    ExpiryFilter,
+    ExpiryRule,
+    FolderInfo,
+    HistorySettings,
+    Locking,
+    Schedule,
+    top_folder,
+)
 from dfs.protocol.messages.history import MAX_SNAPSHOTS
 from dfs.protocol.redundancy import (
     DEFAULT_COPIES,
@@ -90,6 +98,16 @@ def _expiry_document(rule: ExpiryRule) -> Document:
 
 def _event_document(rule: EventRule) -> Document:
     return {"target": rule.target, "events": ",".join(words_of(rule)), "prefix": rule.prefix, "suffix": rule.suffix}
+
+
+def _inheritance(info: FolderInfo) -> Document:
+    """Whether a bucket inherits its window and its schedules, and what the default of all buckets is."""
+    own = info.settings.history
+    default = info.default_history or HistorySettings()
+    return {
+        "inherits": {"window": own.inherits_window, "schedules": own.inherits_schedules},
+        "default": {"window_ms": default.window_ms, "schedules": [asdict(each) for each in default.schedules]},
+    }
 
 
 def _scheme_of(policy: Policy | None) -> Scheme:
@@ -163,6 +181,7 @@ async def overview(call: Call) -> Document:
         "window_ms": info.history.window_ms,
         "complete_from": (await fs.history.moment(folder)).exact_from_ms + 999,
         "schedules": [asdict(each) for each in info.history.schedules],
+        **_inheritance(info),
         "snapshots": snapshots,
         "versioning": settings.versioning.name.lower(),
         "locking": locking and {"mode": locking.mode.name.lower(), "default_ms": locking.default_ms},
@@ -200,10 +219,28 @@ async def set_window(call: Call) -> Document | None:
     """Set a bucket's history window, as `dfs history set --keep` does."""
     folder = _bucket(call)
     keep = _age(call, "keep")
-    window = (await call.fs.folders.info(folder)).history.window_ms / 1000
+    if question := _before_less_history(call, await call.fs.folders.info(folder), keep):
+        return question
+    await call.fs.history.configure(folder, keep=keep)
+    return None
+
+
+async def inherit_window(call: Call) -> Document | None:
+    """Have a bucket follow the default window again, as `dfs history set --default` does."""
+    folder = _bucket(call)
+    info = await call.fs.folders.info(folder)
+    default = info.default_history or HistorySettings()
+    if question := _before_less_history(call, info, default.window_ms / 1000):
+        return question
+    await call.fs.history.use_default(folder, schedules=False)
+    return None
+
+
+def _before_less_history(call: Call, info: FolderInfo, keep: float) -> Document | None:
+    """The question to ask if ``keep`` seconds are less than the bucket keeps now, whether inherited or not."""
+    window = info.history.window_ms / 1000
     if keep < window and not _is_confirmed(call):
         return {"ask": f"History is kept for {format_duration(window)} now. Less erases older files for good."}
-    await call.fs.history.configure(folder, keep=keep)
     return None
 
 
@@ -236,6 +273,19 @@ async def set_schedule(call: Call) -> None:
     if len(schedules) > MAX_SCHEDULES:
         raise HttpError(400, f"A bucket has at most {MAX_SCHEDULES} schedules. Remove one first.")
     await call.fs.history.configure(folder, schedules=sorted(schedules, key=lambda each: each.every_ms))
+
+
+async def inherit_schedules(call: Call) -> Document | None:
+    """Have a bucket follow the default schedules again, as `dfs snapshot schedule --default` does."""
+    folder = _bucket(call)
+    info = await call.fs.folders.info(folder)
+    default = info.default_history or HistorySettings()
+    counts = {each.every_ms: each.count for each in info.history.schedules}
+    is_fewer = any(each.count < counts.get(each.every_ms, 0) for each in default.schedules)
+    if is_fewer and not _is_confirmed(call):
+        return {"ask": "The default keeps fewer snapshots, so the oldest ones of this bucket are erased for good."}
+    await call.fs.history.use_default(folder, keep=False)
+    return None
 
 
 async def set_versioning(call: Call) -> None:

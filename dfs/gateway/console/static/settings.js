@@ -129,11 +129,30 @@ function chooseScheme(bucket) {
   ], "Save", (values) => change(bucket, "redundancy", values, "Lower the redundancy?", "Lower it"));
 }
 
+/**
+ * Say how a setting of a bucket stands to the default of all buckets. `usual` is that default in words, or "" if there
+ * is none. `inherit` makes the bucket follow it again.
+ */
+function defaultNote(bucket, isInherited, usual, inherit) {
+  if (!usual) return null;
+  if (isInherited) return note("This is the default of all buckets, and changes with it.");
+  return note(`This bucket does not follow the default of all buckets (${usual}). `,
+    bucket.may.admin && button("Use the default", inherit, "bare"));
+}
+
+/** The lines of a dialog that say what a change does to inheriting, and how to set the default instead. */
+function forAllBuckets(isInherited, command) {
+  const consequence = isInherited && "After a change here, this bucket no longer follows the default. ";
+  return [note(consequence, "This command sets the default of all present and future buckets:"), copyable(command)];
+}
+
 function history(bucket) {
-  const { window_ms, trash_ms, complete_from, past } = bucket;
+  const { window_ms, trash_ms, complete_from, past, inherits, default: usual } = bucket;
+  const inherit = () => change(bucket, "inherit-window", {}, "Keep less?", "Keep less");
   const edit = () => dialog("History", [
     ageField("Keep every change for", "keep", window_ms),
     note("Leave it empty to rely on the trash alone. Unlike the trash, this never yields to a full disk."),
+    forAllBuckets(inherits.window && usual.window_ms > 0, "dfs history set / --keep 30d"),
   ], "Save", (values) => change(bucket, "window", { keep: ageOf(values, "keep") }, "Keep less?", "Keep less"));
   const trash = trash_ms ? `The trash keeps deleted and replaced files for up to ${duration(trash_ms)}.`
     : "The trash is off.";
@@ -141,6 +160,7 @@ function history(bucket) {
     title: "History", right: "admin",
     content: [
       value(window_ms ? `Every change is kept for ${duration(window_ms)}.` : trash),
+      defaultNote(bucket, inherits.window, usual.window_ms ? duration(usual.window_ms) : "", inherit),
       note(`You can go back to any moment since ${exactDate(complete_from)}.`,
         past.held > 0 && ` History and snapshots hold ${size(past.held_bytes)}.`),
     ],
@@ -148,19 +168,26 @@ function history(bucket) {
   };
 }
 
+const period = (every_ms) => duration(every_ms).replace(/^1 /, "");
+
 function snapshots(bucket) {
+  const usual = bucket.default.schedules
+    .map(({ every_ms, count: kept }) => `the last ${number(kept)}, one every ${period(every_ms)}`).join("; ");
+  const inherit = () => change(bucket, "inherit-schedules", {}, "Keep fewer snapshots?", "Keep fewer");
   const end = (every_ms) => change(bucket, "schedule", { every: `${every_ms}ms`, count: 0 });
   const schedules = bucket.schedules.map(({ every_ms, count: kept, after_rounds }) => h("p.row", {},
-    `One every ${duration(every_ms).replace(/^1 /, "")}; the last ${number(kept)} are kept.`,
+    `One every ${period(every_ms)}; the last ${number(kept)} are kept.`,
     after_rounds && " Each waits for the mirror to finish a round.",
     bucket.may.admin && button("Remove", () => end(every_ms), "bare")));
   return {
     title: "Snapshots", right: "admin",
     content: [
-      schedules,
+      schedules.length ? schedules : usual && value("No schedule."),
+      defaultNote(bucket, bucket.inherits.schedules, usual, inherit),
       bucket.snapshots.length
         ? h("ul.versions.scrolling", {}, bucket.snapshots.map((each) => snapshotRow(bucket, each)))
-        : [!schedules.length && value("None."), note("A snapshot keeps one moment of the bucket. It copies nothing.")],
+        : [!schedules.length && !usual && value("None."),
+          note("A snapshot keeps one moment of the bucket. It copies nothing.")],
     ],
     actions: [button("Take one", () => takeSnapshot(bucket)), button("Schedule", () => addSchedule(bucket))],
   };
@@ -185,6 +212,8 @@ function addSchedule(bucket) {
   dialog("Take snapshots regularly", [
     ageField("One every", "every", 86400000, true),
     field("Keep the last", { type: "number", name: "count", min: 1, value: 30, required: true }),
+    forAllBuckets(bucket.inherits.schedules && bucket.schedules.length > 0,
+      "dfs snapshot schedule / --every 1d --count 30"),
   ], "Save", (values) => change(bucket, "schedule", { every: ageOf(values, "every"), count: Number(values.count) }));
 }
 

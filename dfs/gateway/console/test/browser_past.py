@@ -296,6 +296,34 @@ class SettingsTests(FamilyCase):
         self.shards()
         self.as_reader()
 
+    def test_inherited_history(self):
+        """The page says what a bucket inherits and where it differs, and leads back to the default."""
+        self.open_served("disk")
+        self.dfs("history", "set", "/", "--keep", "30d")
+        self.dfs("snapshot", "schedule", "/", "--every", "1d", "--count", "7")
+        self.dfs("mkdir", "family")
+        self.visit("settings/family/")
+        self.says("History", "Every change is kept for 30 days.This is the default of all buckets")
+        self.says("Snapshots", "One every day; the last 7 are kept.")
+        self.says("Snapshots", "This is the default of all buckets")
+
+        self.press_in("History", "Change")
+        self.sees("dialog", "no longer follows the default")
+        self.page.get_by_role("spinbutton").fill("90")
+        self.look("window-inherited")
+        self.press("Save")
+        self.says("History", "kept for 90 days.This bucket does not follow the default of all buckets (30 days).")
+        self.press_in("Snapshots", "Remove")
+        self.says("Snapshots", "No schedule.This bucket does not follow the default of all buckets (the last 7, one")
+        self.look("settings-not-inherited")
+
+        self.press_in("Snapshots", "Use the default")
+        self.says("Snapshots", "This is the default of all buckets")
+        self.press_in("History", "Use the default")
+        self.press("Keep less")
+        self.says("History", "Every change is kept for 30 days.This is the default of all buckets")
+        self.assertEqual(self.document("history", "show", "family")["inherited"], {"keep": True, "schedules": True})
+
     def press_in(self, section, name):
         self.page.get_by_role("region", name=section).get_by_role("button", name=name, exact=True).click()
 

@@ -14,8 +14,10 @@ from dfs.gateway.console import archive, past, trash
 from dfs.gateway.console.routes import API, CALLS
 from dfs.gateway.test.simulated import GatewayCase
 from dfs.protocol.messages import ExpiryRule, FileInfo, Right, Rule
+from dfs.protocol.messages.folders import Schedule
 
 BOX = {"folder": "box/"}
+DAY_MS = 86_400_000
 
 
 class ConsoleCase(GatewayCase):
@@ -324,6 +326,8 @@ class HeaderTests(SynchronousTestCase):
 
 CHANGES = {
     "redundancy": {"scheme": "1"},
+    "inherit-window": {},
+    "inherit-schedules": {},
     "window": {"keep": "30d"},
     "snapshot": {"label": "first"},
     "delete-snapshot": {"label": "first"},
@@ -351,6 +355,37 @@ class SettingsTests(ConsoleCase):
             redundancy = self.shown(by)["redundancy"]
             self.assertEqual(redundancy["scheme"]["disks"], 0)
             self.assertIn("share a disk", redundancy["scheme"]["limits"])
+
+    def history(self):
+        """The window in days and the counts of the schedules that are in force, each with whether it is inherited."""
+        shown = self.shown()
+        window = shown["window_ms"] // DAY_MS, shown["inherits"]["window"]
+        return window, ([each["count"] for each in shown["schedules"]], shown["inherits"]["schedules"])
+
+    def test_inherited_history(self):
+        """A bucket shows what it inherits, and leaves or follows the default for its window and its schedules apart.
+        A way to less history asks first.
+        """
+        self.store("box/old")
+        self.cluster.run(self.fs.history.configure("/", keep=7 * 86400, schedules=[Schedule(DAY_MS, 5)]))
+        self.assertEqual(self.history(), ((7, True), ([5], True)))
+        self.assertIn("ask", self.call("POST window", **BOX, keep="1d"))
+
+        self.call("POST window", **BOX, keep="30d")
+        self.assertEqual(self.history(), ((30, False), ([5], True)))
+        self.call("POST schedule", **BOX, every="1d", count=9)
+        self.assertEqual(self.shown()["default"]["window_ms"], 7 * DAY_MS)
+        for route in ("POST inherit-window", "POST inherit-schedules"):
+            self.assertIn("ask", self.call(route, **BOX))
+        self.assertEqual(self.history(), ((30, False), ([9], False)))
+        self.call("POST inherit-window", **BOX, confirmed=True)
+        self.assertEqual(self.history(), ((7, True), ([9], False)))
+
+        self.call("POST window", **BOX, keep="", confirmed=True)
+        self.call("POST schedule", **BOX, every="1d", count=0)
+        self.assertEqual(self.history(), ((0, False), ([], False)))
+        self.assertEqual(self.call("POST inherit-schedules", **BOX), {})
+        self.assertEqual(self.history(), ((0, False), ([5], True)))
 
     def test_one_rule_of_several(self):
         """Change and Remove concern one rule of a prefix, and Add takes no age away."""
