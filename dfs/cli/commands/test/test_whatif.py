@@ -12,9 +12,12 @@ from dfs.cli.commands.whatif import _uploads, metadata_loss, whatif
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
 from dfs.cli.serve.retire import meant
+from dfs.cli.test.test_history import HistoryCase
 from dfs.client.health.answer import Capacity
 from dfs.client.health.layout import Disk, Layout, Member, Starter
 from dfs.protocol.redundancy import Scheme
+from dfs.simulation.cluster.cluster import ClusterSettings
+from dfs.test.marks import slow
 
 
 class FakeClient:
@@ -122,3 +125,14 @@ class MetadataTests(SynchronousTestCase):
         ):
             found = metadata_loss(parse(["whatif", *question.split()]), Layout(disks, members))
             self.assertEqual((found["lost"], found["outcome"]), (lost, outcome), question)
+
+
+class StopTests(HistoryCase):
+    settings = ClusterSettings(meta_nodes=3)
+
+    @slow
+    def test_names_the_recovery(self):
+        """A healthy status leaves out which losses stop dfs, so `dfs whatif` says it."""
+        self.cluster.run(self.fs.monitor.health())
+        for question in ("--survey", "--lose chunk-1"):
+            self.assertIn("After a greater loss, dfs may stop and need", self.dfs(f"whatif {question}"))
