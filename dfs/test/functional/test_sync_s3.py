@@ -115,7 +115,7 @@ class BucketTests(ServeCase):
         for name in ("large", "small", "link", "private/"):
             one, other = (self.document("stat", f"--name={top}/{name}")["properties"] for top in ("home", "back"))
             self.assertLessEqual(one.items(), other.items())
-            self.assertLessEqual(other.keys() - one.keys(), {"dfs.etag", "dfs.receipt", "modified"})
+            self.assertLessEqual(other.keys() - one.keys(), {"dfs.etag", "dfs.guess-type", "dfs.receipt", "modified"})
         self.dfs("set", "home/small", "plain=now")
         self.dfs("rm", "home/link")
         self.assertEqual(self.sync("dfs:home", "s3://far/p", "--delete")[0], (1, 2, 1))

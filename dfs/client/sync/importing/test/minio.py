@@ -57,6 +57,8 @@ class FakeMinio(Service):
     async def run(self, function, *arguments):
         return function(*arguments)
 
+    request = run  # it repeats nothing, so that a kill ends the import
+
     async def call(self, operation, **parameters):
         self._step(operation)
         if not hasattr(self, operation):
