@@ -116,11 +116,11 @@ class OpenedChunks:
         await self._store.disk.idle()
 
     def _leave_junk(self, before: str, mark: Mark) -> str:
-        """A file that is no replica: the next start sets it aside and keeps it (S10)."""
+        """A file that only looks like a replica: the next start sets it aside and keeps it (S10)."""
         after = told(self._held, self._junk + 1)
         mark(before, after)
         folder = f"{self._layout.chunks}/0/{self._junk % 10}"
-        file = self._disk.open(f"{folder}/junk-{self._junk}", create=True)
+        file = self._disk.open(f"{folder}/junk-{self._junk}.chunk", create=True)
         file.sync()
         file.close()
         self._disk.sync_folder(folder)
