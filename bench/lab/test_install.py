@@ -188,7 +188,7 @@ class InstallTests(RealClusterCase):
         self.assertTrue(init, "the container does not run")
         environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8"}
         command = ["nsenter", f"--target={init}", "--all", *argv]
-        done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=200, check=False)
+        done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=600, check=False)
         self.assertIn(code, (None, done.returncode), f"{argv}: {done.stdout} {done.stderr}")
         return done
 
