@@ -7,7 +7,8 @@ The order keeps everybody within their former rights, wherever it is interrupted
 guests; each bucket gets its denials, its files, their locks, and then its public access; the keys of users come last.
 
 Each step looks at what is there, so the command can be repeated.  The cluster notes that a restore began while it was
-new, that the users are back, and which buckets still lack settings.  From then on it is in use like any other.
+new, that the users are back, and which buckets still lack settings.  Once a run has come to its end, the cluster is in
+use like any other.  Only the users may still come later, as long as it has none.
 """
 
 from __future__ import annotations
@@ -59,9 +60,11 @@ from dfs.runtime.errors import CommandFailed, UsageError
 BUCKETS_AT_ONCE = 4
 NOTE = "restored "  # and the id of the former cluster: the subject of the note that the users are back
 BEGUN = "restoring "  # and that id: of the note that a restore found this cluster new, and has not finished
+AWAITS_USERS = "users"  # the value of that note once a run has ended without the users
 UNFINISHED = "unrestored "  # and that id, and a hash of a bucket's name: of the note that the bucket lacks settings
 WITH_RIGHTS = "yes"  # the value of the last note if the bucket is to get its public access too
 PRIVATE = "private"  # and if not
+EVENTS = "events"  # and if it lacks only its event rules, which come with the users
 
 Approve = Callable[[Sequence[str]], Awaitable[None]]
 """Is awaited with the name of each right that a restore would add, before anything changes.  It raises to prevent that.
@@ -112,8 +115,9 @@ class _Restore:
         self._catalog = Catalog.of(state, top.title)
         self._meter = Meter(setup.runtime.reactor.seconds, self._catalog.size, setup.observer.progress)
         self._copy_lies_in: str | None = None  # the bucket of this cluster that holds the copy
-        self._is_new = False  # the cluster was, when the first run began
-        self._gives_rights = self._has_targets = False
+        self._is_new = False  # the cluster was, when the first run began, and no run has come to its end
+        self._awaits_users = False  # it was new, and has no users yet
+        self._gives_rights = self._gives_users = self._has_targets = False
         self._unfinished: dict[str, str] = {}  # those notes, by subject
         self._buckets = self._versioned = self._failures = self._missing = self._keys_left_out = 0
 
@@ -122,14 +126,15 @@ class _Restore:
         saved = None if key is None else await self._open_users(key)  # a wrong key ends it before anything changes
         await self._look()
         self._gives_rights = self._is_new or approve is not None
-        self._has_targets = key is not None or not self._is_new
-        if key and saved and self._gives_rights and self._at is not None and not old_keys:
+        self._gives_users = self._awaits_users or approve is not None
+        self._has_targets = key is not None or not self._awaits_users
+        if key and saved and self._gives_users and self._at is not None and not old_keys:
             saved = await self._without_ended_keys(saved, key)
         if approve is not None and not self._is_new:
             await approve(await self._lacking_rights(saved))
 
         await self._prepare()
-        users = UserRestore(client, saved, self._observer) if saved and self._gives_rights else None
+        users = UserRestore(client, saved, self._observer) if saved and self._gives_users else None
         if users is not None:
             await users.bring_targets()
 
@@ -154,7 +159,7 @@ class _Restore:
             users.users if users else 0,
             self._failures,
             self._missing,
-            self._gives_rights,
+            self._gives_users,
             self._keys_left_out,
         )
 
@@ -162,7 +167,7 @@ class _Restore:
         await users.bring_users()
         self._failures += users.failures
         if users.failures:
-            return
+            return await self._note_awaited_users()
         if revoked := await lacking_keys(self._client, saved):
             self._keys_left_out += len(revoked)
             names = ", ".join(sorted({name for name, _ in revoked}))
@@ -171,14 +176,21 @@ class _Restore:
         await self._note_done()
 
     async def _end_without_users(self) -> None:
-        if not self._gives_rights:
+        if not self._gives_users:
             message = "this cluster is in use, so it gets only files, and no users, keys or public access"
             self._observer.warn(message, "--rights names them, and brings them back")
-        elif self._is_new and (self._catalog.has_users or self._catalog.has_keys):
+        elif self._awaits_users and (self._catalog.has_users or self._catalog.has_keys):
             hint = "run the same command with --backup-key FILE, or add them again with `dfs user add`"
             self._fail("the users and their keys", DFSError("they cannot be read without the backup key", hint))
-        elif not self._failures:
+            await self._note_awaited_users()
+        elif self._failures:
+            await self._note_awaited_users()
+        else:
             await self._client.users.set_import_note(BEGUN + self._state.cluster, "")
+
+    async def _note_awaited_users(self) -> None:
+        if self._is_new:
+            await self._client.users.set_import_note(BEGUN + self._state.cluster, AWAITS_USERS)
 
     async def _note_done(self) -> None:
         await self._client.users.set_import_note(NOTE + self._state.cluster, "done")
@@ -222,9 +234,14 @@ class _Restore:
 
         notes = await client.users.import_notes(UNFINISHED)
         self._unfinished = {UNFINISHED + subject: value for subject, value in notes.items()}
-        if self._state.cluster not in await client.users.import_notes(NOTE):
-            has_begun = self._state.cluster in await client.users.import_notes(BEGUN)
-            self._is_new = has_begun or not (await has_users(client, self._copy_lies_in) or await self._has_buckets())
+        if self._state.cluster in await client.users.import_notes(NOTE):
+            return
+        stage = (await client.users.import_notes(BEGUN)).get(self._state.cluster)
+        lacks_users = not await has_users(client, self._copy_lies_in)
+        if stage == AWAITS_USERS:
+            self._awaits_users = lacks_users
+        else:
+            self._is_new = self._awaits_users = stage is not None or (lacks_users and not await self._has_buckets())
 
     async def _has_buckets(self) -> bool:
         async for usage in self._client.folders.usage():
@@ -277,7 +294,7 @@ class _Restore:
         return f"{UNFINISHED}{self._state.cluster} {hashlib.sha256(ascii(folder).encode()).hexdigest()}"
 
     async def _note_unfinished(self, folder: str, value: str) -> None:
-        """Store which settings a later run must give the bucket: WITH_RIGHTS, PRIVATE, or with "" none."""
+        """Store which settings a later run must give the bucket: WITH_RIGHTS, PRIVATE, EVENTS, or with "" none."""
         subject = self._subject_of(folder)
         if value != self._unfinished.get(subject, ""):
             await self._client.users.set_import_note(subject, value)
@@ -312,10 +329,10 @@ class _Restore:
         saved = exact_settings.stored_in(state.settings) or Stored()
 
         is_new = bool(folder) and not await client.folders.exists(folder)
-        if is_new and not self._is_new and self._subject_of(folder) not in self._unfinished:
+        if is_new and not self._is_new and self._unfinished.get(self._subject_of(folder)) in (None, EVENTS):
             await self._note_unfinished(folder, PRIVATE)
         owed = self._unfinished.get(self._subject_of(folder))
-        gets_settings = self._gives_rights or owed is not None
+        gets_settings = self._gives_rights or owed in (WITH_RIGHTS, PRIVATE)
         if owed == PRIVATE and not self._gives_rights:
             saved = self._without_rights(folder, saved)
         await check_exposure(client, folder, state.settings)
@@ -342,6 +359,8 @@ class _Restore:
         unlocked = 0 if saved.settings.locking is None else await self._lock_files(folder)
         if gets_settings:
             await self._finish_settings(folder, saved, fetched.others, unlocked)
+        elif owed == EVENTS and self._awaits_users:
+            await self._finish_settings(folder, Stored(notifications=saved.notifications), 0, 0)
 
     def _without_rights(self, folder: str, saved: Stored) -> Stored:
         """The settings for a bucket that comes back into a cluster in use.  They show its files to nobody."""
@@ -354,7 +373,8 @@ class _Restore:
     async def _finish_settings(self, folder: str, saved: Stored, others: int, unlocked: int) -> None:
         """Give a bucket its last settings.  Nothing opens or expires files that are not the backup's, or lack a lock.
         Raises DFSError, also if a setting was left out for that reason."""
-        if saved.notifications and not self._has_targets:
+        lacks_events = bool(saved.notifications) and not self._has_targets
+        if lacks_events:
             saved = evolve(saved, notifications=())
             self._fail(f"the event rules of {folder}", DFSError("their targets are saved under the backup key"))
         left_out = await exact_settings.risky_rows(self._client, folder, saved) if others or unlocked else []
@@ -366,7 +386,7 @@ class _Restore:
             raise FileExists(message, "move those files away and restore again, or change the settings yourself")
         if left_out:
             raise DFSError(f"{lacks}, because the lock of {count(unlocked, 'file')} is missing", "restore again")
-        await self._note_unfinished(folder, "")
+        await self._note_unfinished(folder, EVENTS if lacks_events else "")
 
     async def _lock_files(self, folder: str) -> int:
         """Give the files of a bucket their locks.  Returns for how many that failed."""

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import UsageError
 from dfs.client.errors import FileExists, FileNotFound, PreconditionFailed
-from dfs.client.sync.bucket_settings import Stored
+from dfs.client.sync.bucket_settings import NOTIFICATIONS, Stored
 from dfs.client.sync.mirror.address import Placement, placement
 from dfs.client.sync.mirror.state import STATE
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
@@ -120,6 +120,28 @@ class NewClusterTests(WholeCase):
         self.do(self.new.folders.remove_emptied("a/"))
         self.restore()
         self.assertEqual((self.files(self.new), self.do(self.new.users.public())), (self.files(self.fs), []))
+
+    @slow
+    def test_in_use_after_a_restore_without_the_key(self):
+        """A bucket that was closed since stays closed.  The key brings the users and the event rules, unless the
+        cluster has users of its own by then.
+        """
+        rules = (m.EventRule("app", ("s3:ObjectCreated:*",)),)
+        self.do(self.fs.notify.add("http://hook.invalid/", name="app"))
+        self.do(NOTIFICATIONS.set(self.fs, "a/", rules))
+        self.do(self.fs.users.set_public("a/", m.Right.READ))
+        self.round()
+        self.restore(1, has_key=False)
+        self.do(self.new.users.set_public("a/", 0))
+        self.restore(1, has_key=False)
+        self.assertEqual(self.do(self.new.users.public()), [])
+
+        self.do(self.new.users.add("own"))
+        self.assertEqual((self.restore()["rights"], self.works(self.reader)), (False, False))
+        self.do(self.new.users.remove("own"))
+        self.restore()
+        self.assertEqual((self.works(self.reader), self.do(self.new.users.public())), (True, []))
+        self.assertEqual(self.do(Stored.read(self.new, "a/")).notifications, rules)
 
     @slow
     def test_keys_despite_damaged_state(self):
