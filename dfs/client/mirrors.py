@@ -6,9 +6,19 @@ import builtins
 from collections.abc import Callable, Sequence
 
 from dfs.client.admin.mirrors import MirrorRecords
+from dfs.client.folders import under
 from dfs.client.many import OnFileDone
 from dfs.client.progress import Observer
-from dfs.client.results import CheckResult, CopyTime, LostResult, MirrorStatus, Mismatch, RestoreResult, RoundResult
+from dfs.client.results import (
+    CheckResult,
+    CopyTime,
+    LostResult,
+    MirrorStatus,
+    Mismatch,
+    PruneResult,
+    RestoreResult,
+    RoundResult,
+)
 from dfs.protocol.security.logins import Login
 
 __all__ = ["MirrorStatus", "Mirrors"]
@@ -93,6 +103,43 @@ class Mirrors(MirrorRecords):
         recorder = calls.MirrorRecorder(found=found)
         return await calls.check_mirror(
             self._context, name, target, source_login, target_login, transfer, recorder, repair
+        )
+
+    async def prune(
+        self,
+        name: str,
+        target: str,
+        approve: Callable[[str], bool],
+        *,
+        source_login: Login | str | None = None,
+        target_login: Login | str | None = None,
+        bucket: str | None = None,
+        force: bool = False,
+        parallel: int | None = None,
+        endpoint_url: str | None = None,
+        profile: str | None = None,
+        told: OnFileDone | None = None,
+        found: Callable[[Mismatch], None] | None = None,
+    ) -> PruneResult:
+        """Delete the files at the target that the source lacks, as `dfs mirror prune` does.  Look at ``left`` of the
+        result.  The target is named as for :meth:`run`.
+
+        :param approve: is called for each bucket with a sentence that says what would be deleted, and returns whether
+            to go ahead.
+        :param bucket: only in this one.  ``/`` is the files outside buckets.
+        :param force: also where that is most of a bucket's copy.
+        :param told: is called for each bucket whose files stay, with the reason.
+        :param found: is called with each file, before ``approve``.
+        :raises PreconditionFailed: ``approve`` has returned False.
+        """
+        from dfs.client.sync import calls
+
+        transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
+        recorder = calls.MirrorRecorder(told, found)
+        folder = bucket and under(bucket.removesuffix("/"))
+        logins = source_login, target_login
+        return await calls.prune_mirror(
+            self._context, name, target, *logins, transfer, recorder, approve, bucket=folder, force=force
         )
 
     async def restore_all(

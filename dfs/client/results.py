@@ -136,6 +136,7 @@ class MirrorStatus:
     :ivar held_deletes: how many deletes wait for :meth:`Mirrors.confirm`.
     :ivar problem: why the last round failed, or "".
     :ivar keeps_past: whether the target has snapshots, a window or versions.  None if that is not known.
+    :ivar target_flags: the words by which a command reaches the target, such as ``--profile`` and its name.
     """
 
     name: str
@@ -150,6 +151,7 @@ class MirrorStatus:
     held_deletes: int
     problem: str
     keeps_past: bool | None = None
+    target_flags: tuple[str, ...] = ()
 
 
 @frozen
@@ -218,6 +220,14 @@ class RestoreResult:
     @property
     def is_complete(self) -> bool:
         return self.time_ms is not None and not self.failed and not self.missing
+
+
+@frozen
+class PruneResult:
+    """How many files were ``deleted`` at a mirror's target, and how many that the source lacks are ``left`` there."""
+
+    deleted: int
+    left: int
 
 
 @frozen

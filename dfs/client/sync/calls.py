@@ -37,6 +37,7 @@ from dfs.client.results import (
     ImportResult,
     LostResult,
     Mismatch,
+    PruneResult,
     RestoreResult,
     RoundResult,
     SyncResult,
@@ -46,6 +47,7 @@ from dfs.client.sync.importing.options import ImportObserver, ImportOptions
 from dfs.client.sync.importing.run import run_import
 from dfs.client.sync.mirror.check import check
 from dfs.client.sync.mirror.options import Connect, MirrorOptions, Setup, check_logins
+from dfs.client.sync.mirror.prune import prune
 from dfs.client.sync.mirror.recover import restore
 from dfs.client.sync.mirror.restore_all import restore_all
 from dfs.client.sync.mirror.restore_lost import restore_lost
@@ -257,6 +259,28 @@ async def check_mirror(
     with _as_dfs_errors():
         setup = _setup(context, target, source_login, target_login, transfer, recorder)
         return await check(setup, name, target, repair)
+
+
+async def prune_mirror(
+    context: Context,
+    name: str,
+    target: str,
+    source_login: Login | str | None,
+    target_login: Login | str | None,
+    transfer: TransferOptions,
+    recorder: Recorder,
+    approve: Callable[[str], bool],
+    **options: Any,
+) -> PruneResult:
+    async def ask(question: str) -> None:
+        if not approve(question):
+            raise PreconditionFailed(f"it was not approved that {question}")
+
+    with _as_dfs_errors():
+        if not callable(approve):
+            raise UsageError("approve is a function", "`lambda question: True` approves all")
+        setup = _setup(context, target, source_login, target_login, transfer, recorder)
+        return await prune(setup, name, target, ask, **options)
 
 
 def _reading_setup(

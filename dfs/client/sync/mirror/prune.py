@@ -1,19 +1,17 @@
 """Deletes the leftovers of a mirror's copy (see leftovers.py), once the owner has seen them.
 
 This is the only delete at a target that goes by a listing.  So it asks first, and it needs ``force`` where a copy would
-lose more than half of its files.  It leaves alone what the next round will delete or hold back.
+lose more than half of its files.  It leaves alone what a later round will delete or hold back.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 
-from attrs import frozen
-
 from dfs.client.base import BaseClient
 from dfs.client.errors import DFSError, FileNotFound, HistoryGone
 from dfs.client.health.words import count, shell_word
-from dfs.client.results import Mismatch
+from dfs.client.results import Mismatch, PruneResult
 from dfs.client.sync.compare import Change
 from dfs.client.sync.mirror.catalog import Catalog, path_of, title_of
 from dfs.client.sync.mirror.descent import check_descent
@@ -32,17 +30,9 @@ Ask = Callable[[str], Awaitable[None]]
 """Is awaited with a sentence that says what would be deleted.  It raises to prevent that."""
 
 
-@frozen
-class Pruned:
-    """How many files were ``deleted`` at the target, and how many leftovers are ``left`` there."""
-
-    deleted: int
-    left: int
-
-
 async def prune(
     setup: Setup, name: str, target: str, ask: Ask, bucket: str | None = None, force: bool = False
-) -> Pruned:
+) -> PruneResult:
     """Delete the files at a mirror's target that its source lacks.  The observer is told each of them before ``ask`` is
     called, which happens once for each bucket.  Raises DFSError, CommandFailed, UsageError.
 
@@ -64,7 +54,7 @@ async def prune(
             done = await _prune_folder(source, name, location, ask, force)
             deleted += done.deleted
             left += done.left
-    return Pruned(deleted, left)
+    return PruneResult(deleted, left)
 
 
 async def _own_state(setup: Setup, client: BaseClient, mirror: Mirror, top: Location) -> State:
@@ -81,28 +71,30 @@ async def _own_state(setup: Setup, client: BaseClient, mirror: Mirror, top: Loca
     return state
 
 
-async def _prune_folder(source: BaseClient, name: str, location: Location, ask: Ask, force: bool) -> Pruned:
+async def _prune_folder(source: BaseClient, name: str, location: Location, ask: Ask, force: bool) -> PruneResult:
     setup = location.setup
     mirror = (await source.mirrors.find(name)).mirror
     folder = mirror.folder
     state = await location.load()
     if state is None or state.is_promoted:
-        return Pruned(0, 0)
+        return PruneResult(0, 0)
 
     route = (await location.fenced(state)).route_from(source, folder)
     found = await find_leftovers(route, source, folder, location)
+    for path in state.owed:  # it may be the former name of a file that the target has refused
+        found.discard(path)
     if obstacle := await _discard_pending(source, mirror, found):
         setup.observer.failed(title_of(folder), obstacle)
-        return Pruned(0, found.files)
+        return PruneResult(0, found.files)
     if not found.entries:
-        return Pruned(0, 0)
+        return PruneResult(0, 0)
 
     share = f"{found.files} of the {count(found.files + found.shared, 'file')} in {location.title}"
     if found.files > found.shared and not force:
         flags = f"--bucket {shell_word(folder or '/')} --force"
         hint = f"restore them if you miss them; to delete them, add {flags}"
         setup.observer.failed(title_of(folder), DFSError(f"the source lacks {share}, so they stay", hint))
-        return Pruned(0, found.files)
+        return PruneResult(0, found.files)
 
     for path, entry in found.entries.items():
         setup.observer.differs(Mismatch("extra", folder + path, entry.size))
@@ -123,7 +115,7 @@ async def _prune_folder(source: BaseClient, name: str, location: Location, ask: 
     finally:
         # A round may have written one of these names just before.  And a round takes an emptied bucket off the catalog.
         await source.mirrors.move(mirror, 0, MirrorStep.DOUBT)
-    return Pruned(before - found.files, found.files)
+    return PruneResult(before - found.files, found.files)
 
 
 async def _discard_pending(source: BaseClient, mirror: Mirror, found: Leftovers) -> DFSError | None:

@@ -1,11 +1,17 @@
 """Files that were deleted while no mirror ran: what a first round does with them, and `dfs mirror prune`."""
 
+from functools import partial
 from operator import itemgetter
 
 from dfs.cli.errors import CommandFailed, UsageError
-from dfs.client.errors import FileNotFound
+from dfs.client.errors import BadRequest, FileNotFound, PreconditionFailed
+from dfs.client.results import PruneResult
+from dfs.client.sync.aliases import alias_of
+from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.mirror.test.test_rounds import CHECK, RUN, MirrorCase
 from dfs.client.sync.mirror.test.test_whole import WholeCase
+from dfs.client.sync.test.services import MINIO
+from dfs.client.sync.test.test_services import TARGET, ServiceCase
 from dfs.test.marks import slow
 
 PRUNE = "prune m dfs:b --from reader"
@@ -73,6 +79,42 @@ class OneBucketTests(MirrorCase):
         self.delete(*before)
         self.assertEqual(outcome(self.mirror(f"{PRUNE} --yes --force")), (0, 0))
         self.assertEqual(self.tree("b/"), before)
+
+    def test_former_name_of_a_refused_file(self):
+        """Prune leaves it, because it is the only copy of that file."""
+
+        async def refuse(*given):
+            raise BadRequest("the target refuses this name")
+
+        self.round()
+        self.do(self.fs.rename("a/old", "a/renamed"))
+        self.patch(ToCluster, "_copy", refuse)
+        self.round(1)
+        self.assertEqual(outcome(self.mirror(f"{PRUNE} --yes")), (0, 0))
+        self.assertEqual(self.tree("b/")["old"], b"old")
+
+
+class ServiceTests(ServiceCase):
+    @slow
+    def test_prune(self):
+        """The Python call names the leftovers of a bucket, also one under an alias, and deletes them once approved."""
+        self.serve(MINIO)
+        self.put("x//y")
+        self.run_once()
+        self.do(self.fs.mirrors.remove("m"))
+        self.delete("gone", "x//y")
+        self.world.run(5.0)
+        self.do(self.fs.mirrors.add("m", "a", user="reader"))
+        self.run_once()
+        before = set(self.service.objects())
+
+        prune = partial(self.fs.mirrors.prune, "m", TARGET)
+        self.assertRaises(PreconditionFailed, self.do, prune(lambda question: False))
+        self.assertEqual(set(self.service.objects()), before)
+        named = []
+        self.assertEqual(self.do(prune(lambda question: True, found=named.append)), PruneResult(2, 0))
+        self.assertEqual([each.name for each in named], ["a/gone", "a/x//y"])
+        self.assertEqual(set(self.service.objects()), before - {"p/gone", f"p/{alias_of('x//y')}"})
 
 
 class AllBucketsTests(WholeCase):
