@@ -8,6 +8,7 @@ from typing import Any
 
 from dfs.client.context import Context
 from dfs.client.folders import under
+from dfs.client.health.mirror_targets import title_and_flags
 from dfs.client.history import milliseconds
 from dfs.client.names import check_name
 from dfs.client.results import MirrorStatus
@@ -21,6 +22,7 @@ ALARM_AFTER = DEFAULT_ALARM_MS / 1000
 def status_of(found: m.MirrorLag) -> MirrorStatus:
     mirror = found.mirror
     report = found.mirror.report
+    target, target_flags = title_and_flags(report.target)
     lag_ms = found.lag_ms or 0
     state: Any
     if lag_ms > mirror.alarm_ms:
@@ -34,7 +36,7 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         mirror.name,
         mirror.folder,
         mirror.user,
-        report.target,
+        target,
         state,
         lag_ms / 1000,
         mirror.alarm_ms / 1000,
@@ -43,6 +45,7 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         report.held_deletes,
         report.problem,
         report.keeps_past,
+        target_flags,
     )
 
 

@@ -21,7 +21,7 @@ from dfs.client.health.answer import Advice, Problem
 from dfs.client.health.capacity import fitting, tables_length
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import MAX_NAMED, Disk, Layout, Member, Starter, host_of
-from dfs.client.health.mirror_targets import words_of
+from dfs.client.health.mirror_targets import address_of
 from dfs.client.health.words import count, joined, listed, scheme_name, sentence_of
 from dfs.client.results import MirrorStatus
 from dfs.disk.probe import DiskState
@@ -842,14 +842,15 @@ def _better_scheme(facts: Facts) -> list[Advice]:
 
 def restore_lost(mirrors: Iterable[MirrorStatus]) -> tuple[Advice, ...]:
     """The advice to bring unreadable files back from these mirrors, if one has a copy."""
-    usable = [each for each in mirrors if each.copied_up_to_ms is not None and words_of(each.target)]
+    usable = [each for each in mirrors if each.copied_up_to_ms is not None and address_of(each.target)]
     whole = [each for each in usable if each.folder == ALL_BUCKETS]
     reason = "This replaces only files that cannot be read, and checks each against its recorded digest."
     lines = []
     for mirror in (whole[:1] or usable)[:MAX_COMMANDS]:
-        address, *flags = words_of(mirror.target)
+        address = address_of(mirror.target)
+        flags = mirror.target_flags
         if address.startswith("dfs:") and "--from" not in flags:  # the mirror runs at the second site
-            flags = ["--from", SECOND_LOGIN]
+            flags = ("--from", SECOND_LOGIN)
         lines.append(("dfs", "mirror", "restore", address, "--lost", *flags))
     if any(SECOND_LOGIN in words for words in lines):
         reason += f" {SECOND_LOGIN} is a file with a login that may read and list the copy at the second site."

@@ -2,8 +2,8 @@
 
     s3://backup/ at s3.example (with --profile offsite)
 
-It is a text, because servers and clients of every release store and show it as one.  The mirror's user has written it,
-so only the flags that choose a service or a login are ever taken from it.
+It is a text, because servers of every release store it as one.  The mirror's user has written it, so only the flags
+that choose a service or a login are ever taken from it.
 """
 
 from __future__ import annotations
@@ -12,9 +12,11 @@ import re
 import shlex
 from collections.abc import Mapping
 
+from dfs.protocol.messages.mirrors import split_target
+
 FLAGS = ("--profile", "--endpoint-url", "--from")
 
-_TARGET = re.compile(r"(?P<address>(?:s3://|dfs:).*?/)(?: at \S*)?(?: \(with (?P<flags>.*)\))?")
+_TITLE = re.compile(r"(?P<address>(?:s3://|dfs:).*?/)(?: at \S*)?")
 
 
 def with_flags(title: str, flags: Mapping[str, str | None]) -> str:
@@ -23,13 +25,18 @@ def with_flags(title: str, flags: Mapping[str, str | None]) -> str:
     return f"{title} (with {shlex.join(words)})" if words else title
 
 
-def words_of(target: str) -> tuple[str, ...]:
-    """The address in a report's target, and the flags that reach it.  () if it has no address."""
-    if (found := _TARGET.fullmatch(target)) is None:
-        return ()
+def title_and_flags(target: str) -> tuple[str, tuple[str, ...]]:
+    """Take a report's target apart into its title and the flags that reach it."""
+    title, flags = split_target(target)
     try:
-        words = shlex.split(found["flags"] or "")
-    except ValueError:  # a report that was too long is cut
+        words = shlex.split(flags)
+    except ValueError:
         words = []
     given = dict(zip(words[::2], words[1::2], strict=False))
-    return found["address"], *(word for flag in FLAGS if flag in given for word in (flag, given[flag]))
+    return title, tuple(word for flag in FLAGS if flag in given for word in (flag, given[flag]))
+
+
+def address_of(title: str) -> str:
+    """The address in the title of a target, or ""."""
+    found = _TITLE.fullmatch(title)
+    return found["address"] if found else ""

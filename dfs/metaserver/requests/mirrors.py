@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from attrs import evolve
+
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.access.saved_users import UserSealer
 from dfs.metaserver.leader.leader import Leader
@@ -15,6 +17,9 @@ from dfs.metaserver.tables.mirrors import list_buckets, list_mirrors, whole_mirr
 from dfs.metaserver.tables.records import NotifyRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied, PreconditionFailed
+from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.levels import MIRROR_ALARM_LEVEL
+from dfs.protocol.messages.mirrors import split_target
 from dfs.protocol.rights.evaluation import Principal
 
 
@@ -31,11 +36,11 @@ class MirrorRequests:
         self._leading = leading
         self._sealer = UserSealer(services)
 
-    async def mirrors(self, request: m.ListMirrors, user: Principal) -> m.MirrorList:
+    async def mirrors(self, peer: PeerInfo, request: m.ListMirrors, user: Principal) -> m.MirrorList:
         time_ms = self._leading().now_ms()
         found = await self._database.read(list_mirrors, self._services.wall_ms(), time_ms)
         shown = (each for each in found if user.may(m.Right.LIST, m.mirrored_prefix(each.mirror.folder)))
-        return m.MirrorList(tuple(shown))
+        return m.MirrorList(tuple(shown if peer.level >= MIRROR_ALARM_LEVEL else map(_without_flags, shown)))
 
     async def buckets(self, request: m.ListMirrorBuckets) -> m.MirrorBucketPage:
         self._leading()
@@ -113,3 +118,9 @@ def _check_runner(mirror: m.Mirror, user: Principal) -> None:
     if not user.admin and user.name != mirror.user:
         who = f"{mirror.user} and admins" if mirror.user else "admins"
         raise PermissionDenied(f"permission denied: only {who} may run the mirror {mirror.name}", "log in as one")
+
+
+def _without_flags(found: m.MirrorLag) -> m.MirrorLag:
+    """A mirror as it is shown to an older client, which would take the flags for a part of the target's name."""
+    report = evolve(found.mirror.report, target=split_target(found.mirror.report.target)[0])
+    return evolve(found, mirror=evolve(found.mirror, report=report))

@@ -2,20 +2,25 @@
 
 import json
 import os
+from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.commands.fsck import fsck
 from dfs.cli.errors import UsageError
 from dfs.cli.parse import parse
+from dfs.client.download.chunk_map import ChunkMap
 from dfs.client.errors import ChunkUnreadable
 from dfs.client.health.advice import restore_lost
+from dfs.client.health.mirror_targets import title_and_flags
 from dfs.client.results import LostResult, MirrorStatus
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
 from dfs.client.sync.mirror.test.test_whole import WholeCase
 from dfs.client.sync.test.services import AMAZON
 from dfs.client.sync.test.test_services import TARGET, ServiceCase
+from dfs.metaserver.requests import mirrors as mirror_requests
 from dfs.protocol import messages as m
+from dfs.protocol.levels import LEVEL
 from dfs.protocol.values import ETAG, TAG, LockMode, Properties
 from dfs.simulation.mirror.losses import lose
 from dfs.test.marks import slow
@@ -139,10 +144,12 @@ class AdviceTests(SynchronousTestCase):
             "s3://b/x at y/ at h": "'s3://b/x at y/' --lost",
             "dfs:b/ at h:1 (with --from /etc/far.login)": "dfs:b/ --lost --from /etc/far.login",
             "dfs:b/ at h:1": "dfs:b/ --lost --from second.login",
+            "s3://b/ at h (with --profile cut-o": "s3://b/ --lost",
             "s3://b/ at h (with --force --all)": "s3://b/ --lost",
         }
         for target, words in cases.items():
-            (advice,) = restore_lost([MirrorStatus("m", "*", "", target, "current", 0, 900, 1, 0, 0, "", None)])
+            title, flags = title_and_flags(target)
+            (advice,) = restore_lost([MirrorStatus("m", "*", "", title, "current", 0, 900, 1, 0, 0, "", None, flags)])
             self.assertEqual(advice.lines(), [f"dfs mirror restore {words}"])
         self.assertEqual(
             restore_lost([MirrorStatus("m", "*", "", "", "first round", 0, 900, None, 0, 0, "", None)]), ()
@@ -161,8 +168,18 @@ class BucketTests(ServiceCase):
         (line,) = (line for each in problems for todo in each.advice for line in todo.lines() if "--lost" in line)
         self.assertEqual(self.do(fsck(self.fs, parse(["fsck"]))), 6)
         self.assertIn(f" {line}\n", self.out.getvalue())
+        self.assertRegex(self.mirror("list")["target"], rf"^{TARGET}/ at \S+$")
         self.mirror(line.removeprefix("dfs mirror "))
         self.assertEqual(self.do(self.fs.read("a/old")), b"old")
+
+    def test_older_client(self):
+        """It is not sent the flags, because it would show them as a part of the target."""
+        self.serve(AMAZON)
+        self.mirror(f"run m {TARGET} --once --endpoint-url {os.environ['AWS_ENDPOINT_URL']}")
+        present = self.status()
+        self.patch(mirror_requests, "MIRROR_ALARM_LEVEL", LEVEL + 1)
+        self.assertEqual((present.target_flags[0], self.status().target_flags), ("--endpoint-url", ()))
+        self.assertEqual(self.status().target, present.target)
 
     @slow
     def test_from_a_service(self):
