@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from contextlib import suppress
+from math import inf
 from typing import Any
 
 from attrs import evolve
@@ -49,6 +50,7 @@ class BucketRunner(Runner):
         self._settings: dict[str, Any] = {}
         self._has_defaults = False  # the folder "" holds the default history, also without any file
         self._rest_until = 0.0
+        self._recheck_at = 0.0  # when held deletes are judged again, because the disks of a lost file may be back
         self.is_gone = False
 
     def is_due(self, bucket: MirrorBucket) -> bool:
@@ -61,7 +63,7 @@ class BucketRunner(Runner):
         if bucket.has_changed or mirror.report.problem:
             return True
         if mirror.report.held_deletes:
-            return mirror.confirmed > 0
+            return mirror.confirmed > 0 or (mirror.round_files > 0 and now >= self._recheck_at)
         return mirror.round > 0 or now >= self._retry_at
 
     def is_urgent(self, bucket: MirrorBucket) -> bool:
@@ -104,6 +106,7 @@ class BucketRunner(Runner):
                 await self._report(source, mirror, MirrorStep.REPORT, problem=cut_text(str(error)))
             raise
 
+        self._recheck_at = inf if done.is_mass_delete else self._reactor.seconds() + MAX_REST
         if done.obstacle is None:
             self._retry_pause = 0.0
         else:

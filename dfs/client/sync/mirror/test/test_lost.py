@@ -135,6 +135,59 @@ class WholeTests(WholeCase):
         self.assertEqual(self.round()["deleted"], 1)
 
 
+class CodedTests(WholeCase):
+    """c/large is stored as 2+1 on five servers, and mirrored."""
+
+    CHUNK_SERVERS = 5
+
+    def setUp(self):
+        super().setUp()
+        self.do(self.fs.folders.make("c"))
+        self.do(self.fs.folders.set_redundancy("c", "2+1"))
+        self.content = Random(1).randbytes(600_000)
+        self.do(self.fs.upload(self.content, "c/large"))
+        self.do(self.fs.upload(b"stays", "c/other"))
+        self.round()
+        self.info = self.do(self.fs.stat("c/large"))
+        chunk = self.do(ChunkMap(self.fs._context, self.info).locate(0, 1))[1].chunk
+        self.holders = [self.cluster.chunks[shard.replicas[0].node] for shard in chunk.stripe.shards]
+
+    def cut_power(self, count, seconds):
+        for node in self.holders[:count]:
+            node.crash()
+        self.world.run(seconds)
+
+    def restore_large(self):
+        self.clusters[None] = self.cluster
+        return self.mirror("restore dfs:backup/c/large --lost --from far")["files"]
+
+    @slow
+    def test_dead_disks(self):
+        """The file is lost with its second shard, and comes back with its digest."""
+        self.cut_power(2, 20.0)
+        self.assertEqual(self.restore_large(), 1)
+        self.assertEqual(self.do(self.fs.read("c/large")), self.content)
+        self.assertEqual(self.do(self.fs.stat("c/large")).digest, self.info.digest)
+
+    @slow
+    def test_one_shard(self):
+        """The file can still be read without it, so it is left alone."""
+        self.cut_power(1, 8.0)
+        self.assertEqual(self.restore_large(), 0)
+
+    @slow
+    def test_silent_disks(self):
+        """They may never answer again, so the delete is held.  It goes on once they are back."""
+        self.do(self.fs.delete("c/large"))
+        self.cut_power(2, 8.0)
+        self.assertEqual(self.round(1)["held_deletes"], 1)
+        self.assertEqual(self.do(self.far.read("backup/c/large")), self.content)
+        for node in self.holders:
+            node.start()
+        self.world.run(10.0)
+        self.assertEqual(self.round()["deleted"], 1)
+
+
 class AdviceTests(SynchronousTestCase):
     def test_commands(self):
         """The command has the flags that the mirror runs with, and no other word of its report."""
@@ -228,6 +281,30 @@ class HoldTests(MirrorCase):
         self.mirror("confirm m --count 1")
         self.round()
         self.assert_mirrored()
+
+    @slow
+    def test_trash_emptied(self):
+        """The copy stays although the owner erases what is left of the file."""
+        self.do(self.fs.history.configure("a", keep=3600))
+        self.delete("old")
+        self.do(self.fs.history.empty_trash("a/"))
+        self.world.run(10.0)
+        self.assert_held()
+
+    @slow
+    def test_delete_marker(self):
+        """The copy stays if the file has become an older version."""
+        self.do(self.fs.versions.enable("a"))
+        self.delete("old")
+        self.assert_held()
+
+    @slow
+    def test_version_erased(self):
+        """The copy stays if the file is erased by its version id."""
+        self.do(self.fs.versions.enable("a"))
+        self.do(self.fs.versions.erase("a/old", self.do(self.fs.stat("a/old")).version_id))
+        self.world.run(10.0)
+        self.assert_held()
 
     @slow
     def test_renamed(self):

@@ -48,11 +48,13 @@ SETTINGS = resolve(SHARED, {}, {"DFS_REPLICATION": "1"}, "", "")
 
 class MirrorCase(SynchronousTestCase):
     KEEP_DELETED = 0.0
+    CHUNK_SERVERS = 1
 
     def setUp(self):
         self.world = World(1)
         slow = {"tick": 0.5, "heartbeat_interval": 2.0, "suspect_after": 6.0, "dead_after": 12.0}
-        self.cluster = SimulatedCluster(self.world, ClusterSettings(1, 1, keep_deleted=self.KEEP_DELETED, **slow))
+        settings = ClusterSettings(1, self.CHUNK_SERVERS, keep_deleted=self.KEEP_DELETED, **slow)
+        self.cluster = SimulatedCluster(self.world, settings)
         self.cluster.start()
         self.do(self.cluster.wait_ready())
         self.host = self.world.host("laptop")
