@@ -302,7 +302,7 @@ class Transaction:
 
     def history(self, name: str) -> HistorySettings:
         """The window and the schedules that are in force for a name.  Names outside buckets have none."""
-        if not top_folder(name):
+        if "/" not in name:
             return _NO_SETTINGS.settings.history
         own = self.folder(name).settings.history
         return own.in_force(self.default_history(name)) if self.defaults().default_stamp else own

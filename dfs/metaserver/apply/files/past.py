@@ -161,13 +161,13 @@ def leave_stand_in(state: Transaction, file_id: int, file: FileRecord, is_versio
     return stand_in
 
 
-def window_start(state: Transaction, folder: str) -> int:
-    """The stamp at which a folder's history window begins: it holds the files that lost their name later.  NEVER if the
-    folder has no window.
+def window_start(state: Transaction, name: str) -> int:
+    """The stamp at which the history window of a name's top folder begins: it holds the files that lost their name
+    later.  NEVER if the folder has no window.
     """
-    if not (window_ms := state.history(folder).window_ms):
+    if not (window_ms := state.history(name).window_ms):
         return NEVER
-    return max(state.folder(folder).dropped_before, (state.head.time_ms - window_ms) * 1000)
+    return max(state.folder(name).dropped_before, (state.head.time_ms - window_ms) * 1000)
 
 
 def leaves_window_ms(state: Transaction, folder: str, stamp: int) -> int:
@@ -202,7 +202,7 @@ def _with_next_holder(state: Transaction, file: FileRecord, is_version: bool, wa
         holder = Holder.VERSION
     elif wants_trash and state.head.keep_ms:
         ends_ms = min(state.head.time_ms + state.head.keep_ms, HELD - 1)
-    elif until > window_start(state, top_folder(file.name)):
+    elif until > window_start(state, file.name):
         holder = Holder.WINDOW
     elif later < len(record.snapshots) and record.snapshots[later] < until:
         holder = Holder.SNAPSHOT
