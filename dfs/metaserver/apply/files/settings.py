@@ -177,7 +177,7 @@ def name_came(state: Transaction, name: str) -> None:
     """
     folder = top_folder(name)
     _make_again(state, folder)
-    if folder and state.default_history(folder).schedules:
+    if folder and state.defaults().default_stamp and state.default_history(folder).schedules:
         _begin_inherited_schedules(state, folder)
     if name == folder and (record := state.folder(name)).is_closing:
         state.put_folder(name, evolve(record, is_closing=False))
