@@ -79,7 +79,8 @@ function noBackup({ buckets, more }, mirrors) {
 }
 
 function mirror({ name, folder, target, state, lag, problem, refused, held_deletes, keeps_past }) {
-  const progress = { current: "up to date", "first round": `in its first round for ${lag}` }[state] ?? `${lag} behind`;
+  const current = problem ? "failing" : "up to date"; // the target may be gone, with all that was copied
+  const progress = { current, "first round": `in its first round for ${lag}` }[state] ?? `${lag} behind`;
   const trouble = [
     problem,
     refused > 0 && `${count(refused, "file")} could not be copied or deleted.`,

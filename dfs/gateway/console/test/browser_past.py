@@ -259,6 +259,13 @@ class MirrorTests(FamilyCase):
         self.assertNotIn("copy/recipes.md", self.stored("copy"))
         self.shows("The target has all changes.")
 
+        # A target that fails is not called current, although no change waits.
+        self.dfs("put", "-f", str(login), "copy/.dfs-mirror.json")
+        self.dfs(*one_round, code=6)
+        self.shows("No change waits")
+        self.visit("")
+        self.sees(".mirrors", "offsite is failing")
+
 
 class DamageTests(FamilyCase):
     def test_dead_disk(self):
