@@ -37,6 +37,16 @@ def caller() -> pwd.struct_passwd | None:
     return None
 
 
+def leave_callers_home() -> None:
+    """Have this process use root's own folders.  `sudo -E` passes on those of its caller, who could not write to what
+    root creates there.
+    """
+    if caller():
+        os.environ["HOME"] = pwd.getpwuid(0).pw_dir
+        for name in [name for name in os.environ if name.startswith("XDG_")]:
+            del os.environ[name]
+
+
 def log_in_as(user: pwd.struct_passwd, login: Login) -> bool:
     """Do :func:`dfs.cli.serve.announcer.log_in` as another user, so that root writes nothing into a folder that this
     user controls.  Raises CommandFailed.

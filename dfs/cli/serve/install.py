@@ -30,6 +30,7 @@ from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE, is_metadata_disk
 from dfs.runtime.service_unit import SERVICE, UNIT_FILE
 from dfs.serve import network
 from dfs.serve.disk import Disk
+from dfs.serve.folder_trouble import Cause
 from dfs.serve.joining import join
 from dfs.serve.machine import Machine
 
@@ -47,12 +48,14 @@ class Plan:
     """The service as it is, and as it is to be.
 
     :ivar is_installed: if not, ``before`` is the template.
+    :ivar names_disks: whether the change names a disk.  If it does not, it never makes a new cluster.
     :ivar new_disks: the folders of `dfs disk add`.  Each must come into use, or else the command fails.
     """
 
     before: Unit
     after: Unit
     is_installed: bool
+    names_disks: bool
     new_disks: tuple[str, ...] = ()
 
 
@@ -65,7 +68,9 @@ def named_arguments(options: argparse.Namespace) -> tuple[Argument, ...]:
 
 
 def plan(change: Change, takes_value: TakesValue, is_disk_add: bool) -> Plan:
-    """Read the service's files, and work out what they become.  Blocks.  Raises CommandFailed."""
+    """Read the service's files, and work out what they become.  This process takes on root's home folder.  Blocks.
+    Raises CommandFailed.
+    """
     if is_disk_add and not os.path.exists(UNIT_FILE):
         hint = "start `dfs serve` with the new folder as well; `dfs manual grow add-a-disk` has the steps"
         raise CommandFailed("dfs is not installed as a service on this machine", hint, 2)
@@ -76,12 +81,14 @@ def plan(change: Change, takes_value: TakesValue, is_disk_add: bool) -> Plan:
     if shutil.which("systemctl") is None:
         hint = "have its service manager run `dfs serve --existing DISK...`"
         raise CommandFailed("this machine has no systemd", hint)
+    accounts.leave_callers_home()
 
     before, is_installed = unit.read(takes_value)
     after = before.changed(change).upgraded()
+    disks = tuple(str(each.value) for each in change.arguments if each.name == unit.DISK)
     if is_disk_add:
-        return Plan(before, after, is_installed, tuple(str(each.value) for each in change.arguments))
-    return Plan(before, after.with_interpreter(sys.executable), is_installed)
+        return Plan(before, after, is_installed, names_disks=True, new_disks=disks)
+    return Plan(before, after.with_interpreter(sys.executable), is_installed, names_disks=bool(disks))
 
 
 async def install(
@@ -97,7 +104,7 @@ async def install(
     :param options: those with which the service will run, but with the owner's --join, --existing and --json.
     :param check_ports: raises CommandFailed if a port of the gateway is in use, and is none of those given.
     """
-    if options.existing and not is_there and not options.join:
+    if (options.existing or not plan.names_disks) and not is_there and not options.join:
         raise CommandFailed("none of these folders is a disk of a cluster", "mount the disks; nothing was changed", 2)
     is_running = plan.is_installed and bool(await runtime.threads.run(systemd.present_start))
     check_ports(_ports_of(plan.before) if is_running else ())  # the service's own ports are free after its restart
@@ -144,7 +151,10 @@ async def _check_disks(machine: Machine, new_disks: Collection[str], runtime: Ru
     """Raise CommandFailed if the service would lack a disk that it needs, or could not use one of the new ones."""
     for disk in machine.disks:
         if disk.path in new_disks and (trouble := machine.trouble(disk)):
-            raise CommandFailed(trouble.message(disk.path), "nothing was changed", 2)
+            hint = "nothing was changed"
+            if trouble.cause in (Cause.UNMOUNTED, Cause.UNSAFE):  # their messages name a flag of `dfs serve`
+                hint += f"; to give that flag, type `sudo dfs serve --install --any-folder {shlex.quote(disk.path)}`"
+            raise CommandFailed(trouble.message(disk.path), hint, 2)
     if machine.left_out() and len(machine.config.members) <= 2:
         hint = (
             "give it with --metadata; to do without it, see `dfs manual serve put-the-metadata-on-an-ssd`. "

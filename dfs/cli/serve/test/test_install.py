@@ -1,5 +1,6 @@
 """What `dfs serve --install` judges without systemd.  bench/lab/test_install.py runs it under a real one."""
 
+import os
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -9,9 +10,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.parse import parse
-from dfs.cli.serve import accounts, install, systemd
+from dfs.cli.serve import accounts, install, systemd, unit
 from dfs.cli.serve.test.test_unit import OF_0_6_0, TAKES_VALUE, change, first_unit, installed
 from dfs.runtime import service_unit
+from dfs.serve.folder_trouble import Cause, Trouble
 
 
 class InstallTests(SynchronousTestCase):
@@ -46,6 +48,37 @@ class InstallTests(SynchronousTestCase):
         self.assertEqual((error.exit_code, "start `dfs serve`" in error.hint), (2, True))
         for words in ([], ["nas2:/mnt/a"], ["--meta=a:1", "/mnt/a"]):
             self.assertRaises(UsageError, parse, ["disk", "add", *words])
+
+    def plan(self, *words):
+        """Plan this change of a service of 0.6.0, as root."""
+        self.patch(install.os, "geteuid", lambda: 0)
+        self.patch(install.shutil, "which", str)
+        self.patch(unit, "read", lambda _: (installed(), True))
+        return install.plan(change(*words), TAKES_VALUE, False)
+
+    def test_change_without_disks(self):
+        """While the disks are not mounted, a change that names none makes no new cluster in their mount points."""
+        options = SimpleNamespace(existing=False, join=None)
+        installing = install.install(options, self.plan("--gateway=8000"), None, False, None, self.fail)
+        error = self.failureResultOf(Deferred.fromCoroutine(installing), CommandFailed).value
+        self.assertEqual(error.hint, "mount the disks; nothing was changed")
+
+    def test_home_of_the_caller(self):
+        """`sudo -E` passes on the caller's folders.  Root keeps its login and its notes in its own."""
+        given = {"HOME": "/srv/anna", "XDG_CONFIG_HOME": "/srv/anna/.c"}
+        self.patch(os, "environ", dict(given))
+        self.plan()
+        self.assertEqual(os.environ, given)
+        os.environ["SUDO_USER"] = "nobody"
+        self.plan()
+        self.assertEqual(os.environ, {"HOME": str(Path("~root").expanduser()), "SUDO_USER": "nobody"})
+
+    def test_disk_that_needs_a_flag(self):
+        """`dfs disk add` has no --any-folder, so its refusal names the command that has."""
+        machine = SimpleNamespace(disks=[SimpleNamespace(path="/mnt/c")], trouble=lambda _: Trouble(Cause.UNMOUNTED))
+        checking = Deferred.fromCoroutine(install._check_disks(machine, ["/mnt/c"], None))
+        hint = self.failureResultOf(checking, CommandFailed).value.hint
+        self.assertIn("`sudo dfs serve --install --any-folder /mnt/c`", hint)
 
     def test_link(self):
         """The link to the program replaces one that leads nowhere, but no other program."""
