@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import closing, suppress
 from datetime import UTC, datetime, timedelta
@@ -100,6 +101,15 @@ def milliseconds(seconds: float) -> int:
     if not 0 <= seconds < 1 << 40:
         raise BadRequest(f"{seconds} is not a usable number of seconds")
     return round(seconds * 1000)
+
+
+def erases_left_snapshots(wanted: Sequence[Schedule], former: Sequence[Schedule], taken: Sequence[Snapshot]) -> bool:
+    """Whether a bucket that gets new schedules would lose snapshots that an ended schedule has left.  A schedule counts
+    all snapshots of its period as its own.
+    """
+    running = {each.every_ms for each in former}
+    counts = Counter(each.every_ms for each in taken)
+    return any(counts[each.every_ms] > each.count for each in wanted if each.every_ms not in running)
 
 
 class History:

@@ -74,6 +74,22 @@ class DefaultTests(HistoryCase):
         self.assertIsNone(schema.FOLDERS.get(self.cluster.leader().program._machine.store, "brief/"))
 
     @slow
+    def test_snapshots_of_a_former_schedule(self):
+        """They stay when their schedule ends.  A default that would erase them asks first."""
+        self.dfs("snapshot schedule p --every 5s --count 9")
+        self.wait(22)
+        self.do(self.fs.history.use_default("p"))
+        left = self.snapshots("p/")
+        self.assertGreater(left, 2)
+        self.dfs("snapshot schedule / --every 5s --count 2", code=2)
+
+        self.dfs("snapshot schedule p --off")
+        self.dfs("snapshot schedule / --every 5s --count 2")
+        self.dfs("snapshot schedule p --default", code=2)
+        self.wait(6)
+        self.assertEqual(self.snapshots("p/"), left)
+
+    @slow
     def test_rename(self):
         """An exception goes along with its bucket, but never erases what the default keeps of a deleted one."""
         self.dfs("history set / --keep 1d")

@@ -27,7 +27,7 @@ from dfs.client.expiry import (
 )
 from dfs.client.health.layout import Layout
 from dfs.client.health.survival import limits_of_promise, of_scheme, promise
-from dfs.client.history import milliseconds
+from dfs.client.history import erases_left_snapshots, milliseconds
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.http import HttpError
@@ -282,7 +282,9 @@ async def inherit_schedules(call: Call) -> Document | None:
     default = info.default_history or HistorySettings()
     counts = {each.every_ms: each.count for each in info.history.schedules}
     is_fewer = any(each.count < counts.get(each.every_ms, 0) for each in default.schedules)
-    if is_fewer and not _is_confirmed(call):
+    taken = await call.fs.history.snapshots(folder)
+    erases = is_fewer or erases_left_snapshots(default.schedules, info.history.schedules, taken)
+    if erases and not _is_confirmed(call):
         return {"ask": "The default keeps fewer snapshots, so the oldest ones of this bucket are erased for good."}
     await call.fs.history.use_default(folder, keep=False)
     return None

@@ -387,6 +387,15 @@ class SettingsTests(ConsoleCase):
         self.assertEqual(self.call("POST inherit-schedules", **BOX), {})
         self.assertEqual(self.history(), ((0, False), ([5], True)))
 
+    def test_default_and_former_snapshots(self):
+        """Snapshots stay when their schedule ends.  Following a default that would erase them asks first."""
+        self.store("box/old")
+        self.call("POST schedule", **BOX, every="5s", count=9)
+        self.cluster.world.clock.advance(16)
+        self.call("POST schedule", **BOX, every="5s", count=0)
+        self.cluster.run(self.fs.history.configure("/", schedules=[Schedule(5000, 1)]))
+        self.assertIn("ask", self.call("POST inherit-schedules", **BOX))
+
     def test_one_rule_of_several(self):
         """Change and Remove concern one rule of a prefix, and Add takes no age away."""
         stored = [ExpiryRule("box/", 1000, enabled=False), ExpiryRule("box/", 0, older_after_ms=2000)]
