@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import signal
 from collections.abc import Sequence
 from functools import cached_property
 from random import Random
@@ -39,6 +40,8 @@ class ServeCluster(Cluster):
         """
         name, command = f"serve-{len(self.served)}", [*before, *self.command("serve", *words)]
         self.served.append(self.spawn_logged(name, command, env={**self.environment, **changes}))
+        # Its hosts would outlive it for an orderly stop, and write to the folder while that is being removed.
+        self.at_end(self.served[-1].signal, signal.SIGKILL)
         return self.served[-1]
 
     def serving(self, served: Process) -> Process:
