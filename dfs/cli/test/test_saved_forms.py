@@ -40,6 +40,7 @@ from dfs.protocol.security.ring import Ring
 from dfs.runtime.errors import SettingError
 from dfs.runtime.local_cluster import CLUSTER_FILE, read_cluster_file
 from dfs.runtime.options import REPLICATION
+from dfs.test.marks import slow
 from dfs.test.pieces import ROOT
 
 KEY = bytes(range(32))
@@ -189,6 +190,7 @@ class SavedFormTests(SynchronousTestCase):
             finally:
                 patch.restore()
 
+    @slow
     def test_every_form(self):
         """Each reader gets the same value from each form."""
         wrong = {}

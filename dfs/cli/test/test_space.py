@@ -263,6 +263,7 @@ class SpaceTests(test_history.HistoryCase):
             error = self.assertRaises(FileTooLarge, self.run_now, asking)
             self.assertEqual(("dfs history drop" in error.hint, "add a disk" in error.hint), (is_named, True))
 
+    @slow
     def test_thin_image(self):
         """Samples that fall into its holes do not make a file look smaller than it is."""
         self.patch(begin, "MIN_CHECKED_LENGTH", MIB)

@@ -28,6 +28,7 @@ class WatermarksTests(SynchronousTestCase):
         tables = total // 8 * permille // 1000
         self.assertEqual(watermarks_of(total, tables).member - watermarks_of(total).member, 2 * tables)
 
+    @slow
     @given(TOTALS, st.integers(0, 100 << 30))
     def test_reserve(self, total, tables):
         """Its parts are as large as the member's part together, and the ballast alone lets the log go on."""

@@ -109,6 +109,7 @@ class CallerTests(SynchronousTestCase):
             calls = [node for node in nodes if isinstance(node, ast.Call) and name_of(node.func) == "ErasurePermit"]
             self.assertEqual(calls, [], name)
 
+    @slow
     def test_jobs(self) -> None:
         """S85: no job of a leader proposes a client's change, because those go on while a fork is open."""
         changes = {row.command.__name__ for row in COMMANDS.values() if row.is_change}

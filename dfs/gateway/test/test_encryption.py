@@ -51,6 +51,7 @@ class EncryptionTests(GatewayCase):
         self.cluster.run(self.wait(CACHE_SECONDS))
         self.assert_refused()
 
+    @slow
     def test_other_kinds(self):
         """KMS and customers' keys are refused, and so are headers that contradict one another or a read."""
         self.require()

@@ -62,6 +62,7 @@ class LargeChunkTests(GatewayCase):
         self.assertTrue(self.get("chunked") == LARGE)
         self.assertEqual(self.pool.free, self.pool.size)
 
+    @slow
     def test_slow_client(self):
         """No body waits for large chunks.  Beside a fast one it takes smaller ones, and a slow one does not count."""
         first = self.announce("first", 1 << 30)

@@ -68,6 +68,7 @@ class ParserTests(SynchronousTestCase):
         self.assertEqual(fuzz.read_form(body, step), (fields, content))
         self.assertRaises(S3Error, fuzz.read_form, body[: -2 - step], step)
 
+    @slow
     @seeded
     @given(st.dictionaries(WORDS, st.tuples(TEXTS, TEXTS), min_size=1, max_size=4))
     def test_form_policy(self, parts):

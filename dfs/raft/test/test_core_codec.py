@@ -139,6 +139,7 @@ def declared(message: Message) -> bytes:
 class MessageCodecTests(SynchronousTestCase):
     """encode_message and decode_message."""
 
+    @slow
     @settings(max_examples=300)
     @given(messages)
     def test_equals_the_declared_layout(self, message: Message) -> None:

@@ -107,6 +107,7 @@ class SearchTests(SynchronousTestCase):
             if is_settled and ours.branch.changes_missing_in(theirs) and not is_later_recovery:
                 self.assertTrue(choose(ours.branch, theirs, None).follows, (ours, fork))
 
+    @slow
     def test_no_swap(self):
         """Two machines that follow each other would leave both branches without members."""
         for ours, theirs, choice in pairs():

@@ -16,6 +16,7 @@ from dfs.chunkserver.test.packed import ref
 from dfs.chunkserver.upkeep.compaction import Compactor
 from dfs.chunkserver.upkeep.test.test_compaction import CompactingCase
 from dfs.simulation.world.disk import SimulatedDisk
+from dfs.test.marks import slow
 
 
 class StallingThreads(InlineThreads):
@@ -58,6 +59,7 @@ class InterruptedMoveTests(CompactingCase):
         scans = [segment_scan.scan(self.disk, self.layout, number, durable=False) for number in numbers]
         return sorted(head.ref.file_id for found in scans for head in found.replicas)
 
+    @slow
     def test_every_step(self) -> None:
         """S09, S15, S17: after the start each replica is in exactly one place, and stays removed once it is deleted."""
         doubled = 0

@@ -123,6 +123,7 @@ class MirrorTests(ServiceCase):
         self.assert_aliased("gone/2024", "gone/year/2025")
         self.assert_restores()
 
+    @slow
     def test_file_in_place_of_a_folder(self):
         """The file does not hide the past of the folder, and its deletion does not either."""
         self.serve(MINIO)
@@ -139,6 +140,7 @@ class MirrorTests(ServiceCase):
         self.run_once()
         self.assert_past("c/", *before)
 
+    @slow
     def test_file_and_folder_at_once(self):
         """Both come back.  Where nothing is hidden, both keep their names."""
         self.put("both", content=bytes(2 * PART))
@@ -149,6 +151,7 @@ class MirrorTests(ServiceCase):
             self.assert_restores(folder)
         self.assert_aliased()
 
+    @slow
     def test_hidden_by_0_6_0(self):
         """A repair makes a hidden file visible.  Its deletion leaves neither object."""
         self.serve(AMAZON)

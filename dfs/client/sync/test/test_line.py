@@ -239,6 +239,7 @@ class OpenUploadTests(LineCase):
             self.assertEqual(self.parts_sent(), sent)
             self.assert_nothing_left()
 
+    @slow
     def test_failed_abort(self):
         """An abort that fails is named, and the next round tries it again."""
         self.interrupt()
@@ -273,6 +274,7 @@ class OpenUploadTests(LineCase):
         self.run_once()
         self.assertEqual(self.service.uploads.keys(), theirs.keys())
 
+    @slow
     def test_other_source(self):
         """The upload of another folder's sync stays while it may go on, and is aborted after a day without a part."""
         self.put("film-2", folder="c/", content=content(2))
@@ -325,6 +327,7 @@ class DownloadTests(LineCase):
         ranges = [each.headers["range"] for each in self.service.seen if "range" in each.headers]
         self.assertEqual(ranges[-1], f"bytes={5 * PART}-")  # the sixth chunk waited for the next byte
 
+    @slow
     def test_replaced_object(self):
         """What was fetched of another object of that name and size is not used."""
         self.interrupt_download()
@@ -333,6 +336,7 @@ class DownloadTests(LineCase):
         self.assertEqual(self.attempt_copy(), 0)
         self.assertEqual(self.tree("b/")["film"], content(2))
 
+    @slow
     def test_damage_before_the_break(self):
         """The bytes from before the break are verified with the rest.  If they are wrong, they are given up."""
         stored = self.service.objects()["p/film"]

@@ -225,6 +225,7 @@ class ProfileTests(ServiceCase):
         self.run_once()
         self.assertEqual(self.service.hasty, [])
 
+    @slow
     def test_other_spelling(self):
         """At R2, a rename to an equal name does not delete the copy, and two such names are both kept."""
         self.serve(services.R2)
@@ -402,6 +403,7 @@ class BadAnswerTests(ServiceCase):
         self.run_once()
         self.assert_restores()
 
+    @slow
     def test_state_needs_no_header(self):
         """A round ends although the answer with its state lacks any one header."""
         self.serve(AMAZON)

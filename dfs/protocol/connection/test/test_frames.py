@@ -183,6 +183,7 @@ class DecoderTests(SynchronousTestCase):
             decoder.receive(bytes(2 * PIECE))
             self.assertRaises(BadRequest, decoder.next_frame)
 
+    @slow
     def test_noise(self) -> None:
         """Random bytes give a clean error or nothing, never a crash (S43)."""
 

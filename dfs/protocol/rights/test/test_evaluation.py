@@ -69,6 +69,7 @@ def principal(layers, address="10.1.2.3"):
 
 
 class PatternTests(SynchronousTestCase):
+    @slow
     @seeded
     @given(st.text("ab*?", max_size=7), st.text("ab\n", max_size=7), st.text("ab", max_size=3))
     def test_as_a_regular_expression(self, text, name, rest):
