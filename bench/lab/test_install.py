@@ -83,9 +83,12 @@ WantedBy=sysinit.target
 """As systemd-time-wait-sync.service, which does not run in a container."""
 MAIL = """cp /bin/dd /usr/sbin/postdrop; chgrp mail /usr/sbin/postdrop; chmod 2755 /usr/sbin/postdrop
 install -d -m 730 -g mail /var/queue
-printf '#!/bin/sh\\nexec /usr/sbin/postdrop status=none of=/var/queue/mail\\n' > /usr/bin/mail; chmod 755 /usr/bin/mail
+printf '#!/bin/sh\\nexec /usr/sbin/postdrop status=none oflag=append conv=notrunc of=/var/queue/mail\\n' > /usr/bin/mail
+chmod 755 /usr/bin/mail
 """
-"""As with Postfix, only a set-group-ID program may write into the queue."""
+"""As with Postfix, only a set-group-ID program may write into the queue.  It keeps every mail, since a real notice may
+follow the test's.
+"""
 INIT_UNITS = ["dfs-meta", "dfs-chunk", "dfs-s3"]
 OPERATOR = ["env", "HOME=/srv", "DFS_META=127.0.0.1:7001", "DFS_REPLICATION=1", "/opt/my dfs/bin/python", *DFS[1:]]
 """The command of somebody who follows what `dfs init` prints, with logins of their own."""
