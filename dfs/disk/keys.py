@@ -20,21 +20,24 @@ import hmac
 import re
 from collections.abc import Callable
 from contextlib import closing
+from typing import TYPE_CHECKING
 
 from attrs import field, frozen
-from cryptography.exceptions import InvalidTag
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from dfs.codec.text import text_of, without_notes
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
+
+if TYPE_CHECKING:
+    from Crypto.Cipher._mode_gcm import GcmMode
 
 HEAD = b"\x01DFK"
 KEY = 32
 ID = 8
 SALT = 32
 START = len(HEAD) + ID + SALT
-OVERHEAD = START + 16
+TAG = 16
+OVERHEAD = START + TAG
 MAX_KEYS = 16
 MAX_FILE = 64 << 10
 NONCE = bytes(12)
@@ -63,8 +66,13 @@ def sealed_with(sealed: bytes) -> bytes:
     return sealed[len(HEAD) : len(HEAD) + ID]
 
 
-def _cipher(key: bytes, head: bytes) -> AESGCM:
-    return AESGCM(hmac.digest(key, b"dfs seal" + head[-SALT:], "sha256"))
+def _cipher(key: bytes, head: bytes, purpose: bytes) -> GcmMode:
+    """The cipher for one secret, which also authenticates its head and its purpose."""
+    from Crypto.Cipher import AES  # clients, which mostly have no disk key, start without pycryptodome
+
+    cipher = AES.new(hmac.digest(key, b"dfs seal" + head[-SALT:], "sha256"), AES.MODE_GCM, nonce=NONCE)
+    cipher.update(head + purpose)
+    return cipher
 
 
 @frozen
@@ -112,7 +120,8 @@ class DiskKeys:
         :param purpose: what the secret is for; it is needed to open it.
         """
         head = HEAD + self.current + entropy(SALT)
-        return head + _cipher(self.keys[0], head).encrypt(NONCE, secret, head + purpose)
+        encrypted, tag = _cipher(self.keys[0], head, purpose).encrypt_and_digest(secret)
+        return head + encrypted + tag
 
     def unseal(self, purpose: bytes, sealed: bytes, what: str = "it") -> bytes:
         """
@@ -129,6 +138,6 @@ class DiskKeys:
                 " disk key file"
             )
         try:
-            return _cipher(key, head).decrypt(NONCE, sealed[START:], head + purpose)
-        except InvalidTag:
+            return _cipher(key, head, purpose).decrypt_and_verify(sealed[START:-TAG], sealed[START:][-TAG:])
+        except ValueError:
             raise WrongKey(f"{what} is damaged: the disk key is right, but does not open it") from None

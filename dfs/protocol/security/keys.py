@@ -29,8 +29,6 @@ from collections.abc import Callable
 from functools import cached_property
 
 from attrs import evolve, frozen
-from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from dfs.codec.compile import Codec
 from dfs.codec.fields import U8, U32
@@ -60,8 +58,11 @@ _RECEIPTS = b"dfs receipt 1"
 
 def _hkdf(key: bytes, salt: bytes, context: bytes, count: int) -> list[bytes]:
     """Derive ``count`` keys by HKDF-SHA256."""
-    derived = HKDF(SHA256(), count * KEY_LENGTH, salt, context).derive(key)
-    return [derived[at : at + KEY_LENGTH] for at in range(0, len(derived), KEY_LENGTH)]
+    from Crypto.Hash import SHA256  # clients, which have no cluster key, start without pycryptodome
+    from Crypto.Protocol.KDF import HKDF
+
+    derived = HKDF(key, KEY_LENGTH, salt, SHA256, count, context)
+    return [derived] if isinstance(derived, bytes) else list(derived)
 
 
 def _mac(key: bytes, data: bytes) -> bytes:
