@@ -6,7 +6,7 @@ written:
     fields    the annotations, and the layout of a class that follows from them
     record    the decorator of classes of which there are many
     compile   Codec: encodes and decodes a class, by functions that are compiled at its first use
-    declare   the same layout for construct, slow and plain: what the tests compare Codec with
+    declare   the same layout for construct, slow and plain: it parses Hello, and the tests compare Codec with it
     erasure   Reed-Solomon coding of a chunk into shards
     text      decodes the files that people keep or type, however an editor saved them
 

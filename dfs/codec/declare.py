@@ -1,7 +1,8 @@
-"""The layout of a class as a ``construct`` declaration: the reference that tests compare the compiled codecs with.
+"""The layout of a class as a ``construct`` declaration.  A listener parses Hello with it, and the tests compare the
+compiled codecs with it.
 
-It is plain and slow (14 to 300 us a message), follows from the same annotations, and shares no code with
-:mod:`dfs.codec.compile`.  Nothing on a data path imports it.  With it a file or a message can be looked at by hand::
+It is plain and slow (14 to 300 us a message), follows from the same annotations, and shares no logic with
+:mod:`dfs.codec.compile`.  Nothing on a data path uses it.  With it a file or a message can be looked at by hand::
 
     declared(FileRecord).parse(data)
 
@@ -12,10 +13,11 @@ members of an enum are refused, and an attrs class comes out, not a Container.
 from __future__ import annotations
 
 from io import BytesIO
-from typing import Any
+from typing import Any, TypeVar
 
 from construct import (
     Construct,
+    ConstructError,
     Int8ub,
     Int16ub,
     Int32ub,
@@ -25,6 +27,7 @@ from construct import (
     stream_read,
 )
 
+from dfs.codec.compile import Malformed
 from dfs.codec.fields import (
     Absent,
     Bits,
@@ -42,6 +45,8 @@ from dfs.codec.fields import (
     layout_of,
 )
 
+T = TypeVar("T")
+
 _NUMBERS = {"B": Int8ub, "H": Int16ub, "I": Int32ub, "Q": Int64ub}
 
 
@@ -53,6 +58,15 @@ def declared(cls: type[Any], forms: Forms | None = None) -> Construct:
 def declared_first(cls: type[Any]) -> Construct:
     """A construct for a value that other bytes may follow.  The class must have no fields that later levels added."""
     return _First(layout_of(cls))
+
+
+def parse_first(cls: type[T], data: bytes) -> tuple[T, int]:
+    """Parse the value that ``data`` begins with.  Returns it, and the offset at which it ends.  Raises Malformed."""
+    stream = BytesIO(data)
+    try:
+        return declared_first(cls).parse_stream(stream), stream.tell()
+    except ConstructError as error:
+        raise Malformed(str(error).rpartition("\n")[2]) from None  # the first line is a path within the layout
 
 
 class _First(Construct):  # type: ignore[misc]  # construct has no types

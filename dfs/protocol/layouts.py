@@ -6,8 +6,8 @@
     frame.type, frame.content.message              # "REQUEST", GetFile(name="a", ...)
     MESSAGES[frame.code].build(GetFile("b"))       # the bytes of one message
 
-These layouts define the bytes.  Servers and clients use compiled codecs that are made from the same annotations, and
-the tests compare the two on every message.
+These layouts define the bytes.  After Hello, servers and clients use compiled codecs that are made from the same
+annotations, and the tests compare the two on every message.
 """
 
 from __future__ import annotations

@@ -40,7 +40,7 @@ from dfs.runtime.units import format_size
 from dfs.serve.launching import EXIT_TIMEOUT, FURTHER_GATEWAY, MIRROR, Start
 from dfs.serve.members import VOTERS
 
-SHARED_MODULES = tuple(PLUGINS.values())
+SHARED_MODULES = (*PLUGINS.values(), "dfs.codec.declare", "Crypto.Hash.SHA256", "Crypto.Protocol.KDF")
 PR_SET_PDEATHSIG = 1
 PR_SET_NAME = 15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)

@@ -117,6 +117,17 @@ _TOKEN = Codec(_Token)
 _TERMS = Codec(Terms)
 
 
+def _parse_hello(body: bytes) -> tuple[Hello, int]:
+    """Parse the Hello that a listener receives, and return it with the offset at which it ends.  Raises Malformed.
+
+    These are a stranger's first bytes, and come once for each connection.  So the plain ``construct`` layout reads
+    them, not generated code.  A dialer uses the codec, because a command starts sooner without importing construct.
+    """
+    from dfs.codec.declare import parse_first
+
+    return parse_first(Hello, body)
+
+
 @record
 class Established:
     """The result of a finished handshake.  ``founding`` is the peer's, UNKNOWN where it does not know.  ``ciphers`` are
@@ -371,7 +382,7 @@ class Handshake:
         mine = self._mine.min_version, self._mine.max_version
         self._version = check_version(mine, *body[_VERSIONS])  # first: what follows may be of a later version
         try:
-            self._theirs, length = _CODEC.decode_first(body)
+            self._theirs, length = _CODEC.decode_first(body) if self._dialer else _parse_hello(body)
             if tail := body[length + FOUNDING_LENGTH :]:
                 self._terms, end = _TERMS.decode_first(tail)
                 if self._terms.claim and self._terms.claim.kind is ClaimKind.TEMPORARY:

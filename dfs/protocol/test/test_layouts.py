@@ -1,10 +1,15 @@
 """The public construct layouts read what the connections write."""
 
+from functools import partial
+
 from construct import ChecksumError, GreedyRange
 from crc32c import crc32c
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.codec.compile import Codec, Malformed
+from dfs.codec.declare import parse_first
 from dfs.protocol.connection.frames import FrameType, encode_block, encode_end, encode_frame
+from dfs.protocol.connection.hello import Hello
 from dfs.protocol.connection.requests import encode_failure, encode_request
 from dfs.protocol.connection.test.test_sealing import LOGIN, login
 from dfs.protocol.errors import FileNotFound
@@ -44,6 +49,22 @@ class LayoutTests(SynchronousTestCase):
         parsed = HELLO.parse(body)
         self.assertEqual((parsed.hello.name, parsed.terms.claim), ("client-1", LOGIN.claim))
         self.assertEqual(HELLO.build(parsed), body[:-48])
+
+    def test_both_sides_read_a_damaged_hello_alike(self):
+        """The listener's layout and the dialer's codec agree on a Hello that is cut, or has a changed byte."""
+
+        def outcome(parse, data):
+            try:
+                return parse(data)
+            except Malformed:
+                return None
+
+        body = FRAME.parse(login()[0].start()).content
+        cut = [body[:at] for at in range(len(body))]
+        changed = [body[:at] + bytes([byte]) + body[at + 1 :] for at in range(100) for byte in (0, 2, 0xFF)]
+        parsed = [outcome(partial(parse_first, Hello), data) for data in cut + changed]
+        self.assertEqual(parsed, [outcome(Codec(Hello).decode_first, data) for data in cut + changed])
+        self.assertEqual({each is None for each in parsed}, {True, False})
 
     def test_checksum(self):
         """A frame with a changed byte is refused."""
