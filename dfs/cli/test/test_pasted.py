@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.parse import parse
 from dfs.client.errors import PermissionDenied
-from dfs.client.sync.bucket import Service
+from dfs.client.sync.boto_service import BotoService
 
 
 class PastedTests(SynchronousTestCase):
@@ -25,7 +25,7 @@ class PastedTests(SynchronousTestCase):
         """A space may belong to that secret, so it is used, and named if the source refuses it."""
         keys = {"AWS_ACCESS_KEY_ID": "root \r", "AWS_SECRET_ACCESS_KEY": "a secret \r"}
         self.patch(os, "environ", keys | {"AWS_EC2_METADATA_DISABLED": "true", "HOME": self.mktemp()})
-        service = Service(None, None, "http://127.0.0.1:1", None, 1.0, 1)
+        service = BotoService(None, None, "http://127.0.0.1:1", None, 1.0, 1)
         signing = service.client._get_credentials()
         self.assertEqual((signing.access_key, signing.secret_key), ("root", "a secret "))
         answer = {"Error": {"Code": "SignatureDoesNotMatch"}, "ResponseMetadata": {"HTTPStatusCode": 403}}

@@ -17,6 +17,7 @@ open_uploads     the notes by which an upload in parts is resumed or aborted
 download         reads an object, and verifies it
 cluster          the route to another cluster, which a mirror takes
 bucket           the calls to an S3 service, and their errors
+boto_service     reaches such a service with boto3
 retries          when a request to that service is repeated
 bucket_settings  the table of a bucket's settings, and of what carries each to another bucket
 exposure         whether a folder is more public than the bucket that its files come from

@@ -8,13 +8,11 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import parse_qsl
 
-from botocore import exceptions as boto
 from xxhash import xxh3_128
 
 from dfs.client.errors import ChunkUnreadable
 from dfs.client.sync.bucket import (
     CHECKSUM_HEADER,
-    CONNECTION_ERRORS,
     BadAnswer,
     Bucket,
     ServiceFailed,
@@ -45,6 +43,7 @@ class Download:
     """
 
     def __init__(self, bucket: Bucket, path: str, use_etag: bool, listed: Entry) -> None:
+        self._service = bucket.service
         self._client = bucket.service.client
         self._object = bucket.at(path, listed.version)
         self._accepts_gzip = False
@@ -130,8 +129,8 @@ class Download:
         """Ask the service where the next part ends.  If it does not tell, the ETag cannot be checked."""
         try:
             part = self._client.head_object(**self._version, PartNumber=len(self._part_ends) + 1)
-        except boto.ClientError as error:
-            if error.response["ResponseMetadata"]["HTTPStatusCode"] not in (400, 416, 501):
+        except Exception as error:
+            if self._service.status_of(error) not in (400, 416, 501):
                 raise
             part = {}
 
@@ -180,7 +179,7 @@ class Download:
         for _ in range(MAX_RESUMES):
             if self._is_broken:
                 self._request_rest()
-            with suppress(*CONNECTION_ERRORS):
+            with suppress(*self._service.connection_errors):
                 if piece := bytes(self._body.read(length)):  # an answer without a length may just end
                     return piece
             self._break()
@@ -200,7 +199,7 @@ class Download:
 
     def _has_more(self) -> bool:
         """Whether bytes follow the expected ones.  To find the end also puts the connection back into the pool."""
-        with suppress(*CONNECTION_ERRORS):
+        with suppress(*self._service.connection_errors):
             return not self._is_broken and bool(self._body.read(1))
         return False
 

@@ -31,7 +31,7 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.threads import PoolThreads
 
 if TYPE_CHECKING:
-    from dfs.client.sync.bucket import Service
+    from dfs.client.sync.boto_service import BotoService
     from dfs.client.sync.s3 import BucketRoute
 
 
@@ -59,10 +59,10 @@ async def sync(client: BaseClient, options: SyncOptions, runtime: Runtime, obser
 @asynccontextmanager
 async def open_service(
     options: TransferOptions, runtime: Runtime, warn: Callable[[str], None]
-) -> AsyncIterator[Service]:
+) -> AsyncIterator[BotoService]:
     """Connect to the S3 service that the options name, with real threads of its own.  Raises CommandFailed."""
     try:
-        from dfs.client.sync.bucket import Service
+        from dfs.client.sync.boto_service import BotoService
     except ModuleNotFoundError as error:
         hint = "install dfs with its extra [s3], or run `pip install 'boto3>=1.36'` where dfs is installed"
         raise CommandFailed(f"S3 needs the Python package boto3: {error}", hint) from error
@@ -70,7 +70,7 @@ async def open_service(
     threads = PoolThreads(runtime.reactor, size)
     try:
         yield await threads.run(
-            Service,
+            BotoService,
             runtime.reactor,
             threads,
             options.endpoint_url,

@@ -25,7 +25,7 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_size
 
 if TYPE_CHECKING:
-    from dfs.client.sync.bucket import Service
+    from dfs.client.sync.boto_service import BotoService
     from dfs.client.sync.importing.bucket import BucketImport
 
 Confirm = Callable[[str], Awaitable[None]]
@@ -56,7 +56,7 @@ async def run_import(
         hint = "`dfs sync s3:// dfs:` copies the current objects with the rights that you have"
         raise PermissionDenied("permission denied: only an admin can import", hint)
     async with open_service(evolve(options.transfer, endpoint_url=options.url), runtime, observer.warn) as service:
-        from dfs.client.sync.bucket import ADDRESS_HINT  # it needs boto3
+        from dfs.client.sync.bucket import ADDRESS_HINT
 
         try:
             return await _Import(client, service, options, runtime, observer).run(confirm)
@@ -91,7 +91,12 @@ def _question(buckets: Sequence[BucketImport], length: str) -> str:
 
 class _Import:
     def __init__(
-        self, client: BaseClient, service: Service, options: ImportOptions, runtime: Runtime, observer: ImportObserver
+        self,
+        client: BaseClient,
+        service: BotoService,
+        options: ImportOptions,
+        runtime: Runtime,
+        observer: ImportObserver,
     ) -> None:
         self._client = client
         self._service = service
@@ -153,7 +158,7 @@ class _Import:
 
     async def _open(self) -> set[str]:
         """Find the buckets, and return their names."""
-        from dfs.client.sync.bucket import Bucket  # these need boto3
+        from dfs.client.sync.bucket import Bucket
         from dfs.client.sync.importing.bucket import BucketImport
         from dfs.client.sync.s3 import FromBucket
 
@@ -259,7 +264,7 @@ class _Import:
 
     async def _check_metrics(self) -> None:
         """Refuse the move now if it could not see later whether uploads are under way."""
-        from dfs.client.sync.bucket import UNANSWERED  # these need boto3
+        from dfs.client.sync.bucket import UNANSWERED
         from dfs.client.sync.importing.in_flight import CLUSTER_METRICS, MAX_METRICS_LENGTH
 
         try:

@@ -16,7 +16,7 @@ from twisted.internet.defer import execute
 
 from dfs.client.errors import DFSError
 from dfs.client.s3_metadata import S3, properties_of
-from dfs.client.sync import bucket, objects, sender, sides
+from dfs.client.sync import boto_service, bucket, objects, sender, sides
 from dfs.client.sync.mirror.state import STATE
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
 from dfs.client.sync.observer import SyncObserver
@@ -87,7 +87,7 @@ class ServiceCase(MirrorCase):
         super().setUp()
         inline = SimpleNamespace(run=execute, stop=lambda: None)
         self.patch(sides, "PoolThreads", lambda reactor, size: inline)
-        self.patch(bucket, "Session", self.session)
+        self.patch(boto_service, "Session", self.session)
         self.patch(sender, "PART_SIZE", PART)
 
     def session(self, profile):

@@ -8,12 +8,12 @@ from types import SimpleNamespace
 from urllib.parse import quote
 
 from dfs.client.errors import FileNotFound, Unavailable
-from dfs.client.sync.bucket import Service
+from dfs.client.sync.boto_service import BotoService
 
 LOCKED = "<X-Amz-Object-Lock-Legal-Hold>ON</X-Amz-Object-Lock-Legal-Hold>"
 
 
-class FakeMinio(Service):
+class FakeMinio(BotoService):
     """
     :ivar objects: by key its versions, oldest first.  A delete marker has no ``body``.
     :ivar notifications: the ARN and the event of each rule.
