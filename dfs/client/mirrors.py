@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import builtins
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from dfs.client.admin.mirrors import MirrorRecords
 from dfs.client.folders import under
@@ -152,6 +152,8 @@ class Mirrors(MirrorRecords):
         at: str | None = None,
         rights: Callable[[Sequence[str]], bool] | None = None,
         old_keys: bool = False,
+        first: Iterable[str] = (),
+        ready: Callable[[Sequence[str]], None] | None = None,
         parallel: int | None = None,
         endpoint_url: str | None = None,
         profile: str | None = None,
@@ -170,6 +172,9 @@ class Mirrors(MirrorRecords):
         :param rights: give such a cluster the users and settings too.  It is called first, with the names of all that
             would be added, and returns whether to go ahead.
         :param old_keys: with ``at``, ``key`` and ``rights``, also bring the keys that the newest backup does not have.
+        :param first: the buckets to restore before the users and all others.  A user's key reaches each bucket only
+            once it is finished.
+        :param ready: is called with the usable buckets, when the first ones and the users are back.
         :param told: is called for each file, and for everything that fails.
         :raises PermissionDenied: the backup was made with another key.
         """
@@ -178,7 +183,7 @@ class Mirrors(MirrorRecords):
         transfer = calls.transfer_options(self._context, parallel, endpoint_url=endpoint_url, profile=profile)
         recorder = calls.MirrorRecorder(told, None, progress)
         return await calls.restore_mirror(
-            self._context, copy, key, login, transfer, recorder, force, at, rights, old_keys
+            self._context, copy, key, login, transfer, recorder, force, at, rights, old_keys, first, ready
         )
 
     async def restore(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from collections.abc import Sequence
 from contextlib import nullcontext
 
@@ -101,9 +102,15 @@ async def _restore_all(options: argparse.Namespace, setup: Setup, printer: Print
         if names:
             await ask_user(options, setup.runtime, "the restore adds these rights and settings to a cluster in use")
 
+    def ready(buckets: Sequence[str]) -> None:
+        printer.say(f"ready for use: {', '.join(buckets) or 'no bucket'}; the other buckets follow", ready=buckets)
+        sys.stdout.flush()
+
     key = read_key(options.backup_key) if options.backup_key else None
     rights = approve if options.rights else None
-    done = await restore_all(setup, options.target, key, options.force, options.at, rights, options.old_keys)
+    done = await restore_all(
+        setup, options.target, key, options.force, options.at, rights, options.old_keys, options.first, ready
+    )
     title = count(done.buckets, "bucket") + f" and {count(done.users, 'user')}" * done.has_rights
     title += "" if done.time_ms is None else f" as of {show_time(done.time_ms)}"
     title += "" if done.is_complete else ", not complete"
@@ -154,6 +161,8 @@ def _restore_flags(parser: Parser) -> None:
     add("--lost", action="store_true", help="restore only the files that cannot be read, and check their digests")
     add("--all", action="store_true", help="restore all buckets of a mirror that was added with --all")
     add("--backup-key", metavar="FILE", help="with --all: restore the users and their keys too")
+    text = "with --all: restore these buckets and the users before the other buckets"
+    add("--first", nargs="+", action="extend", default=[], type=shared.top, metavar="BUCKET", help=text)
     text = "with --all: give the users, public access and other settings also to a cluster in use; it names them first"
     add("--rights", action="store_true", help=text)
     add("--old-keys", action="store_true", help="with --rights and --at: also the keys that the newest backup lacks")
@@ -170,6 +179,7 @@ def _check_restore(options: argparse.Namespace) -> None:
         others = {
             "--backup-key": options.backup_key,
             "--rights": options.rights,
+            "--first": options.first,
             "--without-locks": options.without_locks,
         }
         if flag := next(filter(others.get, others), ""):
@@ -178,6 +188,8 @@ def _check_restore(options: argparse.Namespace) -> None:
         check_scope(options, f"{SCHEME}photos")
     if options.rights and not options.all:
         raise UsageError("--rights works only with --all", "the copy of one bucket has no users")
+    if options.first and not options.all:
+        raise UsageError("--first works only with --all", "it chooses the order of the buckets")
     if options.old_keys and not (options.at and options.backup_key and options.rights):
         raise UsageError("--old-keys works only with --at, --backup-key and --rights", "")
     check_sides(options, "--from FILE", may_be_one=options.at is not None or options.all or options.lost)

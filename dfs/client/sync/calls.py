@@ -27,6 +27,7 @@ from dfs.client.errors import (
     PermissionDenied,
     PreconditionFailed,
 )
+from dfs.client.folders import under
 from dfs.client.health.words import count
 from dfs.client.many import Ended, OnFileDone
 from dfs.client.names import check_parallel
@@ -49,7 +50,7 @@ from dfs.client.sync.mirror.check import check
 from dfs.client.sync.mirror.options import Connect, MirrorOptions, Setup, check_logins
 from dfs.client.sync.mirror.prune import prune
 from dfs.client.sync.mirror.recover import restore
-from dfs.client.sync.mirror.restore_all import restore_all
+from dfs.client.sync.mirror.restore_all import Ready, restore_all
 from dfs.client.sync.mirror.restore_lost import restore_lost
 from dfs.client.sync.mirror.times import copy_times
 from dfs.client.sync.mirror.whole import MirrorRunner
@@ -302,6 +303,8 @@ async def restore_mirror(
     at: str | None,
     rights: Callable[[Sequence[str]], bool] | None,
     old_keys: bool,
+    first: Iterable[str],
+    ready: Ready | None,
 ) -> RestoreResult:
     async def approve(names: Sequence[str]) -> None:
         if rights is not None and not rights(names):
@@ -312,7 +315,8 @@ async def restore_mirror(
             raise UsageError("rights is a function that approves them", "`lambda names: True` approves all")
         setup = _reading_setup(context, copy, login, transfer, recorder)
         parsed = BackupKey.parse(key) if key else None
-        return await restore_all(setup, copy, parsed, force, at, approve if rights else None, old_keys)
+        folders = [under(each) for each in ([first] if isinstance(first, str) else first)]
+        return await restore_all(setup, copy, parsed, force, at, approve if rights else None, old_keys, folders, ready)
 
 
 async def restore_folder(

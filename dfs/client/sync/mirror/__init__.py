@@ -36,6 +36,7 @@ views           the clients through which the files outside buckets, and locks, 
 exact_settings  all settings of a bucket, and how they are set again
 restore_all     restores all buckets and users
 restore_users   restores the users, groups, policies and keys
+restore_gate    keeps users who come back early out of the buckets that are not finished
 
 Between two clusters it uses only the runtime and the clients that it is given, so the simulator can run it.
 doc/adr/mirror.md has the design.

@@ -5,6 +5,7 @@ away on purpose, so it gets only files.  If the rights are asked for, each is na
 
 The order keeps everybody within their former rights, wherever it is interrupted: first the cluster is closed to
 guests; each bucket gets its denials, its files, their locks, and then its public access; the keys of users come last.
+If some buckets are wanted first, the keys follow those, and restore_gate.py keeps them out of the others.
 
 Each step looks at what is there, so the command can be repeated.  The cluster notes that a restore began while it was
 new, that the users are back, and which buckets still lack settings.  Once a run has come to its end, the cluster is in
@@ -40,6 +41,7 @@ from dfs.client.sync.mirror.locations import Location, open_location
 from dfs.client.sync.mirror.marker import restore_marker
 from dfs.client.sync.mirror.options import Setup
 from dfs.client.sync.mirror.recover import fetch
+from dfs.client.sync.mirror.restore_gate import Gate
 from dfs.client.sync.mirror.restore_lost import LOCK_MARGIN_MS
 from dfs.client.sync.mirror.restore_users import (
     UserRestore,
@@ -70,6 +72,9 @@ Approve = Callable[[Sequence[str]], Awaitable[None]]
 """Is awaited with the name of each right that a restore would add, before anything changes.  It raises to prevent that.
 """
 
+Ready = Callable[[Sequence[str]], None]
+"""Is called with the buckets that applications can use, once the first ones and the users are back."""
+
 
 async def restore_all(
     setup: Setup,
@@ -79,6 +84,8 @@ async def restore_all(
     at: str | None = None,
     rights: Approve | None = None,
     old_keys: bool = False,
+    first: Sequence[str] = (),
+    ready: Ready | None = None,
 ) -> RestoreResult:
     """Fetch all buckets.  A new cluster gets their settings too, and with the key the users.  It deletes nothing.  A
     failure of one name, bucket or user is reported only to the observer.  Raises DFSError, CommandFailed, UsageError.
@@ -87,6 +94,7 @@ async def restore_all(
     :param at: take the copy as it was at this time, or in this snapshot.
     :param rights: give the users and the settings also to a cluster that is in use, if this approves.
     :param old_keys: with ``at``, also bring the keys that the newest backup does not have.
+    :param first: the top folders to restore before the users and all other buckets.
     """
     if old_keys and (at is None or key is None or rights is None):
         raise UsageError("--old-keys works only with --at, --backup-key and --rights", "")
@@ -98,7 +106,8 @@ async def restore_all(
         if state.folder != m.ALL_BUCKETS:
             hint = f"restore it with `dfs mirror restore {copy} dfs:FOLDER`"
             raise UsageError(f"{top.title} is the copy of one bucket, {title_of(state.folder)}", hint)
-        return await _Restore(setup, BucketView.of(client), top, state, force, at).run(key, rights, old_keys)
+        work = _Restore(setup, BucketView.of(client), top, state, force, at)
+        return await work.run(key, rights, old_keys, first, ready or (lambda buckets: None))
 
 
 class _Restore:
@@ -114,6 +123,7 @@ class _Restore:
         self._at = at
         self._catalog = Catalog.of(state, top.title)
         self._meter = Meter(setup.runtime.reactor.seconds, self._catalog.size, setup.observer.progress)
+        self._gate = Gate(client, state.cluster)
         self._copy_lies_in: str | None = None  # the bucket of this cluster that holds the copy
         self._is_new = False  # the cluster was, when the first run began, and no run has come to its end
         self._awaits_users = False  # it was new, and has no users yet
@@ -121,13 +131,21 @@ class _Restore:
         self._unfinished: dict[str, str] = {}  # those notes, by subject
         self._buckets = self._versioned = self._failures = self._missing = self._keys_left_out = 0
 
-    async def run(self, key: BackupKey | None, approve: Approve | None, old_keys: bool) -> RestoreResult:
+    async def run(
+        self, key: BackupKey | None, approve: Approve | None, old_keys: bool, first: Sequence[str], ready: Ready
+    ) -> RestoreResult:
         client = self._client
+        if unknown := [folder for folder in first if folder not in self._catalog.buckets]:
+            raise FileNotFound(f"{self._top.title} has no bucket {unknown[0]}", "check the name after --first")
         saved = None if key is None else await self._open_users(key)  # a wrong key ends it before anything changes
         await self._look()
         self._gives_rights = self._is_new or approve is not None
         self._gives_users = self._awaits_users or approve is not None
         self._has_targets = key is not None or not self._awaits_users
+        await self._gate.load()
+        if self._gate.is_up and not (key and self._gives_users):
+            flags = "--backup-key FILE" if self._is_new else "--backup-key FILE and --rights"
+            raise UsageError("a restore with --first was interrupted", f"finish it with {flags}")
         if key and saved and self._gives_users and self._at is not None and not old_keys:
             saved = await self._without_ended_keys(saved, key)
         if approve is not None and not self._is_new:
@@ -138,11 +156,7 @@ class _Restore:
         if users is not None:
             await users.bring_targets()
 
-        async def folders() -> AsyncIterator[str]:
-            for folder in self._catalog.buckets:
-                yield folder
-
-        await for_each(self._setup.runtime.reactor, folders(), self._try_bucket, BUCKETS_AT_ONCE)
+        await self._bring_in_order(first, ready, users, saved)
         if self._versioned:
             have = "has" if self._versioned == 1 else "have"
             self._observer.warn(
@@ -150,7 +164,7 @@ class _Restore:
             )
 
         if users is not None and saved is not None:
-            await self._bring_users(users, saved)
+            await self._end_with_users(users, saved)
         else:
             await self._end_without_users()
         return RestoreResult(
@@ -163,8 +177,40 @@ class _Restore:
             self._keys_left_out,
         )
 
-    async def _bring_users(self, users: UserRestore, saved: SavedUsers) -> None:
-        await users.bring_users()
+    async def _bring_in_order(
+        self, first: Sequence[str], ready: Ready, users: UserRestore | None, saved: SavedUsers | None
+    ) -> None:
+        """Restore the first buckets, the users, and the other buckets.  Without first ones, the users come last."""
+        gate = self._gate
+        in_use = {*gate.opened}
+        if in_use:  # applications may have changed or deleted their files since
+            message = f"leaving {count(len(in_use), 'bucket')} alone that the interrupted restore has put to use"
+            self._observer.warn(message, "if it named files that failed there, restore those by their names")
+            self._buckets += len(in_use)
+
+        wanted = [folder for folder in dict.fromkeys(first) if folder not in in_use]
+        others = [folder for folder in self._catalog.buckets if folder not in in_use and folder not in first]
+        if first or gate.is_up:
+            await self._bring_buckets(wanted)
+            if users and saved:
+                await users.bring_users([await gate.put_up(saved)])
+            ready(tuple(gate.opened))
+        await self._bring_buckets(others)
+
+        if gate.is_up:
+            await gate.take_down()
+        elif users:
+            await users.bring_users()
+
+    async def _bring_buckets(self, folders: Sequence[str]) -> None:
+        async def each_folder() -> AsyncIterator[str]:
+            for folder in folders:
+                yield folder
+
+        await for_each(self._setup.runtime.reactor, each_folder(), self._try_bucket, BUCKETS_AT_ONCE)
+
+    async def _end_with_users(self, users: UserRestore, saved: SavedUsers) -> None:
+        await users.bring_providers()  # the people who sign in there are in no group, so no gate holds them
         self._failures += users.failures
         if users.failures:
             return await self._note_awaited_users()
@@ -361,6 +407,8 @@ class _Restore:
             await self._finish_settings(folder, saved, fetched.others, unlocked)
         elif owed == EVENTS and self._awaits_users:
             await self._finish_settings(folder, Stored(notifications=saved.notifications), 0, 0)
+        if not unlocked:
+            await self._gate.open(folder)
 
     def _without_rights(self, folder: str, saved: Stored) -> Stored:
         """The settings for a bucket that comes back into a cluster in use.  They show its files to nobody."""

@@ -24,7 +24,7 @@ from dfs.client.sync.mirror.catalog import path_of
 from dfs.client.sync.mirror.locations import FolderLocation, Location
 from dfs.client.sync.mirror.lost import CHECKS_AT_ONCE, OtherBytes, Read, lost_file, verified
 from dfs.client.sync.mirror.options import Setup, prefix_of
-from dfs.client.sync.mirror.views import BucketView, with_lock_property
+from dfs.client.sync.mirror.views import BucketView, ReplacingView, with_lock_property
 from dfs.client.sync.route import READ_LENGTH
 from dfs.protocol.messages import ALL_BUCKETS, FileInfo
 from dfs.protocol.values import CopiesChosenBy, Lock, Provenance
@@ -152,19 +152,20 @@ class Repair:
                 if not self._force:
                     message = f"it cannot be read, and the copy has another version: {error.message}"
                     raise ChunkUnreadable(message, f"--force takes that version; {TRY_EARLIER}") from None
-                return await self._take_other_version(path, listed)
+                return await self._take_other_version(info, path, listed)
         except (Unavailable, ClusterFull):
             raise
         except DFSError as error:
             return self._ended(Ended(info.name, "", 0, False, error))
         self._ended(Ended(info.name, "", info.size, False, None))
 
-    async def _take_other_version(self, path: str, listed: Entry) -> None:
+    async def _take_other_version(self, info: FileInfo, path: str, listed: Entry) -> None:
         async def change() -> AsyncIterator[Change]:
             yield Change("copy", path, listed)
 
         self._setup.observer.warn(f"{self._prefix}{path} cannot be read, and gets the other version that the copy has")
-        await self._location.route_to(self._client, self._prefix).transfer(change(), self._ended, lambda _: None)
+        route = self._location.route_to(ReplacingView.of_file(self._client, info), self._prefix)
+        await route.transfer(change(), self._ended, lambda _: None)
 
     async def _replace(self, info: FileInfo, path: str, listed: Entry) -> None:
         if listed.size != info.size:

@@ -7,7 +7,7 @@ has already stays as it is, so this can be repeated.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from contextlib import suppress
 
 from attrs import evolve
@@ -124,8 +124,11 @@ class UserRestore:
             )
             await self._try(f"the {target.kind} target {target.name}".rstrip(), adding)
 
-    async def bring_users(self) -> None:
-        """Restore the policies, the users, their groups, their keys and the providers, in this order."""
+    async def bring_users(self, more_groups: Sequence[m.Group] = ()) -> None:
+        """Restore the policies, the users, their groups and their keys, in this order.
+
+        :param more_groups: are treated like those of the backup.
+        """
         await self._bring_policies()
 
         made = {}
@@ -133,12 +136,14 @@ class UserRestore:
             if await self._try(f"the user {account.user.name}", self._bring_user(account)):
                 made[account.user.name] = account
 
-        lacking_a_group = await self._bring_groups(made)
+        lacking_a_group = await self._bring_groups([*self._saved.groups, *more_groups], made)
         for name, account in made.items():
             has_all = await self._try(f"the keys of {name}", self._bring_keys(account, name in lacking_a_group))
             if has_all and account.user != m.ADMIN:
                 self.users += 1
 
+    async def bring_providers(self) -> None:
+        """Restore the providers of single sign-on, after ``bring_users``."""
         providers = {each.name for each in await self._client.providers.list()}
         for each in self._saved.providers:
             if each.provider.name not in providers:
@@ -156,11 +161,11 @@ class UserRestore:
         replaced = {name for name, policy in BUILT_IN.items() if policies.get(name) != policy}
         self._lacking |= replaced - {each.name for each in saved.policies}
 
-    async def _bring_groups(self, users: dict[str, SavedAccount]) -> set[str]:
+    async def _bring_groups(self, wanted: Sequence[m.Group], users: dict[str, SavedAccount]) -> set[str]:
         """Restore the groups with these users in them.  Returns the names of the users whose group has failed."""
         groups = {each.name: each for each in await self._client.users.groups()}
         lacking_a_group: set[str] = set()
-        for group in self._saved.groups:
+        for group in wanted:
             members = [name for name in group.members if name in users]
             bringing = self._bring_group(group, groups.get(group.name), members)
             if not await self._try(f"the group {group.name}", bringing):

@@ -1,4 +1,4 @@
-"""Clients that show one bucket as a mirror of all buckets needs it, so that its rounds can be those of any mirror."""
+"""Clients that show the cluster as a mirror or a restore needs it, so that the ordinary rounds and routes serve."""
 
 from __future__ import annotations
 
@@ -14,8 +14,10 @@ from dfs.client.context import Context
 from dfs.client.errors import BadRequest
 from dfs.client.folders import Folder
 from dfs.client.remote_file import RemoteFile
+from dfs.client.results import UploadResult
 from dfs.client.s3_metadata import properties_of
 from dfs.client.sync.objects import LOCK
+from dfs.client.upload_route import Uploadable
 from dfs.protocol.messages import FileInfo, MirrorLag
 from dfs.protocol.values import MAX_OWN, MAX_PROPERTIES, Lock, LockMode, check_properties, length_of
 
@@ -65,6 +67,21 @@ class BucketView(BaseClient):
         async for found in super().list(prefix, limit) if prefix else self.level():
             if not isinstance(found, Folder):
                 yield found
+
+
+class ReplacingView(BaseClient):
+    """A client whose uploads replace exactly one file, or raise PreconditionFailed if another has its name."""
+
+    _file_id: int
+
+    @classmethod
+    def of_file(cls, client: BaseClient, info: FileInfo) -> Self:
+        view = cls(client._context)
+        view._file_id = info.file_id
+        return view
+
+    async def upload(self, source: Uploadable, name: str, **options: Any) -> UploadResult:
+        return await super().upload(source, name, **options | {"replace": False, "if_version": self._file_id})
 
 
 class _BucketRecords(MirrorRecords):

@@ -10,10 +10,11 @@ from dfs.cli.commands.fsck import fsck
 from dfs.cli.errors import UsageError
 from dfs.cli.parse import parse
 from dfs.client.download.chunk_map import ChunkMap
-from dfs.client.errors import ChunkUnreadable
+from dfs.client.errors import ChunkUnreadable, PreconditionFailed
 from dfs.client.health.advice import restore_lost
 from dfs.client.health.mirror_targets import title_and_flags
 from dfs.client.results import LostResult, MirrorStatus
+from dfs.client.sync.cluster import ToCluster
 from dfs.client.sync.mirror.test.test_rounds import MirrorCase
 from dfs.client.sync.mirror.test.test_whole import WholeCase
 from dfs.client.sync.test.services import AMAZON
@@ -83,6 +84,21 @@ class RestoreTests(MirrorCase):
 
         self.assertEqual(self.mirror(f"{self.LOST} --force", 6)["failed"], 1)
         self.assertEqual([self.do(self.fs.read(name)) for name in ("a/old", "a/gone")], [b"old", b"gone"])
+
+    def test_written_meanwhile(self):
+        """--force does not replace a file that somebody has written since the lost one was found."""
+        self.round()
+        self.put("old", content=b"longer")
+        lose_files(self, "a/old")
+        copy = ToCluster._copy
+
+        async def write_then_copy(route, change, advance):
+            await self.fs.upload(b"written meanwhile", "a/old", replace=True, replication=1)
+            return await copy(route, change, advance)
+
+        self.patch(ToCluster, "_copy", write_then_copy)
+        self.assertEqual(self.mirror(f"{self.LOST} --force", PreconditionFailed.exit_code)["failed"], 1)
+        self.assertEqual(self.do(self.fs.read("a/old")), b"written meanwhile")
 
     def test_plain_restore(self):
         """It mends a lost file, and does not count it among those that were there already."""
