@@ -5,7 +5,7 @@ from __future__ import annotations
 import builtins
 from collections.abc import Callable, Iterable, Sequence
 
-from dfs.client.admin.mirrors import MirrorRecords
+from dfs.client.admin.mirror_targets import MirrorTargets, Target
 from dfs.client.folders import under
 from dfs.client.many import OnFileDone
 from dfs.client.progress import Observer
@@ -19,15 +19,21 @@ from dfs.client.results import (
     RestoreResult,
     RoundResult,
 )
+from dfs.protocol import messages as m
 from dfs.protocol.security.logins import Login
 
-__all__ = ["MirrorStatus", "Mirrors"]
+__all__ = ["MirrorStatus", "Mirrors", "Target"]
 
 
-class Mirrors(MirrorRecords):
+class Mirrors(MirrorTargets):
     """``fs.mirrors``: add, run, check, restore and remove mirrors.  Only admins change them."""
 
     # The calls import dfs.client.sync when they run, so that programs that do not sync start sooner.
+
+    async def _probe(self, target: m.MirrorTarget, secrets: m.TargetSecrets, prepares: bool) -> m.TargetVerdict:
+        from dfs.client.sync import calls
+
+        return await calls.probe_target(self._context, target, secrets, prepares)
 
     async def run(
         self,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal
 
-from attrs import frozen
+from attrs import field, frozen
 
 from dfs.protocol.errors import DFSError
 
@@ -137,6 +137,11 @@ class MirrorStatus:
     :ivar problem: why the last round failed, or "".
     :ivar keeps_past: whether the target has snapshots, a window or versions.  None if that is not known.
     :ivar target_flags: the words by which a command reaches the target, such as ``--profile`` and its name.
+    :ivar is_stored: the cluster keeps the target, and `dfs serve` on ``machine`` runs the mirror.
+    :ivar is_encrypted: the files are encrypted for the stored target.
+    :ivar left_out: the buckets that a mirror of all buckets does not copy.
+    :ivar disk: the state of the disk of a folder target, or None.
+    :ivar tested_ms: when the copy was last tested, or None.  ``test_problem`` is what was wrong then, or "".
     """
 
     name: str
@@ -152,6 +157,42 @@ class MirrorStatus:
     problem: str
     keeps_past: bool | None = None
     target_flags: tuple[str, ...] = ()
+    is_stored: bool = False
+    is_encrypted: bool = False
+    machine: str = ""
+    left_out: tuple[str, ...] = ()
+    disk: Literal["absent", "writing", "safe to unplug"] | None = None
+    tested_ms: int | None = None
+    test_problem: str = ""
+
+
+@frozen
+class TargetTest:
+    """What the test of a usable target has found.
+
+    :ivar keeps_past: whether it keeps replaced and deleted files.  None if the keys may not ask.
+    :ivar machine: whose `dfs serve` has tested it.  "" if the cluster has none, and this program has done it.
+    :ivar holds: the name of the mirror whose copy lies there already, or "".
+    :ivar messages: sentences for the owner: the result, and then any advice.
+    """
+
+    keeps_past: bool | None
+    machine: str
+    holds: str
+    messages: tuple[str, ...]
+
+
+@frozen
+class MirrorSetUp:
+    """A mirror that was added with its target.
+
+    :ivar key: the backup key, or "" if the mirror needs none.  The cluster cannot show it again.
+    :ivar messages: sentences for the owner: those of the ``test``, and who does the copying.
+    """
+
+    test: TargetTest
+    messages: tuple[str, ...]
+    key: str = field(repr=False)
 
 
 @frozen

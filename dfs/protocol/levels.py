@@ -70,6 +70,7 @@ FAILED_START_LEVEL = LEVEL_9  # ReportDisks names the servers that cannot start
 DISK_STATS_LEVEL = LEVEL_9  # a chunk server reports its disk's errors, damaged replicas and last scrub
 DEFAULT_HISTORY_LEVEL = LEVEL_9  # buckets inherit a window of history and schedules of snapshots
 MESSAGE_LEVEL = LEVEL_9  # a gateway sends an admin's own message to the targets of notifications
+STORED_TARGET_LEVEL = LEVEL_9  # the tables keep a mirror's target and its left-out buckets; `dfs serve` runs it
 
 LEVEL = LEVEL_9
 """This program's feature level: no ``Since`` in its messages is higher."""

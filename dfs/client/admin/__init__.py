@@ -4,6 +4,7 @@
   :mod:`~dfs.client.admin.monitor` adds every server's counters, :mod:`~dfs.client.admin.prometheus` writes them;
 - :mod:`~dfs.client.admin.notify`: the targets that are notified of problems and of bucket events;
 - :mod:`~dfs.client.admin.mirrors`: which mirrors there are, and how far each is;
+  :mod:`~dfs.client.admin.mirror_targets`: tests and stores their targets;
 - :mod:`~dfs.client.admin.nodes`: chunk servers and their states, rebalancing, events;
 - :mod:`~dfs.client.admin.members`: who belongs to the metadata cluster;
   :mod:`~dfs.client.admin.invitations`: how a machine joins;

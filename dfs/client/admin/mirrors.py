@@ -17,12 +17,19 @@ from dfs.protocol.errors import BadRequest, FileNotFound, Unavailable
 from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS
 
 ALARM_AFTER = DEFAULT_ALARM_MS / 1000
+DISK_WORDS: dict[m.RemovableState, Any] = {
+    m.RemovableState.ABSENT: "absent",
+    m.RemovableState.WRITING: "writing",
+    m.RemovableState.SAFE_TO_UNPLUG: "safe to unplug",
+}
 
 
 def status_of(found: m.MirrorLag) -> MirrorStatus:
     mirror = found.mirror
     report = found.mirror.report
     target, target_flags = title_and_flags(report.target)
+    details = found.details
+    stored = details.target
     lag_ms = found.lag_ms or 0
     state: Any
     if lag_ms > mirror.alarm_ms:
@@ -36,7 +43,7 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         mirror.name,
         mirror.folder,
         mirror.user,
-        target,
+        target or (stored.address if stored else ""),
         state,
         lag_ms / 1000,
         mirror.alarm_ms / 1000,
@@ -46,6 +53,13 @@ def status_of(found: m.MirrorLag) -> MirrorStatus:
         report.problem,
         report.keeps_past,
         target_flags,
+        is_stored=stored is not None,
+        is_encrypted=stored is not None and stored.is_encrypted,
+        machine=details.machine,
+        left_out=details.left_out,
+        disk=DISK_WORDS.get(details.disk),
+        tested_ms=details.test.at_ms if details.test else None,
+        test_problem=details.test.problem if details.test else "",
     )
 
 
@@ -163,6 +177,25 @@ class MirrorRecords:
     ) -> m.Mirror:
         """For `dfs mirror run`: begin or finish a round.  Raises PreconditionFailed if another process took over."""
         return await self._change(m.MoveMirror, mirror.name, mirror.folder, runner, step, report)
+
+    async def note(
+        self, mirror: m.Mirror, *, disk: m.RemovableState | None = None, test: m.BackupTest | None = None
+    ) -> None:
+        """For `dfs mirror run`: record the state of the target's disk, or the result of a test of the copy."""
+        name = mirror.name
+        await self._context.mutate(lambda operation: m.NoteMirror(operation, name, mirror.folder, disk, test), m.Done)
+
+    async def open_target(self, name: str, machine: str = "", test: int = 0) -> m.OpenedTarget:
+        """For `dfs mirror run`: fetch the stored target with its secrets.  This takes the cluster's key."""
+        return await self._context.ask(m.GetMirrorTarget(name, machine, test), m.OpenedTarget)
+
+    async def claim(self, machine: str) -> m.ClaimedMirrors:
+        """For `dfs serve`: ask which mirrors and tests this machine is to run."""
+        return await self._context.ask(m.ClaimMirrors(machine), m.ClaimedMirrors)
+
+    async def report_test(self, number: int, verdict: m.TargetVerdict) -> None:
+        """For `dfs serve`: give the verdict on a target."""
+        await self._context.ask(m.ReportTargetTest(number, verdict), m.Done)
 
     async def finish_round(self, prefix: str) -> None:
         """For `dfs mirror run`, at the target: have the snapshots taken that wait for the end of a round."""

@@ -6,6 +6,7 @@ boto3 finds endpoint and credentials, and signs.  It sends each request once.
 from __future__ import annotations
 
 import hashlib
+import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from datetime import datetime
@@ -41,6 +42,7 @@ from dfs.client.sync.bucket import (
     ServiceFailed,
     Unsupported,
 )
+from dfs.client.sync.options import ServiceKeys
 from dfs.client.sync.retries import RetryLimits
 from dfs.codec.text import pasted
 from dfs.runtime.errors import CommandFailed
@@ -56,6 +58,7 @@ CONNECTION_ERRORS = (boto.ConnectionError, boto.HTTPClientError, boto.Incomplete
 PARSE_ERRORS = (ResponseParserError, LookupError, ValueError, TypeError, AttributeError, OverflowError)
 """What botocore raises for an answer that is not as its model says."""
 
+STORED_KEYS_HINT = "check the address of the service, the access key and its secret"
 HINTS = {
     "InvalidAccessKeyId": f"{ADDRESS_HINT}, and {KEYS_HINT}",
     "SignatureDoesNotMatch": KEYS_HINT,
@@ -124,6 +127,7 @@ class BotoService(Service):
         pool: int,
         max_outage: float = 0.0,
         warn: Callable[[str], None] = lambda _: None,
+        keys: ServiceKeys | None = None,
     ) -> None:
         config = Config(
             connect_timeout=timeout,
@@ -134,10 +138,11 @@ class BotoService(Service):
             # Many services refuse the checksums that boto3 adds by default.  All of them check Content-MD5.
             request_checksum_calculation="when_required",
             response_checksum_validation="when_required",
+            ignore_configured_endpoint_urls=keys is not None or None,
         )
 
         try:
-            session = Session(profile=profile)
+            session = Session(profile=profile) if keys is None else _session_with(keys)
             session.get_component("response_parser_factory").set_parser_defaults(timestamp_parser=_timestamp)
             if profile and not endpoint:  # AWS_ENDPOINT_URL would win, and it often names the cluster's own gateway
                 endpoint = session.get_scoped_config().get("endpoint_url")
@@ -148,6 +153,8 @@ class BotoService(Service):
             raise CommandFailed(f"cannot use S3: {error}", "check the flags and the AWS configuration", 2) from error
         if credentials is None:
             raise CommandFailed("no S3 credentials were found", KEYS_HINT, 7)
+        if keys is not None:
+            self._hints = HINTS | dict.fromkeys(("InvalidAccessKeyId", "SignatureDoesNotMatch"), STORED_KEYS_HINT)
         if credentials.method == "env":  # the client signs with this object
             credentials.access_key = pasted(credentials.access_key)
             credentials.token = credentials.token and pasted(credentials.token)
@@ -257,6 +264,14 @@ class BotoService(Service):
         except PARSE_ERRORS as error:
             reason = " ".join(str(error).split())[:200]
             raise BadAnswer(f"{self.url} sent an answer that cannot be read: {reason}", "run this again") from error
+
+
+def _session_with(keys: ServiceKeys) -> Session:
+    """A session that has these keys, and takes no profile, file or region from the AWS configuration."""
+    fixed = {"profile": None, "config_file": os.devnull, "credentials_file": os.devnull, "region": keys.region or None}
+    session = Session(session_vars={name: (None, None, value, None) for name, value in fixed.items()})
+    session.set_credentials(keys.access_key, keys.secret_key)
+    return session
 
 
 def _keep_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:

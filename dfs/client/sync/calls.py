@@ -48,6 +48,7 @@ from dfs.client.sync.importing.options import ImportObserver, ImportOptions
 from dfs.client.sync.importing.run import run_import
 from dfs.client.sync.mirror.check import check
 from dfs.client.sync.mirror.options import Connect, MirrorOptions, Setup, check_logins
+from dfs.client.sync.mirror.probe import probe
 from dfs.client.sync.mirror.prune import prune
 from dfs.client.sync.mirror.recover import restore
 from dfs.client.sync.mirror.restore_all import Ready, restore_all
@@ -57,6 +58,7 @@ from dfs.client.sync.mirror.whole import MirrorRunner
 from dfs.client.sync.observer import SyncObserver
 from dfs.client.sync.options import SyncOptions, TransferOptions
 from dfs.client.walk import Skipped
+from dfs.protocol.messages import MirrorTarget, TargetSecrets, TargetVerdict
 from dfs.protocol.security.backup_keys import BackupKey
 from dfs.protocol.security.logins import Login
 from dfs.runtime.errors import CommandFailed, UsageError
@@ -230,6 +232,11 @@ def _setup(
 ) -> Setup:
     check_logins(target, transfer, bool(target_login), bool(source_login), "source_login or target_login")
     return Setup(context.runtime, _connect(context, source_login), _connect(context, target_login), recorder, transfer)
+
+
+async def probe_target(context: Context, target: MirrorTarget, secrets: TargetSecrets, prepares: bool) -> TargetVerdict:
+    own = _connect(context, None)
+    return await probe(Setup(context.runtime, own, own).with_stored(target, secrets), prepares)
 
 
 async def run_mirror(

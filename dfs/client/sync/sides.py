@@ -79,6 +79,7 @@ async def open_service(
             size,
             options.max_outage,
             warn,
+            options.keys,
         )
     finally:
         threads.stop()  # type: ignore[unused-awaitable]  # after a failure, one may still wait for the service

@@ -16,7 +16,8 @@ from dfs.metaserver.tables.records import FileRecord, FileState, Holder
 from dfs.protocol.errors import FileNotFound, HistoryGone
 from dfs.protocol.messages import Action, Facts, GetFile, PublicPolicy
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.messages.mirrors import MAX_MIRRORS, mirrored_prefix
+from dfs.protocol.messages.mirror_targets import MAX_MIRRORS
+from dfs.protocol.messages.mirrors import mirrored_prefix
 from dfs.protocol.messages.permits import LISTINGS, ON_OBJECTS, PAST
 from dfs.protocol.messages.rights import (
     FEED,

@@ -2,7 +2,8 @@
 
 A hash of a secret would not do, since Hello and S3's signatures need the secret itself.  So the tables and the log hold
 it sealed: XOR an HMAC of the key's number under a key derived from the cluster's.  Numbers are random and 64 bits long,
-so no pad is used twice.  A copy of a metadata folder lets nobody log in.
+so no pad is used twice.  A copy of a metadata folder lets nobody log in.  The secrets of a mirror's target are sealed
+in the same way, each time under a new number.
 """
 
 from __future__ import annotations
@@ -10,14 +11,18 @@ from __future__ import annotations
 import hashlib
 import hmac
 
+from dfs.codec.compile import Codec
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables.records import KeyRecord
+from dfs.metaserver.tables.records import KeyRecord, SealedSecrets
 from dfs.protocol.errors import NotReady, PermissionDenied
+from dfs.protocol.messages.mirror_targets import MAX_TARGET_SECRET, TargetSecrets
 from dfs.protocol.messages.users import ADMIN, MAX_CHOSEN, ChosenKey, KeyInfo, KeySettings, User
 from dfs.protocol.rights.evaluation import Principal
 from dfs.protocol.security.logins import FIRST_USER_KEY, Login, access_key_id, admin_login, is_chosen, key_number
 
 ROOT = Principal(ADMIN)
+TARGET_SECRETS = Codec(TargetSecrets, 1)
+SEALED_TARGET_LENGTH = 2 * MAX_TARGET_SECRET + 32
 
 
 class UserKeys:
@@ -94,6 +99,16 @@ class UserKeys:
         padded = chosen and chosen.ljust(MAX_CHOSEN, b"\0")  # its length is secret too
         sealed_chosen = self._xor(padded, info.number, present, is_chosen=True)
         return KeyRecord(info, present, self._xor(secret, info.number, present), sealed_chosen)
+
+    def seal_target(self, secrets: TargetSecrets) -> SealedSecrets:
+        """Encrypt the secrets of a mirror's target under the current cluster key.  They are padded to one length."""
+        number = int.from_bytes(self._services.runtime.entropy(8))
+        padded = (TARGET_SECRETS.encode(secrets) + b"\x01").ljust(SEALED_TARGET_LENGTH, b"\0")
+        return SealedSecrets(number, self._ring.current, self._xor(padded, number, self._ring.current, is_chosen=True))
+
+    def unseal_target(self, secrets: SealedSecrets) -> TargetSecrets:
+        padded = self._xor(secrets.sealed, secrets.number, secrets.sealed_by, is_chosen=True)
+        return TARGET_SECRETS.decode(padded.rstrip(b"\0")[:-1])
 
     def _xor(self, data: bytes, number: int, cluster_key: int, is_chosen: bool = False) -> bytes:
         if cluster_key not in self._ring.secrets:

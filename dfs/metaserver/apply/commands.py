@@ -16,13 +16,14 @@ from attrs import fields_dict, frozen
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Since
 from dfs.codec.record import record
-from dfs.metaserver.tables.records import Check, KeyRecord, Short, Walker, WalkRecord
+from dfs.metaserver.tables.records import Check, KeyRecord, SealedSecrets, Short, Walker, WalkRecord
 from dfs.protocol import messages
 from dfs.protocol.levels import LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7
 from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, MessageText
 from dfs.protocol.messages import ChunkCommit, FinishedUpload, NewUpload, Operation
 from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS
 from dfs.protocol.messages.chunks import DurableReplicas
+from dfs.protocol.messages.mirror_targets import LeftOut, MirrorName, MirrorTarget, NewMirror, TargetWord
 from dfs.protocol.messages.permits import NamedPolicy
 from dfs.protocol.messages.safety import MAX_LABELS, DiskLabel
 from dfs.protocol.messages.sign_on import Provider
@@ -855,3 +856,39 @@ class ReplaceKey:
     name: UserName
     former: KeyRecord
     key: KeyRecord | None
+
+
+# ---- the stored targets of mirrors
+
+
+@record
+class ConfigureMirror:
+    """The ConfigureMirror request, with the secrets of its ``target`` sealed by the leader."""
+
+    operation: Operation
+    name: MirrorName
+    new: NewMirror | None
+    target: MirrorTarget | None
+    secrets: SealedSecrets | None
+    machine: TargetWord
+    leave_out: LeftOut
+    include: LeftOut
+
+
+@record
+class AssignMirror:
+    """Give a mirror to another machine, if the ``former`` one still has it and its target has this ``edition``."""
+
+    name: MirrorName
+    edition: U64
+    former: TargetWord
+    machine: TargetWord
+
+
+@record
+class ResealTarget:
+    """Replace the secrets of a mirror's target by the same ones sealed under a newer cluster key."""
+
+    name: MirrorName
+    former: SealedSecrets
+    secrets: SealedSecrets

@@ -1,15 +1,21 @@
-"""Removes users' keys that have expired, and encrypts the others again after the cluster's key was rotated."""
+"""Removes users' keys that have expired.  After the cluster's key was rotated, it encrypts the other keys and the
+secrets of mirrors' targets again.
+"""
 
 from __future__ import annotations
 
 from dfs.metaserver.access.user_keys import UserKeys
-from dfs.metaserver.apply.commands import ReplaceKey
+from dfs.metaserver.apply.commands import ReplaceKey, ResealTarget
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.tables.mirrors import stored_targets
 from dfs.protocol.messages import Done
 
 
 async def round(leader: Leader) -> bool:
     services = leader.services
+    if len(services.keys.secrets) > 1:
+        await _reseal_targets(leader)
+
     accounts = services.machine.accounts
     now_ms = services.wall_ms()
     has_expired_key = 0 < accounts.first_expiry_ms <= now_ms
@@ -23,3 +29,14 @@ async def round(leader: Leader) -> bool:
         if successor is not key and leader.active:
             await services.database.propose(ReplaceKey(user.name, key, successor), Done)
     return False
+
+
+async def _reseal_targets(leader: Leader) -> None:
+    services = leader.services
+    keys = UserKeys(services)
+    for name, record in await services.database.read_stale(stored_targets):
+        former = record.secrets
+        if former is not None and former.sealed_by < services.keys.current and leader.active:
+            await services.database.propose(
+                ResealTarget(name, former, keys.seal_target(keys.unseal_target(former))), Done
+            )

@@ -15,6 +15,7 @@
     census.py         what the stored chunks survive
     space.py          whether space is on its way back
     trash.py          why the trash is purged early, and what the owner sees of it
+    mirror_machines.py  which machine runs each mirror, and each test of a target
     activity.py       what healing did, for the log of events
     read_only.py      what differs under `dfs serve --read-only`
     periodic_job.py   the names of the periodic jobs

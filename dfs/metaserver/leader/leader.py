@@ -45,6 +45,7 @@ from dfs.metaserver.leader.inventories import InventoryTurns
 from dfs.metaserver.leader.jobs import Jobs, first_job
 from dfs.metaserver.leader.leases import LeaseTable
 from dfs.metaserver.leader.liveness import Liveness
+from dfs.metaserver.leader.mirror_machines import MirrorMachines
 from dfs.metaserver.leader.pace import Pace
 from dfs.metaserver.leader.periodic_job import PeriodicJob
 from dfs.metaserver.leader.reserved_ids import ReservedIds
@@ -148,6 +149,7 @@ class Leader:
         self.census = CensusTaker(services, self.now_ms, lambda: not self.disk_space.is_read_only)
         self.space_samples: deque[SpaceSample] = deque(maxlen=SPACE_HOURS)
         self.machine_reports: dict[str, tuple[float, ReportDisks]] = {}
+        self.mirror_machines = MirrorMachines(self.began)
         self.returning = ReturningSpace()
         self.max_files: int | None = None
         self.last_inherited_id = last_id(services.machine.head)

@@ -25,6 +25,7 @@ The features that are built on it::
     history.py          the past: moments, snapshots, versions, locks, the feed
     purging.py          a file leaves the trash early, with its stand-ins
     mirrors.py          copies of folders in other places
+    mirror_targets.py   their stored targets, and the machines that run and test them
     policies.py         the redundancy of folders
     multipart.py        multipart uploads; recipes of composed files
     safety.py           what the files survive; the labels of disks

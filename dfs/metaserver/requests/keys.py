@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dfs.metaserver.cluster.refusals import Refusals
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
+from dfs.metaserver.tables.mirrors import stored_targets
 from dfs.protocol import messages as m
 from dfs.protocol.errors import DFSError, Forbidden, PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
@@ -67,10 +68,12 @@ class KeyRequests:
         await self._rings.take(request.ring)
         versions = await self._ask_members()
         holders = [RingHolder(name, versions.get(name)) for name in services.members]
+        targets = await services.database.read_stale(stored_targets)
+        seals = services.machine.accounts.sealed_by | {each.secrets.sealed_by for _, each in targets if each.secrets}
         return m.RingHolders(
             (*holders, *services.roster.ring_holders(services.seconds())),
             outdated=(),
-            resealed=services.machine.accounts.sealed_by <= {self._keys.current},
+            resealed=seals <= {self._keys.current},
         )
 
     async def _ask_members(self) -> dict[str, int]:

@@ -40,6 +40,7 @@ class MirrorRequests:
         time_ms = self._leading().now_ms()
         found = await self._database.read(list_mirrors, self._services.wall_ms(), time_ms)
         shown = (each for each in found if user.may(m.Right.LIST, m.mirrored_prefix(each.mirror.folder)))
+        shown = (each if user.admin else _without_key(each) for each in shown)
         return m.MirrorList(tuple(shown if peer.level >= MIRROR_ALARM_LEVEL else map(_without_flags, shown)))
 
     async def buckets(self, request: m.ListMirrorBuckets) -> m.MirrorBucketPage:
@@ -49,7 +50,7 @@ class MirrorRequests:
     async def sealed_users(self, request: m.GetSealedUsers, user: Principal) -> m.SealedUsers:
         self._leading()
         whole, record = await self._database.read(whole_mirror, request.name)
-        _check_runner(whole, user)
+        check_runner(whole, user)
 
         def read(store: IKeyValueStore) -> tuple[Accounts, NotifyRecord]:
             return self._services.machine.accounts, schema.NOTIFY_TARGETS.get(store) or NotifyRecord()
@@ -73,19 +74,7 @@ class MirrorRequests:
         return await self._database.propose(request, m.Done)
 
     async def add(self, request: m.AddMirror, user: Principal) -> m.Mirror:
-        leader = self._leading()
-        if request.public_key:
-            if user.name == m.GUEST.name:  # in an open cluster, a guest must not choose who can read the secrets
-                raise PermissionDenied("a mirror of all buckets saves keys, so it needs a login", "run `dfs login`")
-            await leader.run(PeriodicJob.USAGE)  # the mirror finds the buckets by their usage
-        if (name := request.user) and name != m.ADMIN.name:
-            accounts = await self._database.read(lambda _: self._services.machine.accounts)
-            if name not in accounts.by_name:
-                raise FileNotFound(f"there is no user named {name!r}", hint="add one with `dfs user add`")
-            prefix = m.mirrored_prefix(request.folder)
-            if not all(accounts.user(name).may(right, prefix) for right in (m.Right.READ, m.Right.LIST)):
-                hint = "give both rights with `dfs user change`"
-                raise BadRequest(f"{name} may not read and list all of {request.folder!r}", hint)
+        await check_new_mirror(self._leading(), request, user)
         return await self._database.propose(request, m.Mirror)
 
     async def change(self, request: m.RemoveMirror | m.ConfirmDeletes) -> m.Mirror:
@@ -94,7 +83,7 @@ class MirrorRequests:
     async def move(self, request: m.MoveMirror, user: Principal) -> m.Mirror:
         mirror = await self._database.read(schema.MIRRORS.get, request.name)
         if mirror is not None:
-            _check_runner(mirror, user)
+            check_runner(mirror, user)
         leader = self._leading()
         if request.step in (m.MirrorStep.BEGIN, m.MirrorStep.RENEW) and leader.is_forked:
             message = f"the mirror {request.name} waits, because the cluster's history has forked"
@@ -114,7 +103,24 @@ class MirrorRequests:
         return mirror
 
 
-def _check_runner(mirror: m.Mirror, user: Principal) -> None:
+async def check_new_mirror(leader: Leader, new: m.AddMirror | m.NewMirror, user: Principal) -> None:
+    """Raises DFSError unless ``user`` may add this mirror, and the mirror's own user could run it."""
+    services = leader.services
+    if new.public_key:
+        if user.name == m.GUEST.name:  # in an open cluster, a guest must not choose who can read the secrets
+            raise PermissionDenied("a mirror of all buckets saves keys, so it needs a login", "run `dfs login`")
+        await leader.run(PeriodicJob.USAGE)  # the mirror finds the buckets by their usage
+    if (name := new.user) and name != m.ADMIN.name:
+        accounts = await services.database.read(lambda _: services.machine.accounts)
+        if name not in accounts.by_name:
+            raise FileNotFound(f"there is no user named {name!r}", hint="add one with `dfs user add`")
+        prefix = m.mirrored_prefix(new.folder)
+        if not all(accounts.user(name).may(right, prefix) for right in (m.Right.READ, m.Right.LIST)):
+            hint = "give both rights with `dfs user change`"
+            raise BadRequest(f"{name} may not read and list all of {new.folder!r}", hint)
+
+
+def check_runner(mirror: m.Mirror, user: Principal) -> None:
     if not user.admin and user.name != mirror.user:
         who = f"{mirror.user} and admins" if mirror.user else "admins"
         raise PermissionDenied(f"permission denied: only {who} may run the mirror {mirror.name}", "log in as one")
@@ -124,3 +130,9 @@ def _without_flags(found: m.MirrorLag) -> m.MirrorLag:
     """A mirror as it is shown to an older client, which would take the flags for a part of the target's name."""
     report = evolve(found.mirror.report, target=split_target(found.mirror.report.target)[0])
     return evolve(found, mirror=evolve(found.mirror, report=report))
+
+
+def _without_key(found: m.MirrorLag) -> m.MirrorLag:
+    """A mirror as it is shown to a user who is no admin."""
+    target = found.details.target
+    return evolve(found, details=evolve(found.details, target=target and evolve(target, access_key="")))

@@ -9,14 +9,13 @@ from attrs import evolve
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import clock, queries, schema
 from dfs.metaserver.tables.quoting import quoted
-from dfs.metaserver.tables.records import NEVER, FolderRecord, WholeRecord
+from dfs.metaserver.tables.records import NEVER, FolderRecord, TargetRecord, WholeRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound
+from dfs.protocol.messages.mirror_targets import MAX_MIRROR_TEXT, MAX_MIRRORS
 from dfs.protocol.messages.mirrors import (
     ALL_BUCKETS,
     MAX_MIRROR_BUCKETS,
-    MAX_MIRROR_TEXT,
-    MAX_MIRRORS,
     RESTORED,
     Mirror,
     MirrorLag,
@@ -43,7 +42,19 @@ def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[
         return max(0, wall_ms - at_ms, clock.age_ms(stamp, max(time_ms, head.time_ms)))
 
     mirrors = [mirror for _, mirror in schema.MIRRORS.page(store, MAX_MIRRORS)]
-    return [MirrorLag(_summed(store, each) if each.is_whole else each, lag_ms(each)) for each in mirrors]
+    return [
+        MirrorLag(_summed(store, each) if each.is_whole else each, lag_ms(each), details_of(store, each.name))
+        for each in mirrors
+    ]
+
+
+def details_of(store: IKeyValueStore, name: str) -> m.MirrorDetails:
+    return (schema.MIRROR_TARGETS.get(store, name) or TargetRecord()).details
+
+
+def stored_targets(store: IKeyValueStore) -> list[tuple[str, TargetRecord]]:
+    """The mirrors that have a stored target, by name."""
+    return [(name, each) for name, each in schema.MIRROR_TARGETS.page(store, MAX_MIRRORS) if each.details.target]
 
 
 def failing_since(store: IKeyValueStore) -> dict[str, int]:

@@ -22,7 +22,8 @@ from dfs.protocol.messages.audit import MAX_AUDIT_FIELDS, GapCause
 from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.messages.forks import Epochs, Forks
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
-from dfs.protocol.messages.mirrors import MAX_WHOLE_MIRRORS, MirrorName
+from dfs.protocol.messages.mirror_targets import MirrorDetails, MirrorName
+from dfs.protocol.messages.mirrors import MAX_WHOLE_MIRRORS
 from dfs.protocol.messages.notify import ALL_TARGETS, NotifyTarget
 from dfs.protocol.messages.safety import MAX_GROUPS, ChunkGroup, LostFiles
 from dfs.protocol.messages.sign_on import Provider
@@ -215,6 +216,23 @@ class WholeRecord:
     listed_to: Name | None = None
     is_listed: bool = False
     saved: U64 = 0
+
+
+@record
+class SealedSecrets:
+    """The TargetSecrets of a mirror, sealed under the random ``number`` with the cluster key ``sealed_by``."""
+
+    number: U64
+    sealed_by: U32
+    sealed: Annotated[bytes, Blob(1024)]
+
+
+@record
+class TargetRecord:
+    """What is kept beside a Mirror record, with the secrets of its stored target if it has one."""
+
+    details: MirrorDetails = MirrorDetails()
+    secrets: SealedSecrets | None = None
 
 
 @record

@@ -68,6 +68,7 @@ MIRROR_BUCKETS = Table(b")", "nn", Mirror)  # name of a whole mirror, top folder
 MIRROR_WORK = Table(b"[", "nn", r.MirrorWork)  # the same
 MIRROR_TROUBLES = Table(b"]", "nn", bytes)  # the same: its report has a problem, refused names or held deletes
 MIRROR_FAILURES = Table(b"{", "n", r.NumberRecord)  # its name: the stamp of its first error since a round ran through
+MIRROR_TARGETS = Table(b"}", "n", r.TargetRecord)  # its name
 CLOCKS = Table(b"t", "Q", r.NumberRecord)  # stamp: wall time minus cluster time from then on, in ms
 
 # ---- chunks

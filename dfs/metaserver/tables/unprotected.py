@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.mirrors import is_current
+from dfs.metaserver.tables.mirrors import details_of, is_current
 from dfs.metaserver.tables.records import UsageRecord
 from dfs.metaserver.tables.visible import within
 from dfs.protocol.messages import Mirror, Right, Usage
-from dfs.protocol.messages.mirrors import ALL_BUCKETS, MAX_MIRRORS
+from dfs.protocol.messages.mirror_targets import MAX_MIRRORS
+from dfs.protocol.messages.mirrors import ALL_BUCKETS
 from dfs.protocol.rights.evaluation import Principal
 
 PAGE_ROWS = 256
@@ -50,10 +51,12 @@ def _usage_from(store: IKeyValueStore, start: str) -> list[tuple[str, UsageRecor
 
 
 def _is_covered(store: IKeyValueStore, folder: str, wholes: list[Mirror]) -> bool:
-    """Whether a whole mirror has finished a round of the bucket, or the bucket needs none."""
+    """Whether a whole mirror has finished a round of the bucket, or an admin has said that it needs none."""
     for whole in wholes:
         bucket = schema.MIRROR_BUCKETS.get(store, whole.name, folder)
         if bucket is not None and bucket.position and is_current(bucket, whole):
+            return True
+        if folder in details_of(store, whole.name).left_out:
             return True
     record = schema.FOLDERS.get(store, folder)
     return record is not None and record.settings.is_exempt

@@ -15,14 +15,13 @@ from typing import Annotated
 from dfs.codec.fields import U64, AtMost, Blob, Bytes32, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.errors import PreconditionFailed
-from dfs.protocol.levels import LEVEL_6, LEVEL_8
+from dfs.protocol.levels import LEVEL_6, LEVEL_8, LEVEL_9
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.folders import Usage
+from dfs.protocol.messages.mirror_targets import MAX_MIRROR_TEXT, MAX_MIRRORS, MirrorDetails, MirrorName
 from dfs.protocol.messages.users import PIECE_LENGTH, UserName
 from dfs.protocol.values import Name
 
-MAX_MIRRORS = 100
-MAX_MIRROR_TEXT = 1024
 DEFAULT_ALARM_MS = 3_600_000
 RESTORED = (1 << 64) - 1
 ALL_BUCKETS = "*"
@@ -30,8 +29,6 @@ MIRROR_STATE = ".dfs-mirror.json"  # the file by which a copy is known
 MAX_WHOLE_MIRRORS = 8
 MAX_MIRROR_BUCKETS = 100  # on one page
 MAX_UNPROTECTED = 200  # buckets that one answer names
-
-MirrorName = Annotated[str, Text(64)]
 
 
 @record
@@ -191,6 +188,7 @@ class MirrorLag:
 
     mirror: Mirror
     lag_ms: U64 | None
+    details: Annotated[MirrorDetails, Since(LEVEL_9)] = MirrorDetails()
 
 
 @record

@@ -7,6 +7,7 @@ locations  where a copy lies: a bucket, or a folder of another cluster; fencing
 state      the file in the copy that says which mirror owns it, and how far that has got
 descent    checks that the source still has all that the copy was given
 census     counts the folder's files, so that a copy that lacks some is noticed
+probe      tests a target before it is stored
 rounds     one round: what has changed, the copies, then the deletes
 run        round after round, with retries through outages
 pace       how often a round may take a new snapshot

@@ -6,15 +6,16 @@ import re
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from dfs.client.base import BaseClient
 from dfs.client.folders import under
 from dfs.client.health.mirror_targets import with_flags
 from dfs.client.names import check_name
 from dfs.client.sync.observer import SyncObserver
-from dfs.client.sync.options import BUCKET, S3, SCHEME, TransferOptions
+from dfs.client.sync.options import BUCKET, S3, SCHEME, ServiceKeys, TransferOptions
 from dfs.client.sync.route import Budget, RateLimit
+from dfs.protocol.messages import MirrorTarget, TargetSecrets
 from dfs.runtime.errors import UsageError
 from dfs.runtime.interfaces import Runtime
 
@@ -34,6 +35,7 @@ class Setup:
     :ivar limit: is set by the runner.
     :ivar budget: is set where several buckets are copied at once.
     :ivar copy_login_file: the path of the login for ``copy_cluster``, if it came from a file.
+    :ivar stored, secrets: the mirror's stored target, if that is the one in use.
     """
 
     runtime: Runtime
@@ -44,6 +46,24 @@ class Setup:
     limit: RateLimit | None = None
     budget: Budget | None = None
     copy_login_file: str = ""
+    stored: MirrorTarget | None = None
+    secrets: TargetSecrets = field(default=TargetSecrets(), repr=False)
+
+    def with_stored(self, target: MirrorTarget, secrets: TargetSecrets) -> Setup:
+        """The setup with which the ``address`` of a stored target is opened."""
+        keys = None if target.is_folder else ServiceKeys(target.access_key, secrets.secret_key.decode(), target.region)
+        transfer = evolve(self.transfer, endpoint_url=target.endpoint_url or None, profile=None, keys=keys)
+        return evolve(self, transfer=transfer, stored=target, secrets=secrets)
+
+    async def for_target(self, name: str, target: str) -> tuple[Setup, str]:
+        """The setup and the address for a command on the mirror ``name``.  The ``target`` "" stands for the stored one,
+        which takes the cluster's key.  Raises DFSError.
+        """
+        if target:
+            return self, target
+        async with self.folder_cluster() as client:
+            opened = await client.mirrors.open_target(name)
+        return self.with_stored(opened.target, opened.secrets), opened.target.address
 
     def reported(self, title: str) -> str:
         """A target's title as the mirror reports it: with the flags by which a restore reaches it."""

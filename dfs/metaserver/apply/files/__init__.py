@@ -14,6 +14,7 @@ The features that are built on it::
     provenance                        the time and the age that a version had at another service
     mirrors                           how far a copy in another place is
     whole_mirrors mirror_work         a mirror of all buckets; the buckets in which it has work
+    mirror_targets                    a mirror's stored target and machine; the buckets that it leaves out
     subscriptions                     the rules of bucket notifications, and how far each target is
     quota settings                    what holds for a top folder
     following                         whose redundancy moved and shared bytes have

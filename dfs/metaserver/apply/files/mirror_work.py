@@ -9,7 +9,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply import commands
 from dfs.metaserver.tables.records import MirrorWork
-from dfs.metaserver.tables.schema import MIRROR_BUCKETS, MIRROR_WORK, NAMES
+from dfs.metaserver.tables.schema import MIRROR_BUCKETS, MIRROR_TARGETS, MIRROR_WORK, NAMES
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.messages.folders import top_folder
@@ -38,15 +38,23 @@ def note(state: Transaction, folder: str) -> None:
         add(state, name, folder)
 
 
-def is_left_out(state: Transaction, folder: str) -> bool:
+def is_left_out(state: Transaction, name: str, folder: str) -> bool:
+    """Whether an admin has told this mirror to leave the bucket out."""
+    record = state.get(MIRROR_TARGETS, name)
+    return record is not None and folder in record.details.left_out
+
+
+def is_exempt_copy(state: Transaction, folder: str) -> bool:
     """Whether the bucket is the target of a mirror, and needs no backup of its own."""
     return bool(folder) and state.folder(folder).settings.is_exempt and state.has(NAMES, folder + m.MIRROR_STATE)
 
 
 def add(state: Transaction, name: str, folder: str) -> None:
-    if folder != m.ALL_BUCKETS and is_left_out(state, folder) and not state.has(MIRROR_BUCKETS, name, folder):
+    if folder != m.ALL_BUCKETS and is_exempt_copy(state, folder) and not state.has(MIRROR_BUCKETS, name, folder):
         return
     work = state.get(MIRROR_WORK, name, folder)
+    if work is None and is_left_out(state, name, folder):
+        return
     if work is None or not work.stamp:
         state.put(MIRROR_WORK, name, folder, MirrorWork(state.stamp(), state.wall_ms()))
     elif work.is_covered and not work.next_stamp:

@@ -14,12 +14,13 @@ from dfs.metaserver.apply.files import quota, snapshots
 from dfs.metaserver.apply.files.folders import check_top_folder
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import NEVER, NumberRecord
-from dfs.metaserver.tables.schema import MIRROR_FAILURES, MIRRORS
+from dfs.metaserver.tables.schema import MIRROR_FAILURES, MIRROR_TARGETS, MIRRORS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
 from dfs.protocol.levels import LEVEL_6, LEVEL_7, MIRROR_ALARM_LEVEL
-from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, MAX_MIRRORS, RESTORED, Mirror, MirrorStep, waiting
+from dfs.protocol.messages.mirror_targets import MAX_MIRRORS
+from dfs.protocol.messages.mirrors import DEFAULT_ALARM_MS, RESTORED, Mirror, MirrorStep, waiting
 
 NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
 FORMER_DEFAULT_ALARM_MS = 900_000  # up to 0.6.0
@@ -57,6 +58,8 @@ def remove(state: Transaction, command: m.RemoveMirror) -> Mirror:
 
 def forget(state: Transaction, name: str) -> None:
     state.put(MIRRORS, name, None)
+    if state.has(MIRROR_TARGETS, name):
+        state.put(MIRROR_TARGETS, name, None)
     _end_failure(state, name)
 
 

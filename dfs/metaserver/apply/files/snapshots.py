@@ -48,7 +48,8 @@ from dfs.protocol.messages.history import (
     SetHistory,
     Snapshot,
 )
-from dfs.protocol.messages.mirrors import MAX_MIRRORS, FinishRound
+from dfs.protocol.messages.mirror_targets import MAX_MIRRORS
+from dfs.protocol.messages.mirrors import FinishRound
 
 MIN_PERIOD_MS = 1000
 

@@ -20,7 +20,7 @@ from dfs.metaserver.tables.schema import MIRROR_BUCKETS, MIRROR_TROUBLES, MIRROR
 from dfs.metaserver.tables.table import MARK
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, FileNotFound
+from dfs.protocol.errors import BadRequest, FileNotFound, PreconditionFailed
 from dfs.protocol.messages.mirrors import ALL_BUCKETS, MAX_WHOLE_MIRRORS, RESTORED, Mirror, MirrorStep, waiting
 from dfs.protocol.values import check_name
 
@@ -96,9 +96,11 @@ def _buckets_to_confirm(state: Transaction, whole: Mirror, folder: str | None) -
         troubled = [_bucket(state, whole, key[1]) for key in state.keys(MIRROR_TROUBLES, MAX_SUMMED, whole.name, "")]
         return [each for each in troubled if each.report.held_deletes]
 
-    _check_bucket(folder)
+    check_bucket(folder)
     if not quota.usage(state, folder).files and not state.has(MIRROR_BUCKETS, whole.name, folder):
         raise FileNotFound(f"the mirror {whole.name} does not know {bucket_title(folder)}", "check the name")
+    if mirror_work.is_left_out(state, whole.name, folder):
+        raise BadRequest(f"the mirror {whole.name} leaves {bucket_title(folder)} out", "there is nothing to confirm")
     return [_bucket(state, whole, folder)]
 
 
@@ -200,7 +202,7 @@ def _has_copied_all(state: Transaction, whole: Mirror) -> bool:
 # ---- one bucket
 
 
-def _check_bucket(folder: str) -> None:
+def check_bucket(folder: str) -> None:
     quota.check_top(folder)
     check_name(folder or "/")
 
@@ -231,7 +233,11 @@ def _bucket(state: Transaction, whole: Mirror, folder: str) -> Mirror:
 def _move_bucket(state: Transaction, whole: Mirror, command: m.MoveMirror) -> Mirror:
     name = whole.name
     folder = command.folder
-    _check_bucket(folder)
+    check_bucket(folder)
+    if mirror_work.is_left_out(state, name, folder):
+        if command.step in (MirrorStep.REPORT, MirrorStep.DOUBT):  # of a round that was under way
+            return Mirror(name, folder, whole.user, whole.alarm_ms, 0)
+        raise PreconditionFailed(f"the mirror {name} leaves {bucket_title(folder)} out now")
     before = _bucket(state, whole, folder)
     bucket = mirrors.stepped(state, before, command)
     state.put(MIRROR_BUCKETS, name, folder, bucket)
@@ -240,7 +246,7 @@ def _move_bucket(state: Transaction, whole: Mirror, command: m.MoveMirror) -> Mi
     has_trouble = report.problem or report.refused or report.held_deletes
     state.put(MIRROR_TROUBLES, name, folder, MARK if has_trouble else None)
 
-    if command.step in (MirrorStep.REPORT, MirrorStep.FINISH) and mirror_work.is_left_out(state, folder):
+    if command.step in (MirrorStep.REPORT, MirrorStep.FINISH) and mirror_work.is_exempt_copy(state, folder):
         _forget(state, name, folder)
     elif command.step is MirrorStep.DOUBT:
         mirror_work.add(state, name, folder)
@@ -251,6 +257,14 @@ def _move_bucket(state: Transaction, whole: Mirror, command: m.MoveMirror) -> Mi
     elif bucket.round != before.round:
         mirror_work.cover(state, name, folder)
     return evolve(bucket, confirmed=NEVER) if whole.confirmed == NEVER else bucket
+
+
+def reconsider(state: Transaction, name: str, folder: str) -> None:
+    """Act on a bucket that a whole mirror leaves out from now on, or copies again.  The first frees its snapshots."""
+    if mirror_work.is_left_out(state, name, folder):
+        _forget(state, name, folder)
+    else:
+        mirror_work.add(state, name, folder)
 
 
 def _forget(state: Transaction, name: str, folder: str) -> None:

@@ -1,0 +1,64 @@
+"""Tests a target before it is stored: that it answers, takes the keys, allows all that a mirror does, and is not the
+mirrored cluster itself.  It also finds out whether the target keeps history, and whose copy lies there.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.client.errors import BadRequest, DFSError, Unavailable
+from dfs.client.sync.mirror.catalog import owner_of
+from dfs.client.sync.mirror.locations import BucketLocation, open_location
+from dfs.client.sync.mirror.options import Setup
+from dfs.client.sync.mirror.run import cut_text
+from dfs.protocol.messages import MirrorTarget, Refusal, TargetVerdict
+from dfs.runtime.errors import CommandFailed, UsageError
+
+PROBE = ".dfs-mirror.test"
+PATIENCE = 8.0  # seconds; somebody waits for the answer
+
+
+async def probe(setup: Setup, prepares: bool) -> TargetVerdict:
+    """Test the stored target of this setup.  A failure is told in the verdict.
+
+    :param prepares: the target is about to be stored.  Otherwise nothing stays behind there.
+    """
+    target = setup.stored
+    assert target is not None
+    setup = evolve(setup, transfer=evolve(setup.transfer, patience=PATIENCE, waits_for_line=False))
+    try:
+        return await (_probe_folder(setup, target, prepares) if target.is_folder else _probe_bucket(setup, target))
+    except DFSError as error:
+        return _refused(error.code or Unavailable.code, error.message, error.hint)
+    except (CommandFailed, UsageError) as error:
+        return _refused(BadRequest.code, str(error), error.hint)
+
+
+def _refused(code: int, message: str, hint: str) -> TargetVerdict:
+    return TargetVerdict(Refusal(code, cut_text(message), cut_text(hint)))
+
+
+async def _probe_folder(setup: Setup, target: MirrorTarget, prepares: bool) -> TargetVerdict:
+    raise BadRequest(f"{target.address} is a folder, and a mirror cannot copy to one", "name a bucket")
+
+
+async def _probe_bucket(setup: Setup, target: MirrorTarget) -> TargetVerdict:
+    async with open_location(setup, target.address) as location:
+        assert isinstance(location, BucketLocation)
+        bucket = location.bucket
+        async for _ in bucket.entries():
+            break
+        async with setup.folder_cluster() as client:
+            if (await location.site()).cluster == (await client.status()).cluster_id.hex()[:16]:
+                raise BadRequest(f"{location.title} lies in this cluster itself", "name another cluster or service")
+        state = await location.load()
+
+        written = setup.runtime.entropy(16).hex().encode()
+        await bucket.send("put_object", PROBE, written)
+        read, _ = await bucket.read(PROBE)
+        await bucket.change("delete_object", PROBE)
+        if read != written:
+            raise BadRequest(f"{location.title} gave back other bytes than it was given", "choose another service")
+
+        verdict = TargetVerdict(keeps_past=await bucket.has_versions())
+        return evolve(verdict, owner=owner_of(state), owner_folder=state.folder) if state else verdict

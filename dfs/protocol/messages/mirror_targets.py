@@ -1,0 +1,276 @@
+"""The stored target of a mirror, and how `dfs serve` comes to run and test it (doc/adr/mirror.md).
+
+The cluster keeps where a mirror copies to, and the secrets for that place.  It still never talks to the target.  Each
+`dfs serve` asks the leader for its work with ClaimMirrors, and starts a process for each mirror or test that it gets.
+
+Every secret is a field of bytes, which the audit log leaves out.
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import Annotated
+
+from dfs.codec.fields import U64, AtMost, Blob, Text
+from dfs.codec.record import record
+from dfs.protocol.errors import BadRequest
+from dfs.protocol.messages.batches import Refusal
+from dfs.protocol.messages.files import Operation
+from dfs.protocol.messages.users import UserName
+from dfs.protocol.values import Name
+
+MAX_MIRRORS = 100
+MAX_MIRROR_TEXT = 1024
+MAX_TARGET_WORD = 255
+MAX_TARGET_SECRET = 256
+MAX_LEFT_OUT = 100  # buckets of one mirror
+MAX_LEFT_OUT_LENGTH = 8192  # of all their names
+MAX_TARGET_TESTS = 8  # that the leader keeps
+
+MirrorName = Annotated[str, Text(64)]
+MirrorText = Annotated[str, Text(MAX_MIRROR_TEXT)]
+TargetWord = Annotated[str, Text(MAX_TARGET_WORD)]
+LeftOut = Annotated[tuple[Name, ...], AtMost(MAX_LEFT_OUT)]
+
+
+@record
+class MirrorTarget:
+    """Where a mirror copies to, without the secrets.
+
+    :ivar address: ``s3://BUCKET/PREFIX``, or the absolute path of a folder.
+    :ivar is_encrypted: the files are encrypted with the ``encryption`` of the TargetSecrets.
+    :ivar machine: the machine that has the folder.  No other runs the mirror.
+    :ivar folder_id: identifies the folder, so that neither another disk nor the empty mount point is taken for it.
+    :ivar keep_ms: for how long the folder keeps replaced and deleted files.
+    :ivar limit: bytes a second, or 0.
+    :ivar interval_ms: between two rounds.  With None the mirror chooses.
+    :ivar former_owner: the mirror whose copy lay there, and which an admin has let this one take over.
+    """
+
+    address: MirrorText
+    endpoint_url: TargetWord = ""
+    region: TargetWord = ""
+    access_key: TargetWord = ""
+    is_encrypted: bool = False
+    machine: TargetWord = ""
+    folder_id: TargetWord = ""
+    keep_ms: U64 = 0
+    limit: U64 = 0
+    interval_ms: U64 | None = None
+    former_owner: TargetWord = ""
+
+    @property
+    def is_folder(self) -> bool:
+        return self.address.startswith("/")
+
+
+@record
+class TargetSecrets:
+    """The secrets of a stored target.  The cluster seals them, and does not look into them.
+
+    :ivar secret_key: belongs to the ``access_key`` of the target.
+    :ivar encryption: what the runner needs to encrypt the files.
+    """
+
+    secret_key: Annotated[bytes, Blob(MAX_TARGET_SECRET)] = b""
+    encryption: Annotated[bytes, Blob(MAX_TARGET_SECRET)] = b""
+
+
+def completed_secrets(
+    given: TargetSecrets, target: MirrorTarget, stored: TargetSecrets, former: MirrorTarget
+) -> TargetSecrets:
+    """Fill the secrets that were not given for ``target`` with those that are stored for the ``former`` one.  A secret
+    key is used only with the service and the access key that it was given for.
+    """
+    is_same_key = (former.endpoint_url, former.access_key) == (target.endpoint_url, target.access_key)
+    secret_key = given.secret_key or (stored.secret_key if is_same_key else b"")
+    return TargetSecrets(secret_key, given.encryption or stored.encryption)
+
+
+def check_secrets(secrets: TargetSecrets, target: MirrorTarget) -> None:
+    """Raises BadRequest if a bucket has no secret key."""
+    if not target.is_folder and not secrets.secret_key:
+        raise BadRequest(f"the secret of the access key {target.access_key} is missing", "give it too")
+
+
+class RemovableState(enum.IntEnum):
+    """The state of the disk that holds a folder target."""
+
+    UNKNOWN = 0  # or the target is no folder
+    ABSENT = 1
+    WRITING = 2
+    SAFE_TO_UNPLUG = 3
+
+
+@record
+class BackupTest:
+    """The result of the last test of a mirror's copy: at the wall time ``at_ms``, ``files`` were read and compared.
+    ``problem`` is what was wrong, or "".
+    """
+
+    at_ms: U64
+    files: U64
+    problem: MirrorText = ""
+
+
+@record
+class MirrorDetails:
+    """What the cluster keeps beside a Mirror record.  A recovery resets the mirror's progress, and leaves this alone.
+
+    :ivar target: None unless one is stored.
+    :ivar left_out: the buckets that a mirror of all buckets does not copy.
+    :ivar machine: the machine whose `dfs serve` runs the mirror, or "".
+    :ivar edition: changes with the target and its secrets, so that the runner is started anew.
+    :ivar disk, test: as the runner has last noted them.
+    """
+
+    target: MirrorTarget | None = None
+    left_out: LeftOut = ()
+    machine: TargetWord = ""
+    edition: U64 = 0
+    disk: RemovableState = RemovableState.UNKNOWN
+    test: BackupTest | None = None
+
+
+@record
+class NewMirror:
+    """The fields of AddMirror, for a mirror that ConfigureMirror adds."""
+
+    folder: Name
+    user: UserName
+    alarm_ms: U64
+    public_key: Annotated[bytes, Blob(32)]
+
+
+@record
+class ConfigureMirror:
+    """Give a mirror a stored target, or change which buckets it leaves out.  With ``new`` the mirror is added too.
+
+    :ivar target: None leaves the target as it is.  A secret that is empty stays as it is too.
+    :ivar machine: the one that has tested the target, and is the first to run the mirror.
+    """
+
+    operation: Operation
+    name: MirrorName
+    new: NewMirror | None
+    target: MirrorTarget | None
+    secrets: TargetSecrets
+    machine: TargetWord
+    leave_out: LeftOut
+    include: LeftOut
+
+
+@record
+class NoteMirror:
+    """The process that runs a mirror records the state of the target's disk, or the result of a test of the copy.
+    What is None stays as it is.
+    """
+
+    operation: Operation
+    name: MirrorName
+    folder: Name
+    disk: RemovableState | None
+    test: BackupTest | None
+
+
+@record
+class GetMirrorTarget:
+    """Fetch a stored target with its secrets.  This takes the cluster's key.
+
+    :ivar machine: that of the `dfs serve` which asks.  It is refused if the mirror has moved to another.
+    :ivar test: unless it is 0, fetch the target of the TestTarget with this number instead.
+    """
+
+    name: MirrorName
+    machine: TargetWord
+    test: U64
+
+
+@record
+class OpenedTarget:
+    """A target with its secrets.  ``is_served``: a `dfs serve` that is alive runs its mirror.  ``prepares`` is that of
+    a TestTarget.
+    """
+
+    target: MirrorTarget
+    secrets: TargetSecrets
+    is_served: bool
+    prepares: bool
+
+
+@record
+class ClaimMirrors:
+    """The `dfs serve` of a machine says that it is alive, and asks for its work."""
+
+    machine: TargetWord
+
+
+@record
+class ServedMirror:
+    """A mirror that has a stored target, with the ``machine`` and the ``edition`` of its MirrorDetails."""
+
+    name: MirrorName
+    machine: TargetWord
+    edition: U64
+
+
+@record
+class ClaimedMirrors:
+    """All mirrors that have a stored target, and the numbers of the tests that the asking machine is to run."""
+
+    mirrors: Annotated[tuple[ServedMirror, ...], AtMost(MAX_MIRRORS)]
+    tests: Annotated[tuple[U64, ...], AtMost(MAX_TARGET_TESTS)]
+
+
+@record
+class TestTarget:
+    """Have a `dfs serve` test a target.  The client repeats this until the answer has a verdict.
+
+    :ivar number: random, and not 0.
+    :ivar name: the mirror whose stored secrets stand in for empty ones, or "".
+    :ivar prepares: the target is about to be stored, so a folder is marked as one.
+    """
+
+    number: U64
+    name: MirrorName
+    target: MirrorTarget
+    secrets: TargetSecrets
+    prepares: bool
+
+
+@record
+class TargetVerdict:
+    """What the test of a target has found.
+
+    :ivar refusal: why the target cannot be used, or None.
+    :ivar keeps_past: whether it keeps replaced and deleted files, if that is known.
+    :ivar folder_id: for MirrorTarget.
+    :ivar owner: the cluster and the name of the mirror whose copy lies there, or "".  That copied ``owner_folder``.
+    :ivar warning: what an admin should know of a target that can be used.
+    """
+
+    refusal: Refusal | None = None
+    keeps_past: bool | None = None
+    folder_id: TargetWord = ""
+    owner: TargetWord = ""
+    owner_folder: Name = ""
+    warning: MirrorText = ""
+
+
+@record
+class TargetTestState:
+    """How far a TestTarget is.  Without ``is_served`` the cluster has no `dfs serve`, and no verdict will come.
+    ``machine`` is the one that tests, or "" until one has taken the test.
+    """
+
+    is_served: bool
+    machine: TargetWord
+    verdict: TargetVerdict | None
+
+
+@record
+class ReportTargetTest:
+    """A `dfs serve` gives the verdict of the TestTarget with this number."""
+
+    number: U64
+    verdict: TargetVerdict
